@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use oprc_types::id::{ClassName, MethodName};
 
-use crate::address::{AddressError, ObjectAddress};
+use crate::object_address::{AddressError, ObjectAddress};
 
 /// A call such as `Account/$1 transfer {"to": "$2", "amount": 5}`.
 #[derive(Debug, Clone, PartialEq, Eq)]

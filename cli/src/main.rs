@@ -1,7 +1,7 @@
 //! `oprc`: one binary that runs servers (`up`, `host`, `gateway`, `router`) and is the client of a running
 //! one.
 //!
-//! [`settings`] reads flags, environment and settings file into [`args::Cli`]. [`run`] passes a server
+//! [`settings_file`] reads flags, environment and settings file into [`args::Cli`]. [`run`] passes a server
 //! command to [`server`] and a client command to [`commands`], which sends requests through [`client`] and
 //! prints through [`output`]. Every error becomes a [`failure::Failure`] on standard error and an exit code:
 //! 0 success, 1 failure, 2 wrong usage.
@@ -9,18 +9,18 @@
 //! A host starts this program once more for each component that it compiles.
 #![warn(clippy::print_stdout, clippy::print_stderr)] // all text passes `output` or `message`
 
-mod address;
 mod args;
 mod backup_store;
 mod bench;
 mod call_template;
 mod class_names;
+mod class_suggestion;
+mod cli_reference_page;
 mod client;
 mod client_code;
 mod commands;
 mod completion;
 mod consistency;
-mod diagnosis;
 mod doctor;
 mod download;
 mod duration;
@@ -28,13 +28,13 @@ mod failure;
 mod logging;
 mod manual_pages;
 mod message;
+mod object_address;
 mod output;
 mod past_time;
 mod problem;
 mod project;
-mod reference;
 mod server;
-mod settings;
+mod settings_file;
 mod standard_input;
 mod test_server;
 mod traces;
@@ -60,7 +60,7 @@ fn main() -> ExitCode {
         return code;
     }
     completion::respond();
-    let cli = match settings::parse(std::env::args_os()) {
+    let cli = match settings_file::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return error.report(),
     };
@@ -88,7 +88,7 @@ fn runtime() -> Result<Runtime, Failure> {
 async fn run_with_context(cli: Cli) -> Result<(), Failure> {
     let client = cli.command.client().cloned();
     match (Box::pin(run(cli)).await, client) {
-        (Err(failure), Some(client)) => Err(diagnosis::explain(failure, &client).await),
+        (Err(failure), Some(client)) => Err(class_suggestion::explain(failure, &client).await),
         (result, _) => result,
     }
 }
@@ -122,7 +122,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Secret(args) => commands::class_config::secret(args).await,
         Command::Class(args) => commands::class_suspension::run(args).await,
         Command::Invoke(args) => commands::invoke::run(args).await,
-        Command::Invocation(args) => commands::invocation::run(args).await,
+        Command::Invocation(args) => commands::async_invocation::run(args).await,
         Command::Client(args) => commands::client_code::run(args).await,
         Command::Get(args) => commands::get::run(args).await,
         Command::Set(args) => commands::set::run(args).await,
@@ -132,22 +132,22 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Watch(args) => commands::watch::run(args).await,
         Command::Logs(args) => commands::logs::run(args).await,
         Command::DeadLetters(args) => commands::dead_letters::run(args).await,
-        Command::Held(args) => commands::held::run(args).await,
+        Command::Held(args) => commands::held_turns::run(args).await,
         Command::Timers(args) => commands::timers::run(args).await,
-        Command::Calls(args) => commands::calls::run(args).await,
+        Command::Calls(args) => commands::call_listings::run(args).await,
         Command::Status(args) => commands::status::run(args).await,
         Command::Doctor(args) => doctor::run(args, cli.common.config).await,
         Command::Upgrade(args) => doctor::upgrade::run(args).await,
         Command::Ready(args) => commands::ready::run(args).await,
         Command::Verify(args) => commands::verify::run(args).await,
-        Command::Partition(args) => commands::partition::run(args).await,
+        Command::Partition(args) => commands::partition_split::run(args).await,
         Command::Node(args) => commands::node::run(args).await,
-        Command::Key(args) => commands::key::run(args).await,
+        Command::Key(args) => commands::api_keys::run(args).await,
         Command::Audit(args) => commands::audit::run(args).await,
         Command::Bench(args) => bench::run(args).await,
         Command::Completions(args) => completion::print_script(&args),
         Command::Man(args) => manual_pages::run(&args),
         Command::BareEcho => bench::serve_bare_handler().await,
-        Command::Reference => reference::print(),
+        Command::Reference => cli_reference_page::print(),
     }
 }

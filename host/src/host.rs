@@ -11,20 +11,20 @@ use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::components::class_registry::ClassRegistry;
 use crate::components::deploy::DeployContext;
 use crate::components::fetch::ComponentFetcher;
 use crate::components::gc;
 use crate::components::preload;
-use crate::components::registry::ClassRegistry;
 use crate::configuration::SecretKeys;
 use crate::events::{EventReader, publish};
-use crate::health;
-use crate::health::HealthServer;
+use crate::health_endpoint;
+use crate::health_endpoint::HealthServer;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::messages::delivery_loop;
 use crate::metrics_exporter::HostMetrics;
+use crate::operation_dispatch::Server;
 use crate::requests::response_streams::ResponseStreams;
-use crate::server::Server;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
 use crate::turn::hold::recovery;
@@ -207,7 +207,7 @@ impl Host {
             page,
         };
         self.tasks
-            .spawn(health::serve(server, self.stop.clone()).await?);
+            .spawn(health_endpoint::serve(server, self.stop.clone()).await?);
         Ok(())
     }
 

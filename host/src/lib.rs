@@ -1,6 +1,6 @@
 //! The function host: runs WebAssembly components next to the objects that they read and write.
 //!
-//! A call takes this path: [`server`] receives it from the mesh, and [`requests`] decides how it runs. [`turn`] queues it in
+//! A call takes this path: [`operation_dispatch`] receives it from the mesh, and [`requests`] decides how it runs. [`turn`] queues it in
 //! its object's mailbox, runs it on a snapshot of the object, and commits its writes. [`wasm`] runs the component,
 //! [`journal`] records its inputs for a later run, and [`value`] converts its arguments and result between JSON and WIT. The host
 //! replies after the commit is durable and applied. [`fairness`] gives each class its share of the host, and [`configuration`]
@@ -10,7 +10,7 @@ mod components;
 mod configuration;
 mod events;
 mod fairness;
-mod health;
+mod health_endpoint;
 mod host;
 mod invocations;
 mod journal;
@@ -18,9 +18,9 @@ mod logs;
 mod messages;
 mod metrics;
 mod metrics_exporter;
+mod operation_dispatch;
 mod outgoing_http;
 mod requests;
-mod server;
 #[cfg(test)]
 mod tests;
 mod turn;

@@ -20,8 +20,8 @@
 )]
 
 pub mod cluster_client;
+mod cluster_directory;
 mod config;
-mod directory;
 mod error;
 pub mod listings;
 mod mesh;
@@ -35,8 +35,8 @@ pub mod testing;
 mod transport;
 mod zenoh_clients;
 
+pub use cluster_directory::Directory;
 pub use config::MeshConfig;
-pub use directory::Directory;
 pub use error::MeshError;
 pub use mesh::Mesh;
 pub use mesh_secret::{MeshSecret, SecretError};

@@ -10,12 +10,12 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
-use crate::directory::Directory;
 use crate::error::MeshError;
-use crate::node::cluster_log;
 use crate::node::directory_updates;
 use crate::node::mesh_node::{CatalogSource, MeshNode};
+use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
@@ -62,7 +62,7 @@ impl Mesh {
         if let Some(session) = &node.session {
             node.receive_replies(session).await?;
             directory_updates::start(&node, session).await?;
-            let log = cluster_log::run(Arc::downgrade(&node), config.connect);
+            let log = reachability_logging::run(Arc::downgrade(&node), config.connect);
             node.tasks
                 .spawn(node.shutdown.clone().run_until_cancelled_owned(log));
         }

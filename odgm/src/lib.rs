@@ -20,13 +20,13 @@ mod clock;
 mod commit;
 mod config;
 mod controller;
-mod downgrade;
-mod drain;
+mod downgrade_check;
 mod due_work;
 mod error;
 mod failpoint;
 mod group_metrics;
-mod load;
+mod leadership_drain;
+mod load_statistics;
 mod maintenance;
 mod metrics;
 mod node;
@@ -34,12 +34,12 @@ mod outbox_relay;
 mod partition;
 mod peers;
 mod placement;
+mod quorum_loss_recovery;
 mod raft;
 mod restored_cluster;
 mod startup;
 mod state_machine;
 mod storage;
-mod surviving_host;
 #[cfg(test)]
 mod testing;
 mod wrong_clock_handover;
@@ -51,13 +51,14 @@ pub use commit::{
     Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredOutcome, StoredResult,
 };
 pub use config::{JoinConfig, OdgmConfig};
-pub use downgrade::check_log_version;
+pub use downgrade_check::check_log_version;
 pub use error::OdgmError;
 #[doc(hidden)]
 pub use failpoint::{activate_failpoint, failpoint};
 pub use node::Odgm;
 pub use partition::handle::{CommitEnd, Partition, PendingCommit};
 pub use partition::held_turns::Withdrawal;
+pub use quorum_loss_recovery::SurvivingHost;
 pub use raft::{
     AwakeGuard, BackupObjects, LOG_VERSION, ObjectPart, ReplayedLogs, RestoredLog,
     supported_log_version,
@@ -79,4 +80,3 @@ pub use storage::{
     ListedOutcome, NamedTimer, PageRange, PendingInvocation, QueryReader, Reader, ReadyEntry,
     ReadyMessage, RecordPage,
 };
-pub use surviving_host::SurvivingHost;

@@ -13,7 +13,7 @@ use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::raft::Command;
 use crate::state_machine::messaging::MessageEffects;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedEntry, SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
 use crate::testing::{copy_dir, fields, id, pairs};

@@ -12,12 +12,12 @@ use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::peers::no_peers::NoPeers;
+use crate::quorum_loss_recovery::continue_alone;
 use crate::raft::{
     GroupContext, GroupKind, LOG_VERSION, ReplayedLogs, RestoredLog, groups_with_entries,
 };
 use crate::storage::random_id;
 use crate::storage::records::KeepHost;
-use crate::surviving_host::continue_alone;
 
 /// A host that does not run, and that gets the states of a backup.
 pub struct RestoredCluster {

@@ -18,7 +18,7 @@ use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
-use crate::downgrade::{check_log_version, record_log_version};
+use crate::downgrade_check::{check_log_version, record_log_version};
 use crate::error::OdgmError;
 use crate::maintenance::{
     LoadMonitor, ReplicaVerification, maintain_indexes, manage_logs, purge_classes,
@@ -36,8 +36,8 @@ use crate::raft::{
     Group, GroupContext, GroupKind, RaftRpc, checkpoint, finish_destroying_replicas,
 };
 use crate::storage::cluster_identity::ClusterIdentity;
+use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::poison::Poison;
 use crate::storage::{Store, compaction, garbage_collector};
 use crate::wrong_clock_handover;
 

@@ -19,8 +19,8 @@ use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::state_machine::apply_batch;
 use crate::state_machine::messaging::{MessageStore, MessageTransaction, Records};
+use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::poison::Poison;
 use crate::storage::records::{AppliedRecord, CommitBatch, CommitRecord, LogIdRecord};
 use crate::storage::{FieldRange, GroupState, Reader, Store};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use oprc_types::id::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use crate::drain::{LedGroup, drain};
+use crate::leadership_drain::{LedGroup, drain};
 use crate::raft::RaftRpc;
 
 /// Interval of the checks.

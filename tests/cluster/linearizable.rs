@@ -6,7 +6,7 @@ use oprc_tests::{Cluster, Consistency, Plan, Registers, seed};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 
-use crate::faults::{Fault, hold};
+use crate::fault_injection::{Fault, hold};
 use crate::{PAST_THE_LEASE, run_in_turn};
 
 const HOSTS: usize = 3;

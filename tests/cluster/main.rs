@@ -1,5 +1,5 @@
 //! Many hosts, and what goes wrong between them: one promise per module, which stands at its head. Two tests run at
-//! a time, because each is several processes. `make test` runs all of it; `make soak` runs `soak` and `drift` for long;
+//! a time, because each is several processes. `make test` runs all of it; `make soak` runs `soak` and `resource_drift` for long;
 //! `cargo test --test cluster NAME` runs a part.
 
 #![allow(
@@ -8,48 +8,48 @@
     reason = "tests fail by panicking"
 )]
 
-mod access;
-mod asynchronous;
+mod async_invocations;
 mod audit;
 mod backup;
 mod bank;
 mod canary;
 mod catalog_leader;
-mod clocks;
-mod curves;
+mod class_lifecycle;
+mod clock_skew;
 mod default_consistency;
-mod drift;
+mod event_fan_out;
 mod events;
-mod events_many;
 mod exactly_once;
-mod faults;
-mod foreign_host;
-mod fresh_reads;
+mod fault_injection;
+mod guest_logs;
 mod indexed_objects;
 mod indexes;
-mod lifecycle;
+mod key_revocation;
+mod leak_workload;
 mod linearizable;
 mod log_split;
-mod logs;
 mod long_turns;
-mod lost_and_doubled;
-mod lost_majority;
 mod maintenance;
 mod membership;
 mod messages;
-mod nested;
+mod nested_calls;
 mod no_quorum;
 mod old_copy;
-mod one_host;
-mod outgoing;
+mod output_gate;
 mod placement;
+mod quorum_loss_recovery;
 mod redundancy;
-mod rolling;
+mod replica_verification;
+mod resource_drift;
+mod resource_samples;
+mod rolling_upgrade;
 mod router;
-mod slow_load;
-mod snapshot;
+mod single_host;
+mod snapshot_transfer;
 mod soak;
-mod verification;
+mod stale_reads;
+mod write_durability;
+mod wrong_cluster_id;
 
 use std::future::Future;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use oprc_tests::{Bank, Consistency, Ledger, Plan, Registers, TransferKind, seed};
 use rand::Rng as _;
 
-use crate::faults::{Fault, hold};
+use crate::fault_injection::{Fault, hold};
 use crate::indexed_objects::IndexedObjects;
 use crate::maintenance::{LogSplit, check_replicas, rebuild};
 use crate::run_in_turn;

@@ -3,8 +3,8 @@
 use oprc_tests::{Kind, Server, eventually, run};
 use serde_json::json;
 
-use crate::atomic::{open_bank, pair};
-use crate::nested_crashes::dies_at;
+use crate::atomic_methods::{open_bank, pair};
+use crate::nested_call_crashes::dies_at;
 
 /// Kills the host at `place` during a transfer of 4. Then it has happened, or has not, and a retry gives the outcome.
 async fn transfer_survives(is_colocated: bool, place: &str) {

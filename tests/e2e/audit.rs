@@ -4,7 +4,7 @@ use oprc_tests::{Class, Http, Kind, Server, both_kinds, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-use crate::access::{closed, key};
+use crate::authorization::{closed, key};
 
 both_kinds!(operations_are_recorded_with_their_initiators);
 

@@ -6,7 +6,7 @@ use oprc_tests::{BackgroundLoad, Class, Kind, Server, guests, run};
 use oprc_types::id::Digest;
 use serde_json::{Map, Value, json};
 
-use crate::access::{closed, key};
+use crate::authorization::{closed, key};
 
 /// The outcome of a call is stored for one day by default.
 const THREE_DAYS_LATER: [(&str, &str); 1] = [("OPRC_TEST_CLOCK_OFFSET_MS", "259200000")];

@@ -5,8 +5,8 @@ use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::access::{closed, key};
-use crate::asynchronous::{accepted, decided, later};
+use crate::async_invocations::{accepted, decided, later};
+use crate::authorization::{closed, key};
 
 both!(
     inbox_has_messages_and_asynchronous_calls,

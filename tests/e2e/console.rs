@@ -3,7 +3,7 @@
 use oprc_tests::{Class, Kind, Server, WebPage, eventually, guests, review_page, run, unique};
 use serde_json::json;
 
-use crate::access::closed;
+use crate::authorization::closed;
 
 #[test]
 fn form_calls_a_method_and_the_page_shows_the_change() {

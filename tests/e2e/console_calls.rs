@@ -3,7 +3,7 @@
 use oprc_tests::{Class, Kind, WebPage, guests, review_page, run_on};
 use serde_json::json;
 
-use crate::asynchronous::{accepted, decided, later};
+use crate::async_invocations::{accepted, decided, later};
 use crate::call_listings::{LONG_TURNS, in_background, keyed, wait_for_items};
 
 async fn open(class: &Class, part: &str) -> Option<WebPage> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oprc_tests::{Class, Http, Kind, Server, WebPage, eventually, guests, review_page, run};
 use serde_json::{Value, json};
 
-use crate::access::closed;
+use crate::authorization::closed;
 
 /// A message that fails is a dead letter at once.
 const ONE_ATTEMPT: &str = "[class.messages]\nattempts = 1";

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use crate::nested_crashes::dies_at;
+use crate::nested_call_crashes::dies_at;
 
 const ACCOUNTS: [&str; 3] = ["a", "b", "c"];
 

@@ -241,7 +241,7 @@ async fn follow(
 #[test]
 fn through_another_gateway() {
     run_on(Kind::Apart, |server| async move {
-        let (_gateway, second) = crate::apart::second_gateway(&server).await;
+        let (_gateway, second) = crate::separate_processes::second_gateway(&server).await;
         let class = Class::deploy(&server, "Resumed", guests::counter(), "").await;
         let mut events = Events::watch(&class.http, &of_class(&class), None).await;
         for n in 0..20 {

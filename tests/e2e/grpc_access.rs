@@ -6,7 +6,7 @@ use oprc_types::error::Code as Ours;
 use serde_json::json;
 use tonic::{Code, Request, Status};
 
-use crate::access::{closed, key};
+use crate::authorization::{closed, key};
 
 /// One call of each kind, with what it needs in the class.
 async fn each(

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use oprc_tests::root;
 
-use crate::tour::{Network, check_page};
+use crate::documented_commands::{Network, check_page};
 
 const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
                                   process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";

@@ -24,7 +24,7 @@ use crate::web_sockets::connect;
 const SOCKETS_DEFAULT: usize = 20_000;
 /// A WebSocket and its subscription.
 const STREAMS_PER_SOCKET: usize = 2;
-/// Files that a gateway does not use for connections (`cli/src/server/open_files.rs`).
+/// Files that a gateway does not use for connections (`cli/src/server/file_descriptor_limit.rs`).
 const RESERVED_FILES: usize = 2_048;
 /// Connections for requests beside the sockets.
 const SPARE_CONNECTIONS: usize = 52;

@@ -8,7 +8,7 @@ use oprc_types::limits::{
 };
 use serde_json::json;
 
-use crate::access::{closed, key};
+use crate::authorization::{closed, key};
 
 both!(
     any_method_and_path_is_the_handlers,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::{Code as Status, Request};
 
-use crate::access::close;
+use crate::authorization::close;
 
 /// A server that takes what is signed by the keys at `jwks`, and a client of it that may do everything.
 async fn taking(kind: Kind, jwks: impl FnOnce(&Server) -> String) -> (Server, Http) {

@@ -5,7 +5,7 @@ use oprc_types::error::Code;
 use oprc_types::limits::LOG_TAIL_MAX;
 use serde_json::{Value, json};
 
-use crate::access::{closed, key};
+use crate::authorization::{closed, key};
 
 both!(
     the_newest_lines_are_read,

@@ -9,8 +9,8 @@ use oprc_tests::{Class, Http, Kind, Server, both, both_kinds, eventually, guests
 use oprc_types::error::Code;
 use serde_json::json;
 
-use crate::access::{closed, key};
-use crate::asynchronous::{accepted, decided, later};
+use crate::async_invocations::{accepted, decided, later};
+use crate::authorization::{closed, key};
 
 both!(
     calls_are_counted_once_by_outcome,

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::access::{closed, key};
-use crate::asynchronous::later;
+use crate::async_invocations::later;
+use crate::authorization::{closed, key};
 use crate::web_sockets::connect;
 
 both!(

@@ -128,7 +128,7 @@ fn of_an_object() {
     run(async {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let (_gateway, second) = crate::apart::second_gateway(&server).await;
+        let (_gateway, second) = crate::separate_processes::second_gateway(&server).await;
         let class = Class::deploy(&server, "Flood", guests::prober(), SLEEPY).await;
         eventually("the second gateway knows the class", || async {
             (second.get(class.path()).send().await.status == 200).then_some(())

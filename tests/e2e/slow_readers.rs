@@ -18,7 +18,7 @@ use prost::Message as _;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::access::{close, key};
+use crate::authorization::{close, key};
 
 /// Longer than any bound here.
 const QUIET: Duration = Duration::from_mins(1);

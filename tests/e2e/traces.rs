@@ -7,7 +7,7 @@ use oprc_tests::{Class, Collector, Kind, Server, both_kinds, eventually, guests,
 use serde_json::json;
 use tonic::Request;
 
-use crate::asynchronous::{accepted, decided, later};
+use crate::async_invocations::{accepted, decided, later};
 use crate::trace_helpers::{CALL, ancestry, has, incoming, of_reply, one, traced};
 
 async fn one_call_is_one_trace(server: &Server, collector: &Collector) {

@@ -32,7 +32,7 @@ pub mod printable;
 pub mod rate_limits;
 pub mod scalar;
 pub mod schedules;
-mod socket;
 pub mod triggers;
+mod web_socket_methods;
 pub mod wire;
 pub mod wit_types;

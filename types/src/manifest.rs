@@ -21,8 +21,8 @@ use crate::limits::{
 };
 use crate::rate_limits::check_burst;
 use crate::schedules::{ScheduleTable, check_schedule_tables};
-use crate::socket::SocketTable;
 use crate::triggers::{TriggerTable, check_trigger_tables};
+use crate::web_socket_methods::SocketTable;
 
 /// The name of the shared grid.
 pub const DEFAULT_GRID: &str = "default";

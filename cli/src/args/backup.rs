@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::client::ClientArgs;
-use crate::address::Address;
 use crate::duration;
+use crate::object_address::Address;
 use crate::past_time::PastTime;
 
 /// `oprc backup`.

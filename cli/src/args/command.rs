@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use super::access::KeyArgs;
 use super::audit::AuditArgs;
+use super::authentication::KeyArgs;
 use super::backup::{BackupArgs, RewindArgs};
 use super::bench::BenchArgs;
-use super::calls::CallsArgs;
+use super::call_listings::CallsArgs;
 use super::class_config::{ConfigArgs, SecretArgs};
 use super::class_suspension::SuspensionArgs;
 use super::client::{ClientArgs, Format};
@@ -18,7 +18,7 @@ use super::dead_letters::DeadLettersArgs;
 use super::deployment::{ClassArgs, DeployArgs, PromoteArgs, RollbackArgs};
 use super::dev::DevArgs;
 use super::doctor::DoctorArgs;
-use super::held::HeldArgs;
+use super::held_turns::HeldArgs;
 use super::invoke::{InvocationArgs, InvokeArgs};
 use super::logs::LogsArgs;
 use super::objects::{GetArgs, LsArgs, RmArgs, SetArgs};

@@ -6,9 +6,9 @@ use clap::{Args, ValueEnum};
 use oprc_types::id::MethodName;
 
 use super::client::ClientArgs;
-use crate::address::Address;
 use crate::consistency::Consistency;
 use crate::duration;
+use crate::object_address::Address;
 
 /// `oprc invoke`.
 #[derive(Debug, Args)]

@@ -4,11 +4,11 @@
 //! The first paragraph of a flag's comment is its help text in `-h`; `--help` adds the others. Flags that few
 //! users need are hidden from `-h`.
 
-mod access;
 mod audit;
+mod authentication;
 mod backup;
 mod bench;
-mod calls;
+mod call_listings;
 mod class_config;
 mod class_suspension;
 mod client;
@@ -21,10 +21,10 @@ mod deployment;
 mod dev;
 mod doctor;
 mod download;
-mod held;
+mod gateway_limits;
+mod held_turns;
 mod invoke;
 mod jwt;
-mod limits;
 mod logs;
 mod mesh;
 mod objects;
@@ -37,16 +37,16 @@ mod traces;
 mod upgrade;
 mod watch;
 
-pub(crate) use access::{
+pub(crate) use audit::AuditArgs;
+pub(crate) use authentication::{
     AccessArgs, CreateKeyArgs, KeyAction, KeyArgs, KeyNameArgs, RotateKeyArgs, TlsArgs,
 };
-pub(crate) use audit::AuditArgs;
 pub(crate) use backup::{
     ArchiveArgs, BackupAction, BackupArgs, BackupDirArgs, CreateBackupArgs, PruneArchiveArgs,
     RestoreArgs, RestoreObjectsArgs,
 };
 pub(crate) use bench::{BenchArgs, Workload};
-pub(crate) use calls::{CallsArgs, CallsListing};
+pub(crate) use call_listings::{CallsArgs, CallsListing};
 pub(crate) use class_config::{ConfigAction, ConfigArgs, SecretArgs};
 pub(crate) use class_suspension::{SuspensionAction, SuspensionArgs, SuspensionState};
 pub(crate) use client::{ClientArgs, DEFAULT_SERVER, Format, SERVER_HEADING};
@@ -59,7 +59,7 @@ pub(crate) use deployment::{ClassArgs, DeployArgs, PromoteArgs, RollbackArgs};
 pub(crate) use dev::DevArgs;
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use download::DownloadArgs;
-pub(crate) use held::{HeldAction, HeldArgs};
+pub(crate) use held_turns::{HeldAction, HeldArgs};
 pub(crate) use invoke::{InvocationAction, InvocationArgs, InvokeArgs};
 #[cfg(test)]
 pub(crate) use jwt::JwtArgs;

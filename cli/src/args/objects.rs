@@ -6,8 +6,8 @@ use clap::Args;
 use oprc_types::id::{ClassName, FieldKey};
 
 use super::client::ClientArgs;
-use crate::address::{Address, Assignment, ObjectAddress};
 use crate::consistency::Consistency;
+use crate::object_address::{Address, Assignment, ObjectAddress};
 use crate::past_time::PastTime;
 
 /// `oprc get`.

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::access::{AccessArgs, TlsArgs};
+use super::authentication::{AccessArgs, TlsArgs};
 use super::cluster::ClusterArgs;
 use super::compiler::CompilerArgs;
-use super::limits::LimitArgs;
+use super::gateway_limits::LimitArgs;
 use super::mesh::{LinkArgs, MESH_HEADING, MeshArgs, MeshListenArgs};
 use super::traces::TraceArgs;
 

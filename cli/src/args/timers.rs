@@ -3,7 +3,7 @@
 use clap::{Args, ValueEnum};
 
 use super::client::ClientArgs;
-use crate::address::ObjectAddress;
+use crate::object_address::ObjectAddress;
 
 /// `oprc timers`.
 #[derive(Debug, Args)]

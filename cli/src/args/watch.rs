@@ -4,7 +4,7 @@ use clap::Args;
 use oprc_types::id::{FieldKey, ObjectId};
 
 use super::client::ClientArgs;
-use crate::address::Address;
+use crate::object_address::Address;
 
 /// `oprc watch`.
 #[derive(Debug, Args)]

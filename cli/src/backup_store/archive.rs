@@ -16,8 +16,8 @@ use oprc_types::id::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::{FORMAT, Manifest};
+use super::restorable_times::{Base, SegmentName, Timeline};
 use super::store::{BackupStore, TRANSFERS_MAX};
-use super::timeline::{Base, SegmentName, Timeline};
 use crate::failure::Failure;
 
 const SEGMENTS: &str = "archive/segments";

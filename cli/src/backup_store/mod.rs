@@ -8,12 +8,12 @@ mod bucket;
 mod directory;
 mod files;
 mod manifest;
+mod restorable_times;
 mod store;
-mod timeline;
 mod writer;
 
 pub(crate) use archive::Segment;
 pub(crate) use manifest::{FORMAT, LogState, Manifest, Origin, Piece};
+pub(crate) use restorable_times::{ReplayPlan, SegmentName, TimeRange, Timeline};
 pub(crate) use store::BackupStore;
-pub(crate) use timeline::{ReplayPlan, SegmentName, TimeRange, Timeline};
 pub(crate) use writer::BackupWriter;

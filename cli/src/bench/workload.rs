@@ -10,7 +10,7 @@ use crate::args::{BenchArgs, Workload};
 use crate::call_template::RequestTemplate;
 use crate::client::{Client, JSON, OCTETS, api_url};
 use crate::commands::deploy::{self, DeployOptions};
-use crate::commands::input;
+use crate::commands::input_file;
 use crate::failure::Failure;
 
 const COUNTER_MANIFEST: &str = "[class]\nreadonly = [\"value\"]\n";
@@ -44,7 +44,7 @@ pub(super) async fn deploy(args: &BenchArgs) -> Result<(), Failure> {
         ("account.wasm", &args.account_class, Some(ACCOUNT_MANIFEST)),
     ];
     for (file, class, manifest) in guests {
-        let component = input::file(&folder.join(file))?;
+        let component = input_file::file(&folder.join(file))?;
         let options = DeployOptions {
             force: true,
             canary: None,

@@ -10,8 +10,8 @@ use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::de::{Deserialize, DeserializeOwned};
 
 use super::credentials::{credentials, with_certificates};
+use super::server_wait;
 use super::sse::{Event, Parser};
-use super::startup;
 use super::upload::Upload;
 use crate::args::ClientArgs;
 use crate::failure::{Failure, innermost};
@@ -245,7 +245,7 @@ impl Client {
         &self,
         build: impl Fn() -> RequestBuilder,
     ) -> Result<reqwest::Response, Failure> {
-        let retry = startup::Retry::new(&self.server);
+        let retry = server_wait::Retry::new(&self.server);
         loop {
             match build().send().await {
                 Ok(response) => return Ok(response),

@@ -3,8 +3,8 @@
 
 mod credentials;
 mod http_client;
+mod server_wait;
 mod sse;
-mod startup;
 mod upload;
 
 pub(crate) use credentials::credentials;

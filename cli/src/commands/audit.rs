@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
-use super::page::Page;
+use super::pagination::Page;
 use crate::args::{AuditArgs, Format};
 use crate::client::Client;
 use crate::failure::Failure;

@@ -1,5 +1,5 @@
 //! `oprc backup`: backs up a running cluster to a directory or a bucket, and creates a new cluster from a backup. See
-//! [`restore_objects`] for single objects, and [`archive`] for the times between backups.
+//! [`restore_objects`] for single objects, and [`backup_archive`] for the times between backups.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -8,8 +8,10 @@ use oprc_odgm::{OdgmConfig, OdgmError, RestoredCluster};
 use oprc_types::clock::now_ms;
 
 use super::create_backup::{self, size};
-use super::point_in_time::{SelectedBackup, prune_archive, restorable_times, verify_archive};
-use super::{archive, restore_objects};
+use super::point_in_time_restore::{
+    SelectedBackup, prune_archive, restorable_times, verify_archive,
+};
+use super::{backup_archive, restore_objects};
 use crate::args::{BackupAction, BackupArgs, BackupDirArgs, RestoreArgs};
 use crate::backup_store::BackupStore;
 use crate::failure::Failure;
@@ -18,7 +20,7 @@ use crate::output;
 pub(crate) async fn run(args: BackupArgs) -> Result<(), Failure> {
     match args.action {
         BackupAction::Create(args) => create_backup::run(args).await,
-        BackupAction::Archive(args) => archive::run(args).await,
+        BackupAction::Archive(args) => backup_archive::run(args).await,
         BackupAction::PruneArchive(args) => prune_archive(&args).await,
         BackupAction::Ls(args) => list(&args).await,
         BackupAction::Verify(args) => verify(&args).await,

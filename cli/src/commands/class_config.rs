@@ -8,12 +8,12 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::input;
-use super::time::age;
-use crate::address::Source;
+use super::input_file;
+use super::relative_time::age;
 use crate::args::{ClientArgs, ConfigAction, ConfigArgs, Format, SecretArgs};
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::object_address::Source;
 use crate::{message, output};
 
 #[derive(Debug, Deserialize)]
@@ -143,7 +143,7 @@ fn assignments(texts: Vec<String>) -> Result<Map<String, Value>, Failure> {
         let (name, value) = text
             .split_once('=')
             .ok_or_else(|| Failure::Usage(format!("{text:?} is not NAME=VALUE")))?;
-        let value = utf8(input::read(Source::parse(value))?.into(), name)?;
+        let value = utf8(input_file::read(Source::parse(value))?.into(), name)?;
         if values
             .insert(name.to_owned(), Value::String(value))
             .is_some()

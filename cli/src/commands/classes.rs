@@ -4,9 +4,9 @@ use oprc_types::limits::LIMIT_SETTINGS;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::methods::Methods;
-use super::page::Page;
-use super::time::{age, expiry};
+use super::method_table::Methods;
+use super::pagination::Page;
+use super::relative_time::{age, expiry};
 use crate::args::{ClassArgs, ClientArgs, Format};
 use crate::client::Client;
 use crate::failure::Failure;

@@ -3,8 +3,8 @@
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::page;
-use super::time::age;
+use super::pagination;
+use super::relative_time::age;
 use super::turn_effects::TurnEffects;
 use crate::args::{DeadLetterAction, DeadLettersArgs, Format};
 use crate::client::Client;
@@ -58,7 +58,7 @@ async fn list(client: &Client, args: &DeadLettersArgs) -> Result<(), Failure> {
         letters.retain(|letter| args.ids.is_empty() || args.ids.contains(&letter.id));
         table(letters)
     };
-    page::show(client, args.client.output, &path, "messages", chosen).await
+    pagination::show(client, args.client.output, &path, "messages", chosen).await
 }
 
 fn table(letters: Vec<DeadLetter>) -> String {

@@ -11,8 +11,8 @@ use reqwest::StatusCode;
 use serde::Deserialize;
 
 use super::deployment_preview::DeploymentPreview;
-use super::input;
-use super::methods::Methods;
+use super::input_file;
+use super::method_table::Methods;
 use crate::args::{DeployArgs, Format};
 use crate::client::{Client, Response, Upload};
 use crate::download::{self, Reference};
@@ -135,7 +135,7 @@ async fn submit(args: DeployArgs, client: &Client) -> Result<AcceptedDeployment,
         manifest_path.as_deref().zip(manifest),
     )?;
     let (component, origin) = match &deployment.component {
-        ComponentSource::File(path) => (input::file(path)?, path.display().to_string()),
+        ComponentSource::File(path) => (input_file::file(path)?, path.display().to_string()),
         ComponentSource::Remote(reference) => {
             let download = Box::pin(download::download(reference, &args.download)).await?;
             (download.component, download.pinned.to_string())
@@ -195,7 +195,7 @@ pub(crate) async fn deploy(
 
 /// Reads and parses a manifest. Also returns its text, which the server gets.
 pub(crate) fn read_manifest(path: &Path) -> Result<(String, Manifest), Failure> {
-    let bytes = input::file(path)?;
+    let bytes = input_file::file(path)?;
     let invalid = |problem: Problem| {
         let problem = Problem {
             subject: path.display().to_string(),

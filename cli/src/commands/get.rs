@@ -12,14 +12,14 @@ use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::page::Page;
-use super::past_objects::read_objects;
-use super::point_in_time::SelectedBackup;
-use crate::address::{Address, ObjectAddress};
+use super::backup_objects::read_objects;
+use super::pagination::Page;
+use super::point_in_time_restore::SelectedBackup;
 use crate::args::{Format, GetArgs};
 use crate::client::{Client, OCTETS};
 use crate::consistency::Consistency;
 use crate::failure::Failure;
+use crate::object_address::{Address, ObjectAddress};
 use crate::past_time::PastTime;
 use crate::{message, output};
 

@@ -6,12 +6,12 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
-use super::{input, invocation};
-use crate::address::Source;
+use super::{async_invocation, input_file};
 use crate::args::{Format, InvokeArgs};
 use crate::client::{Client, JSON, OCTETS};
 use crate::consistency::Consistency;
 use crate::failure::Failure;
+use crate::object_address::Source;
 use crate::output;
 
 pub(crate) async fn run(args: InvokeArgs) -> Result<(), Failure> {
@@ -54,12 +54,12 @@ pub(crate) async fn run(args: InvokeArgs) -> Result<(), Failure> {
         request = request.header("Prefer", "respond-async");
     }
     if let Some(payload) = args.payload.as_deref() {
-        request = request.body(input::read(Source::payload(payload))?);
+        request = request.body(input_file::read(Source::payload(payload))?);
     }
     let response = client.send(request).await;
     let response = response.map_err(|failure| failure.of_object(args.address.object.as_ref()))?;
     if args.asynchronous {
-        return invocation::show_id(&client, args.client.output, &response);
+        return async_invocation::show_id(&client, args.client.output, &response);
     }
     output::note_staleness(args.client.output, args.consistency, &response);
     match args.client.output {

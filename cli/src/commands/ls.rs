@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::page::Page;
+use super::pagination::Page;
 use crate::args::{Format, LsArgs};
 use crate::client::Client;
 use crate::failure::Failure;

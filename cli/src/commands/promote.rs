@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::methods::Methods;
+use super::method_table::Methods;
 use crate::args::{Format, PromoteArgs};
 use crate::client::Client;
 use crate::failure::Failure;

@@ -8,13 +8,13 @@ use reqwest::header::{CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::past_objects::read_objects;
-use super::point_in_time::SelectedBackup;
+use super::backup_objects::read_objects;
+use super::point_in_time_restore::SelectedBackup;
 use super::set::exact_value;
-use crate::address::Address;
 use crate::args::{Format, RestoreObjectsArgs};
 use crate::client::{Client, JSON};
 use crate::failure::Failure;
+use crate::object_address::Address;
 use crate::output;
 
 /// Objects that are written at the same time.

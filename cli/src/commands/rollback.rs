@@ -4,7 +4,7 @@ use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::methods::Methods;
+use super::method_table::Methods;
 use crate::args::{Format, RollbackArgs};
 use crate::client::Client;
 use crate::failure::Failure;

@@ -6,11 +6,11 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
 
-use super::input;
-use crate::address::{Assignment, ObjectAddress};
+use super::input_file;
 use crate::args::{Format, SetArgs};
 use crate::client::{Client, JSON};
 use crate::failure::Failure;
+use crate::object_address::{Assignment, ObjectAddress};
 use crate::output;
 
 pub(crate) async fn run(args: SetArgs) -> Result<(), Failure> {
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), Failure> {
 fn document(assignments: Vec<Assignment>) -> Result<Map<String, Value>, Failure> {
     let mut fields = Map::new();
     for Assignment { field, value } in assignments {
-        let value = exact_value(&input::read(value)?);
+        let value = exact_value(&input_file::read(value)?);
         if fields.insert(field.as_str().to_owned(), value).is_some() {
             return Err(Failure::Usage(format!(
                 "field {:?} is set twice",

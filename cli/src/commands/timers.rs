@@ -3,8 +3,8 @@
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::page;
-use super::time::expiry;
+use super::pagination;
+use super::relative_time::expiry;
 use crate::args::{TimerAction, TimersArgs};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -40,7 +40,7 @@ pub(crate) async fn run(args: TimersArgs) -> Result<(), Failure> {
                 .map(drop)
         }
         (TimerAction::Ls | TimerAction::Cancel, None) => {
-            page::show(&client, args.client.output, &path, "timers", table).await
+            pagination::show(&client, args.client.output, &path, "timers", table).await
         }
     }
 }

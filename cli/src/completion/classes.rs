@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::class_names;
 use crate::client::Client;
-use crate::settings;
+use crate::settings_file;
 
 /// The shell does not react until the request ends. If it takes longer, there are no completions.
 const TIMEOUT: Duration = Duration::from_millis(300);
@@ -35,7 +35,7 @@ pub(super) fn complete(
 }
 
 fn deployed(prefix: &str, words: &[OsString]) -> Option<Vec<String>> {
-    let client = Client::new(&settings::client_args(finished(words))?).ok()?;
+    let client = Client::new(&settings_file::client_args(finished(words))?).ok()?;
     let runtime = Builder::new_current_thread().enable_all().build().ok()?;
     let classes = runtime
         .block_on(async { timeout(TIMEOUT, class_names::with_prefix(&client, prefix)).await });

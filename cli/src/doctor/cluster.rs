@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::finding::Finding;
 use crate::args::ClientArgs;
 use crate::client::Client;
-use crate::commands::page::Page;
+use crate::commands::pagination::Page;
 use crate::commands::status::{Cluster, Node};
 use crate::failure::Failure;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::finding::Finding;
 use crate::args::{Command, StoreArgs};
 use crate::failure::Failure;
-use crate::{server, settings};
+use crate::{server, settings_file};
 
 const SETTINGS: &str = "settings";
 /// The server command that is checked if none is named.
@@ -35,7 +35,7 @@ pub(super) fn check(config: Option<PathBuf>, mut command: Vec<OsString>) -> Chec
         .into_iter()
         .chain(file)
         .chain(command);
-    match settings::parse(line) {
+    match settings_file::parse(line) {
         Ok(cli) => check_command(&name, cli.command),
         Err(error) => {
             let error = error.to_string();

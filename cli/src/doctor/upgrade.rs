@@ -13,8 +13,8 @@ use super::finding::{Finding, count_errors};
 use crate::args::{Format, UpgradeAction, UpgradeArgs};
 use crate::backup_store::BackupStore;
 use crate::client::Client;
+use crate::commands::relative_time::age;
 use crate::commands::status::{Cluster, Node};
-use crate::commands::time::age;
 use crate::failure::Failure;
 use crate::output;
 

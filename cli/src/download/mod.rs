@@ -1,24 +1,24 @@
 //! Downloads a component from a web server or an OCI registry. The server of oprc never does: it gets components only from
 //! its clients.
 //!
-//! A [`Reference`] names the component. [`http_client`] limits redirects and sizes and checks digests, [`registry`] follows
+//! A [`Reference`] names the component. [`http_client`] limits redirects and sizes and checks digests, [`oci_registry`] follows
 //! the OCI Distribution Specification, and [`registry_login`] finds the user name and password.
 
-mod challenge;
+mod auth_challenge;
+mod component_reference;
 mod download_error;
 mod http_client;
-mod reference;
-mod registry;
+mod oci_registry;
 mod registry_login;
 
 use bytes::Bytes;
+use component_reference::Location;
+pub(crate) use component_reference::Reference;
 use download_error::DownloadError;
 use http_client::HttpClient;
 use indicatif::ProgressBar;
 use oprc_types::id::Digest;
 use oprc_types::limits::COMPONENT_BYTES_MAX;
-use reference::Location;
-pub(crate) use reference::Reference;
 
 use crate::args::DownloadArgs;
 use crate::failure::Failure;
@@ -75,6 +75,6 @@ async fn fetch(
             http.read(response, COMPONENT_BYTES_MAX, reference.digest)
                 .await
         }
-        Location::Image(image) => registry::pull(&http, image, reference.digest, args).await,
+        Location::Image(image) => oci_registry::pull(&http, image, reference.digest, args).await,
     }
 }

@@ -11,7 +11,7 @@ use oprc_types::access::Token;
 
 use super::secret_file;
 use crate::args::AccessArgs;
-use crate::commands::key::new_token;
+use crate::commands::api_keys::new_token;
 use crate::failure::Failure;
 
 /// File with the root token in the data directory of `oprc up`.

@@ -6,7 +6,7 @@ use oprc_gateway::{Gateway, GatewayConfig};
 use oprc_mesh::Mesh;
 use tokio_util::sync::CancellationToken;
 
-use super::open_files::OpenFiles;
+use super::file_descriptor_limit::OpenFiles;
 use super::shutdown::serve;
 use super::signals::Signals;
 use super::{authentication, mesh_config, panic_hook};

@@ -3,8 +3,8 @@
 use oprc_odgm::{JoinConfig, OdgmConfig};
 use tokio_util::sync::CancellationToken;
 
+use super::file_descriptor_limit::OpenFiles;
 use super::node::{self, Node};
-use super::open_files::OpenFiles;
 use super::shutdown::serve;
 use super::signals::Signals;
 use super::{mesh_config, panic_hook, secret_keys};

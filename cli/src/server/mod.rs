@@ -1,12 +1,12 @@
 //! The commands that run a server: `up`, `host`, `gateway` and `router`.
 
 mod authentication;
-mod compiler;
+mod compiler_program;
+mod file_descriptor_limit;
 mod gateway;
 mod host;
 mod mesh_config;
 mod node;
-mod open_files;
 mod panic_hook;
 mod router;
 mod secret_file;

@@ -11,7 +11,7 @@ use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{Odgm, OdgmConfig};
 use oprc_types::id::NodeId;
 
-use super::{compiler, mesh_config};
+use super::{compiler_program, mesh_config};
 use crate::args::{CompilerArgs, StoreArgs};
 use crate::failure::Failure;
 
@@ -50,7 +50,7 @@ impl Node {
             .start(Arc::new(mesh.clone()))
             .await
             .map_err(failed)?;
-        let compiler = compiler_args.config(compiler::program());
+        let compiler = compiler_args.config(compiler_program::program());
         let config = HostConfig {
             data_dir: data_dir.clone(),
             compiler,

@@ -5,7 +5,7 @@ use std::future::pending;
 use oprc_mesh::Router;
 use tokio_util::sync::CancellationToken;
 
-use super::open_files::OpenFiles;
+use super::file_descriptor_limit::OpenFiles;
 use super::shutdown::serve;
 use super::signals::Signals;
 use super::{mesh_config, panic_hook};

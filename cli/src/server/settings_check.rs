@@ -1,6 +1,6 @@
 //! Checks the settings of a server as its start does, without starting it.
 
-use super::open_files::OpenFiles;
+use super::file_descriptor_limit::OpenFiles;
 use super::{authentication, gateway, mesh_config, secret_keys};
 use crate::args::{Command, GatewayArgs, StoreArgs, TlsArgs};
 use crate::failure::Failure;

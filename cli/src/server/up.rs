@@ -11,8 +11,8 @@ use oprc_gateway::GatewayConfig;
 use oprc_odgm::Odgm;
 use tokio_util::sync::CancellationToken;
 
+use super::file_descriptor_limit::OpenFiles;
 use super::node::{self, Node};
-use super::open_files::OpenFiles;
 use super::shutdown::serve;
 use super::signals::Signals;
 use super::{authentication, gateway, mesh_config, panic_hook, secret_keys};

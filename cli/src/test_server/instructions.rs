@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::files;
 use crate::args::TestServerProcessArgs;
 use crate::failure::Failure;
-use crate::{output, server, settings, standard_input};
+use crate::{output, server, settings_file, standard_input};
 
 /// Time for the messages that are due.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,7 +56,7 @@ pub(crate) async fn run(args: TestServerProcessArgs) -> Result<(), Failure> {
         advanced_ms,
     } = args;
     advance_clock(Duration::from_millis(advanced_ms));
-    let settings = settings::up_args(listen, &files::data_dir(&dir), None)
+    let settings = settings_file::up_args(listen, &files::data_dir(&dir), None)
         .map_err(|error| Failure::operation("reading the settings of the server", error))?;
     let (ready, started) = oneshot::channel();
     let server = server::up_until(settings, CancellationToken::new(), |started| {

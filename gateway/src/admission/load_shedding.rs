@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
 
-use super::caller_pool::{CallerPool, CallerShare};
+use super::caller_share_pool::{CallerPool, CallerShare};
 use super::latency_monitor::LatencyMonitor;
 use super::load_metrics::{AdmissionLoad, RejectionCounters};
 use super::tenant_limits::{Capacity, LimitReached, TenantLimits, TenantPermit};

@@ -8,16 +8,16 @@
 //!
 //! The number of slots adapts to the latency of the cluster ([`adaptive_limit`], [`latency_monitor`]). Once
 //! more than half are in use, each caller and class gets a fair share ([`fair_share`], [`tenant_limits`]).
-//! Places for other requests, and the memory of bodies, are shared by another rule ([`caller_pool`]).
+//! Places for other requests, and the memory of bodies, are shared by another rule ([`caller_share_pool`]).
 //! Rejections are immediate: nothing is queued, so admitted requests do not wait for others.
 //!
-//! Long computations wait for a thread ([`blocking_queue`]). Waits that need no credentials are bounded by [`waiting_room`].
+//! Long computations wait for a thread ([`cpu_work_queue`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
 
 mod adaptive_limit;
 #[cfg(test)]
 mod adaptive_limit_tests;
-mod blocking_queue;
-mod caller_pool;
+mod caller_share_pool;
+mod cpu_work_queue;
 mod fair_share;
 mod latency_monitor;
 mod load_metrics;
@@ -26,13 +26,13 @@ mod measured_sender;
 mod rate_limiter;
 mod stream_buffer;
 mod tenant_limits;
-mod waiting_room;
+mod unauthenticated_waits;
 
-pub(crate) use self::blocking_queue::BlockingQueue;
-pub(crate) use self::caller_pool::{CallerPool, CallerShare, NoUnits};
+pub(crate) use self::caller_share_pool::{CallerPool, CallerShare, NoUnits};
+pub(crate) use self::cpu_work_queue::BlockingQueue;
 pub(crate) use self::load_shedding::{
     Admission, AdmissionLimits, CallPermit, RequestKind, RequestPermit,
 };
 pub(crate) use self::measured_sender::MeasuredSender;
 pub(crate) use self::stream_buffer::StreamBuffer;
-pub(crate) use self::waiting_room::WaitingRoom;
+pub(crate) use self::unauthenticated_waits::WaitingRoom;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::caller_pool::{CallerPool, CallerShare, NoUnits};
+use super::caller_share_pool::{CallerPool, CallerShare, NoUnits};
 
 /// This much of each buffer needs no share. Shares grow in steps of the same size.
 const STEP_BYTES: usize = 16 * 1024;

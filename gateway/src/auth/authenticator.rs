@@ -17,11 +17,11 @@ use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::access::Access;
 use super::caller::{Caller, Principal};
 use super::errors::{jwt_rejected, keys_not_loaded, malformed, unauthenticated, unconfirmed};
 use super::jwt::{IssuerKeysError, JwtVerifier, VerifiedToken, is_jwt};
 use super::permission::Permission;
+use super::required_credentials::Access;
 use crate::admission::{BlockingQueue, NoUnits};
 use crate::http::api_error::ApiError;
 

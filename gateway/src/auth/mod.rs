@@ -2,7 +2,6 @@
 //! root key or a JWT, in `Authorization: Bearer ...`. The permission is checked before anything is looked up:
 //! an error names the missing scope, and reveals nothing about existing objects.
 
-mod access;
 mod authenticator;
 mod caller;
 mod deployment_limits;
@@ -10,15 +9,16 @@ mod errors;
 mod jwt;
 mod new_token;
 mod permission;
+mod required_credentials;
 pub(crate) mod required_permission;
 #[cfg(test)]
 mod tests;
 mod unconfirmed_keys;
 
-pub use access::Access;
 pub(crate) use authenticator::Authenticator;
 pub(crate) use caller::Caller;
 pub use jwt::{IssuerKeysError, JwtConfig, KeySource, KeySourceError};
 pub use new_token::new_token;
 pub(crate) use permission::Permission;
+pub use required_credentials::Access;
 pub(crate) use unconfirmed_keys::report_unconfirmed_keys;

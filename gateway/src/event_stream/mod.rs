@@ -8,12 +8,12 @@
 //! A subscriber that resumes after an earlier event first gets the missed events from the same log
 //! ([`replay`]), and then joins the hub.
 //!
-//! [`result_changes`] converts such a stream to the changes of a query's result.
+//! [`live_query_changes`] converts such a stream to the changes of a query's result.
 
 pub(crate) mod hubs;
+pub(crate) mod live_query_changes;
 mod partition_reader;
 mod replay;
-pub(crate) mod result_changes;
 mod subscribe;
 mod subscriber;
 mod subscription_request;

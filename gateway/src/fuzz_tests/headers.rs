@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use crate::config::GatewayConfig;
 use crate::handlers::async_invocations::prefers_async;
 use crate::handlers::invoke::guest_headers;
-use crate::http::cross_site;
+use crate::http::csrf_protection;
 use crate::http::request::deadline::{Deadline, TIMEOUT_HEADER};
 use crate::http::request::etag;
 use crate::http::request::idempotency_key::{IdempotencyKey, is_valid_id};
@@ -112,6 +112,6 @@ proptest! {
         let request = Request::builder().version(version).header("host", host).header("sec-fetch-site", site);
         let request = request.header("origin", "https://evil.example").body(()).unwrap();
         let (parts, ()) = request.into_parts();
-        prop_assert!(cross_site::check(&GatewayConfig::default(), &parts).is_err());
+        prop_assert!(csrf_protection::check(&GatewayConfig::default(), &parts).is_err());
     }
 }

@@ -12,7 +12,7 @@ use crate::auth::required_permission::required_permission;
 use crate::event_stream::SubscriptionRequest;
 use crate::handlers::manifest_params::{DeployOptions, manifest_from_query};
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::{Page, Query};
+use crate::http::request::query_params::{Page, Query};
 use crate::http::router::parse_path;
 
 fn path() -> impl Strategy<Value = String> {

@@ -27,7 +27,7 @@ use super::pb::object_service_server::{self, ObjectServiceServer};
 use super::{health, reflection, request_parsing, status};
 use crate::admission::RequestKind;
 use crate::http::api_error::ApiError;
-use crate::http::cross_site;
+use crate::http::csrf_protection;
 use crate::http::request::body::{RequestBody, read_to_end};
 use crate::http::response::{ApiResponse, rpc};
 use crate::metrics::{RequestOutcome, grpc_operation};
@@ -99,7 +99,7 @@ async fn dispatch(
     body: RequestBody,
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<Response<Body>, Status> {
-    cross_site::check(&state.config, &parts)
+    csrf_protection::check(&state.config, &parts)
         .map_err(|error| status::from_error(error.on("call", parts.uri.path())))?;
     match service {
         invocation_service_server::SERVICE_NAME

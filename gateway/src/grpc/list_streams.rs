@@ -19,7 +19,7 @@ use crate::auth::{Caller, Permission};
 use crate::handlers::{fields, object_listing};
 use crate::http::api_error::ApiError;
 use crate::http::request::deadline::Deadline;
-use crate::http::request::query::Page;
+use crate::http::request::query_params::Page;
 use crate::shared_state::GatewayState;
 
 type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;

@@ -15,7 +15,7 @@ use crate::auth::Caller;
 use crate::http::api_error::ApiError;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::idempotency_key::IdempotencyKey;
-use crate::http::request::query::Page;
+use crate::http::request::query_params::Page;
 
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 

@@ -29,7 +29,7 @@ use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
 use crate::http::api_error::{ApiError, ProblemDocument, problem_document};
 use crate::http::request::deadline::Deadline;
 use crate::http::request::idempotency_key::IdempotencyKey;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json};
 use crate::shared_state::GatewayState;

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use crate::handlers::audit::record;
 use crate::http::api_error::ApiError;
 use crate::http::request::path_params::parse_node;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, OCTETS, bytes, json};
 

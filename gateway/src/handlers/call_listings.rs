@@ -15,10 +15,10 @@ use serde::Serialize;
 use crate::auth::{Caller, Permission};
 use crate::handlers::async_invocation_id::AsyncInvocationId;
 use crate::handlers::dead_letters::partition_groups;
-use crate::handlers::listing::Listing;
+use crate::handlers::page_json::Listing;
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::{self, ListingKind};
-use crate::http::request::query::{Query, page_parameters};
+use crate::http::request::query_params::{Query, page_parameters};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json};
 

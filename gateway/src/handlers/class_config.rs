@@ -13,10 +13,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::handlers::audit::change_catalog;
-use crate::handlers::listing::Listing;
+use crate::handlers::page_json::Listing;
 use crate::http::api_error::ApiError;
 use crate::http::request::body::RequestBody;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, empty, json};
 

@@ -7,7 +7,7 @@ use oprc_types::wire::{Answer, ChangeSuspension, Op, Revision};
 
 use crate::handlers::audit::change_catalog;
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, empty};
 

@@ -15,11 +15,11 @@ use serde::{Serialize, Serializer};
 use crate::auth::{Caller, Permission};
 use crate::handlers::audit::change_catalog;
 use crate::handlers::index_status::{IndexDocument, describe_indexes};
-use crate::handlers::listing::Listing;
+use crate::handlers::page_json::Listing;
 use crate::handlers::schedules::{ScheduleDocument, describe_schedules};
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::{Page, Query};
+use crate::http::request::query_params::{Page, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, empty, json};
 

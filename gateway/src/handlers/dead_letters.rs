@@ -19,11 +19,11 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json as json_value};
 
 use crate::handlers::audit::record;
-use crate::handlers::listing::Listing;
+use crate::handlers::page_json::Listing;
 use crate::handlers::turn_effects::TurnEffectsDocument;
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::{Page, Query};
+use crate::http::request::query_params::{Page, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json};
 

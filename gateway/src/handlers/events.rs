@@ -5,7 +5,7 @@ use oprc_types::id::{ClassName, ObjectId};
 
 use crate::event_stream::{SubscriptionRequest, invalid_event_id, subscribe};
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, events};
 

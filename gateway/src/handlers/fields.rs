@@ -18,7 +18,7 @@ use crate::http::request::body::RequestBody;
 use crate::http::request::etag;
 use crate::http::request::page_token;
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::{CONSISTENCY, Page, Query};
+use crate::http::request::query_params::{CONSISTENCY, Page, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, JSON, OCTETS, bytes, empty};
 use crate::shared_state::GatewayState;

@@ -23,7 +23,7 @@ use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::TIMEOUT_HEADER;
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::media_type::{accepted_form, body_form, json_text};
-use crate::http::request::query::{CONSISTENCY, Query};
+use crate::http::request::query_params::{CONSISTENCY, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, JSON, OCTETS, bytes, empty, with_staleness};
 use crate::metrics::Protocol;

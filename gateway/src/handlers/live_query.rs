@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use crate::auth::Caller;
 use crate::event_stream::hubs::EventBody;
-use crate::event_stream::result_changes::{LIVE_QUERY_OBJECTS_MAX, LiveQuery};
+use crate::event_stream::live_query_changes::{LIVE_QUERY_OBJECTS_MAX, LiveQuery};
 use crate::event_stream::{SubscriptionRequest, subscribe};
 use crate::handlers::object_query::ClassQuery;
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, events};
 use crate::shared_state::GatewayState;

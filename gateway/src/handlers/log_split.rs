@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::handlers::audit::change_catalog;
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json};
 

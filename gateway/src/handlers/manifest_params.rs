@@ -10,7 +10,7 @@ use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::manifest::{DEFAULT_GRID, Manifest};
 
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 
 /// Option of a deployment: allow changes that break existing callers.
 pub(crate) const FORCE: &str = "force";

@@ -7,7 +7,7 @@ use oprc_telemetry::metrics::CONTENT_TYPE;
 use oprc_types::error::{Code, Execution};
 
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::response::{ApiResponse, bytes};
 use crate::shared_state::GatewayState;
 

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::handlers::object_query::{ClassQuery, index_not_ready};
 use crate::http::api_error::ApiError;
-use crate::http::request::query::{CONSISTENCY, Query};
+use crate::http::request::query_params::{CONSISTENCY, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json, with_staleness};
 use crate::shared_state::GatewayState;

@@ -15,11 +15,11 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tokio::time::Instant;
 
-use crate::handlers::listing::Listing;
 use crate::handlers::object_json::field_map;
+use crate::handlers::page_json::Listing;
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::Page;
+use crate::http::request::query_params::Page;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json, with_staleness};
 use crate::shared_state::GatewayState;

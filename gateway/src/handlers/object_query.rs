@@ -11,11 +11,11 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{Answer, Consistency, Op, QueryMatch, QueryObjects, QueryPage};
 use tokio::time::Instant;
 
-use crate::handlers::listing::Listing;
 use crate::handlers::object_listing::{self, ObjectSummary, grid_of};
+use crate::handlers::page_json::Listing;
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::{ListingKind, decode_position, encode_position};
-use crate::http::request::query::{CONSISTENCY, Query, page_parameters};
+use crate::http::request::query_params::{CONSISTENCY, Query, page_parameters};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json, with_staleness};
 use crate::shared_state::GatewayState;

@@ -20,7 +20,7 @@ use crate::http::request::body::RequestBody;
 use crate::http::request::etag;
 use crate::http::request::etag::ReadCondition;
 use crate::http::request::idempotency_key::IdempotencyKey;
-use crate::http::request::query::{CONSISTENCY, Query};
+use crate::http::request::query_params::{CONSISTENCY, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, JSON, bytes, empty, json, with_staleness};
 use crate::shared_state::GatewayState;

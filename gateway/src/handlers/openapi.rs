@@ -10,7 +10,7 @@ use oprc_types::id::ClassName;
 use oprc_types::wit_types::WitType;
 
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, JSON, json, shared};
 use crate::openapi::{class_document, gateway_document};

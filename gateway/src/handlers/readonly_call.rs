@@ -17,7 +17,7 @@ use crate::http::api_error::ApiError;
 use crate::http::request::etag::{self, ReadCondition};
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::media_type::accepted_form;
-use crate::http::request::query::{CONSISTENCY, Query};
+use crate::http::request::query_params::{CONSISTENCY, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::ApiResponse;
 use crate::metrics::Protocol;

@@ -10,7 +10,7 @@ use crate::handlers::deploy::redeploy;
 use crate::http::api_error::ApiError;
 use crate::http::request::body::RequestBody;
 use crate::http::request::media_type::json_text;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::ApiResponse;
 

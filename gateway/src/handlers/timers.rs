@@ -7,10 +7,10 @@ use oprc_types::wire::{Answer, CancelTimer, ListTimers, Op, Timer};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::handlers::listing::Listing;
+use crate::handlers::page_json::Listing;
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::{Page, Query};
+use crate::http::request::query_params::{Page, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, empty, json};
 

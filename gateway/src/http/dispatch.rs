@@ -18,14 +18,14 @@ use crate::auth::{Caller, Permission};
 use crate::grpc;
 use crate::handlers::invocation_request::MethodAddress;
 use crate::handlers::{
-    api_keys, archive, async_invocations, audit, backup, call_listings, class_config, class_http,
-    class_statistics, class_suspension, classes, cluster, console, dead_letters, deploy, events,
-    fields, health, held_turns, invoke, live_query, log_split, logs, metrics_endpoint, nodes,
-    object_count, object_json, object_query, objects, openapi, promote, readonly_call, rollback,
-    timers, verification, web_socket,
+    api_keys, async_invocations, audit, backup, backup_archive, call_listings, canary_promotion,
+    class_config, class_http, class_statistics, class_suspension, classes, cluster_status, console,
+    dead_letters, deploy, events, fields, health, held_turns, invoke, live_query, log_split, logs,
+    metrics_endpoint, nodes, object_count, object_json, object_query, objects, openapi,
+    readonly_call, replica_verification, rollback, timers, web_socket,
 };
 use crate::http::api_error::ApiError;
-use crate::http::cross_site;
+use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::media_type::expect_no_encoding;
@@ -113,7 +113,7 @@ async fn dispatch(
     operation_name: &mut &'static str,
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<ApiResponse, ApiError> {
-    cross_site::check(&state.config, parts)?;
+    csrf_protection::check(&state.config, parts)?;
     if parts
         .uri
         .path_and_query()
@@ -355,7 +355,7 @@ async fn run_management_handler(
         (Resource::Statistics(class), Verb::Get) => class_statistics::read(context, class).await,
         (Resource::Versions(class), Verb::Get) => classes::versions(context, class).await,
         (Resource::Rollback(class), Verb::Post) => rollback::roll_back(context, class, body).await,
-        (Resource::Promote(class), Verb::Post) => promote::promote(context, class).await,
+        (Resource::Promote(class), Verb::Post) => canary_promotion::promote(context, class).await,
         (Resource::Config(class), Verb::Get) => class_config::list_values(context, class).await,
         (Resource::Config(class), Verb::Patch) => {
             class_config::change_values(context, class, body).await
@@ -391,14 +391,14 @@ async fn run_management_handler(
         (Resource::RotateKey(key), Verb::Post) => api_keys::rotate(context, key, body).await,
         (Resource::ConfirmKey(key), Verb::Post) => api_keys::confirm(context, key).await,
         (Resource::AuditLog, Verb::Get) => audit::list(context).await,
-        (Resource::Cluster, Verb::Get) => cluster::read(context).await,
-        (Resource::Verify, Verb::Post) => verification::begin(context).await,
+        (Resource::Cluster, Verb::Get) => cluster_status::read(context).await,
+        (Resource::Verify, Verb::Post) => replica_verification::begin(context).await,
         (Resource::Split, Verb::Post) => log_split::split(context).await,
         (Resource::Backup, Verb::Get) => backup::read(context).await,
         (Resource::Backup, Verb::Post) => backup::create(context).await,
-        (Resource::Archive, Verb::Get) => archive::read(context).await,
-        (Resource::Archive, Verb::Put) => archive::pin(context, body).await,
-        (Resource::Archive, Verb::Post) => archive::mark(context).await,
+        (Resource::Archive, Verb::Get) => backup_archive::read(context).await,
+        (Resource::Archive, Verb::Put) => backup_archive::pin(context, body).await,
+        (Resource::Archive, Verb::Post) => backup_archive::mark(context).await,
         (Resource::Node(node, action), Verb::Post) => nodes::change(context, *node, *action).await,
         // unreachable: the router accepts no other pair, which a test checks for all operations
         _ => Err(ApiError::new(

@@ -5,7 +5,7 @@ pub(crate) mod api_error;
 pub(crate) mod client_address;
 pub(crate) mod cors;
 pub(crate) mod counted_io;
-pub(crate) mod cross_site;
+pub(crate) mod csrf_protection;
 pub(crate) mod dispatch;
 pub(crate) mod request;
 pub(crate) mod request_context;

@@ -9,10 +9,10 @@ use serde_json::{Map, Value, json};
 
 use super::wit_schemas::{self, BASE64_PATTERN};
 use crate::handlers::{
-    api_keys, archive, async_invocations, audit, backup, call_listings, class_config,
-    class_statistics, classes, cluster, dead_letters, deploy, deployment_preview, health,
-    held_turns, invoke, listing, log_split, logs, nodes, object_count, object_listing, objects,
-    rollback, timers, verification,
+    api_keys, async_invocations, audit, backup, backup_archive, call_listings, class_config,
+    class_statistics, classes, cluster_status, dead_letters, deploy, deployment_preview, health,
+    held_turns, invoke, log_split, logs, nodes, object_count, object_listing, objects, page_json,
+    replica_verification, rollback, timers,
 };
 use crate::http::api_error;
 
@@ -37,9 +37,9 @@ fn response_schemas() -> Map<String, Value> {
     let generator = &mut settings().for_serialize().into_generator();
     add::<health::Health>(generator);
     add::<api_error::ProblemDocument<'_>>(generator);
-    add::<cluster::ClusterDocument>(generator);
+    add::<cluster_status::ClusterDocument>(generator);
     add::<nodes::NodeStateDocument>(generator);
-    add::<verification::BegunVerificationsDocument>(generator);
+    add::<replica_verification::BegunVerificationsDocument>(generator);
     add::<log_split::BegunSplitDocument>(generator);
     add::<backup::BackupDocument>(generator);
     add::<backup::MarkDocument>(generator);
@@ -52,16 +52,16 @@ fn response_schemas() -> Map<String, Value> {
     add::<dead_letters::DeadLetterCount>(generator);
     add::<object_count::ObjectCount>(generator);
     add::<logs::LogLineList>(generator);
-    add::<listing::Listing<classes::ClassSummary>>(generator);
-    add::<listing::Listing<object_listing::ObjectSummary>>(generator);
-    add::<listing::Listing<call_listings::ListedCallDocument>>(generator);
-    add::<listing::Listing<dead_letters::DeadLetterDocument>>(generator);
-    add::<listing::Listing<held_turns::HeldTurnDocument>>(generator);
-    add::<listing::Listing<timers::TimerDocument>>(generator);
-    add::<listing::Listing<api_keys::KeyDocument<'_>>>(generator);
-    add::<listing::Listing<class_config::ValueDocument>>(generator);
-    add::<listing::Listing<class_config::SecretDocument>>(generator);
-    add::<listing::Listing<audit::AuditRecordDocument>>(generator);
+    add::<page_json::Listing<classes::ClassSummary>>(generator);
+    add::<page_json::Listing<object_listing::ObjectSummary>>(generator);
+    add::<page_json::Listing<call_listings::ListedCallDocument>>(generator);
+    add::<page_json::Listing<dead_letters::DeadLetterDocument>>(generator);
+    add::<page_json::Listing<held_turns::HeldTurnDocument>>(generator);
+    add::<page_json::Listing<timers::TimerDocument>>(generator);
+    add::<page_json::Listing<api_keys::KeyDocument<'_>>>(generator);
+    add::<page_json::Listing<class_config::ValueDocument>>(generator);
+    add::<page_json::Listing<class_config::SecretDocument>>(generator);
+    add::<page_json::Listing<audit::AuditRecordDocument>>(generator);
     generator.take_definitions(true)
 }
 
@@ -72,7 +72,7 @@ fn request_schemas() -> Map<String, Value> {
     add::<api_keys::CreateKeyRequest>(generator);
     add::<api_keys::RotateKeyRequest>(generator);
     add::<rollback::RollbackRequest>(generator);
-    add::<archive::PinRequest>(generator);
+    add::<backup_archive::PinRequest>(generator);
     generator.take_definitions(true)
 }
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::http::api_error::ApiError;
 use crate::http::request::deadline::TIMEOUT_HEADER;
-use crate::http::request::query::{CONSISTENCY, Query};
+use crate::http::request::query_params::{CONSISTENCY, Query};
 
 /// The attachment. Unknown members are rejected, so that a misspelled option is not ignored.
 #[derive(Debug, Default, Deserialize)]

@@ -24,8 +24,8 @@ use oprc_types::wire::{
 };
 use tokio::time::{Instant, timeout_at};
 
+use crate::components::class_registry::{component_missing, egress_policy, load_component};
 use crate::components::fetch::ComponentFetcher;
-use crate::components::registry::{component_missing, egress_policy, load_component};
 use crate::configuration::SecretKeys;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 

@@ -1,7 +1,7 @@
 //! The components of classes: deployment, transfer between hosts, preloading and removal.
 
+pub(crate) mod class_registry;
 pub(crate) mod deploy;
 pub(crate) mod fetch;
 pub(crate) mod gc;
 pub(crate) mod preload;
-pub(crate) mod registry;

@@ -10,7 +10,7 @@ use oprc_odgm::Odgm;
 use oprc_types::catalog::Class;
 use oprc_types::id::Digest;
 
-use crate::components::registry::ClassRegistry;
+use crate::components::class_registry::ClassRegistry;
 use crate::wasm::Runtime;
 
 /// Classes whose components are compiled, and loaded if there is room. The components of further classes are only fetched.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::values::add_values;
-use crate::components::registry::{ClassRegistry, find_class};
+use crate::components::class_registry::{ClassRegistry, find_class};
 use crate::metrics::Metrics;
 
 /// When a reader retries after the host closed its request because it drains. By then another host leads the partition.

@@ -4,6 +4,6 @@
 //! leaves some places free for other classes. The fair shares of a gateway (`gateway/src/admission`) are another policy: there,
 //! one class can use everything until others call, which then wait for the end of its calls.
 
-mod pool;
+mod class_share_pool;
 
-pub(crate) use pool::{FairPool, PoolSize, PoolUsage, Share, ShareReached};
+pub(crate) use class_share_pool::{FairPool, PoolSize, PoolUsage, Share, ShareReached};

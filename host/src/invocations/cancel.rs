@@ -6,7 +6,7 @@ use oprc_types::wire::Consistency;
 
 use super::lookup::InvocationLocation;
 use super::running_invocations::{InvocationKey, RunningInvocations};
-use crate::components::registry::find_class;
+use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::idempotency::client_retention_ms;
 

@@ -9,7 +9,7 @@ use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{FINGERPRINT_BYTES, Invocation, InvocationState};
 
 use super::running_invocations::{InvocationKey, RunningInvocations};
-use crate::components::registry::find_class;
+use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::outcome::TurnOutcome;
 

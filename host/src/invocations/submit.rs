@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::lookup::{InvocationLocation, StoredInvocation, in_state};
 use super::running_invocations::RunningInvocations;
-use crate::components::registry::LoadedClass;
+use crate::components::class_registry::LoadedClass;
 use crate::turn::TurnExecutor;
 use crate::turn::idempotency::{IdempotencyKey, key_mismatch};
 

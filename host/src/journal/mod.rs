@@ -10,8 +10,8 @@ mod clocks;
 mod effect_list;
 mod http_error;
 mod polls;
-mod question;
 mod record;
+mod request_fingerprint;
 mod response_journal;
 #[cfg(test)]
 mod response_journal_tests;

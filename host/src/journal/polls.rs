@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use oprc_types::error::{Code, Problem};
 
-use super::question::other_question;
+use super::request_fingerprint::other_question;
 
 /// Polls of one turn that are recorded, each with the things that were ready. A rerun that gets past them fails.
 const POLLS_MAX: usize = 65_536;

@@ -21,7 +21,7 @@ use wasmtime_wasi_http::Error;
 
 use super::body_digest::{BodyHasher, BodyPrefix};
 use super::http_error::HttpError;
-use super::question::other_question;
+use super::request_fingerprint::other_question;
 use super::response_record::{
     PartialResponse, RecordedHead, RecordedHeaders, RequestOutcome, ResponseRecord, WholeResponse,
     body_bytes, part_bytes,

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::effect_list::EffectList;
 use super::polls::Polls;
-use super::question::{hash, other_question};
 use super::record::{Answer, AnswerRecord, ClockReading, ConfigRecord, InputsRecord};
+use super::request_fingerprint::{hash, other_question};
 use super::response_journal::{NextRequest, ResponseJournal};
 
 /// The inputs of one turn: what its run was given, and what an earlier run was given before.

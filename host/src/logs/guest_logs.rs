@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::log_line::{GuestLogLine, LogSource};
-use super::ring::LogRing;
+use super::ring_buffer::LogRing;
 
 /// A waiting reader gets the lines of this period in one page.
 const BATCH_DELAY: Duration = Duration::from_millis(20);

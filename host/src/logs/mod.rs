@@ -3,7 +3,7 @@
 mod guest_logger;
 mod guest_logs;
 mod log_line;
-mod ring;
+mod ring_buffer;
 
 pub(crate) use guest_logger::{GuestLogContext, GuestLogger};
 pub(crate) use guest_logs::GuestLogs;

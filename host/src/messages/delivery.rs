@@ -14,11 +14,11 @@ use crate::invocations::execute::{ExecutionResult, execute};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
-use crate::turn::function::run_function;
 use crate::turn::message_retry::{attempt_deadline, decide_retry};
 use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{FieldExpiry, MethodCall, TurnRequest, TurnSource, receiver};
 use crate::turn::span_attributes::{describe, partition, run_name};
+use crate::turn::stateless_function::run_function;
 
 /// What an attempt to deliver a message came to, if it did not fail.
 #[derive(Debug, PartialEq)]

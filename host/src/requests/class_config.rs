@@ -7,8 +7,8 @@ use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
 use oprc_types::wire::{AuditedOperation, ChangeConfig, ConfigRead, Revision};
 
+use crate::components::class_registry::find_class;
 use crate::components::deploy::DeployContext;
-use crate::components::registry::find_class;
 
 /// Changes the configuration of a class. Secrets are encrypted here: they leave this function only in this form.
 ///

@@ -8,12 +8,12 @@ use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::{HandleHttp, HttpResponse, PayloadForm};
 use tokio::time::Instant;
 
-use crate::components::registry::LoadedClass;
+use crate::components::class_registry::LoadedClass;
 use crate::logs::GuestLogContext;
 use crate::metrics::CallSource;
 use crate::requests::response_streams::{ResponseStreams, RunningHandler};
 use crate::turn::TurnExecutor;
-use crate::turn::function::run_http_handler;
+use crate::turn::stateless_function::run_http_handler;
 use crate::wasm::{CallContext, HttpRequest, ReceivedResponse};
 
 /// The handler's method name in `context`, logs and problems.

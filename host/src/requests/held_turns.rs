@@ -11,9 +11,9 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::read_object::page_limit;
-use crate::components::registry::find_class;
+use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
-use crate::turn::hold::operator;
+use crate::turn::hold::operator_actions;
 use crate::turn::hold::unfinished_turns::HeldObjectKey;
 
 /// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
@@ -28,7 +28,7 @@ pub(crate) async fn list(
     if let Some(object) = &list.object {
         let found = HeldObjectRef::find(turns, name, ObjectId::parse(object)?).await?;
         let status =
-            |held| operator::status_with_effects(turns, &found.partition, &found.key, held);
+            |held| operator_actions::status_with_effects(turns, &found.partition, &found.key, held);
         let status = found.held.as_ref().map(status).transpose()?;
         return Ok(HeldTurnPage {
             items: status.into_iter().collect(),
@@ -51,7 +51,7 @@ pub(crate) async fn list(
     found.truncate(limit);
     let status = |HeldObject { object, held, .. }| {
         let object = ObjectId::parse(&object)?;
-        operator::status(
+        operator_actions::status(
             turns,
             &HeldObjectKey {
                 group: list.group,
@@ -89,15 +89,18 @@ pub(crate) async fn change(
         held,
     } = found;
     let held = held.ok_or_else(|| not_held(&key))?;
-    let status = operator::status_with_effects(turns, &partition, &key, &held)?;
+    let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
     let repeats_calls = request.repeats_calls;
     match request.action() {
-        HeldTurnAction::Retry => operator::retry(turns, &partition, key, &held, repeats_calls)?,
+        HeldTurnAction::Retry => {
+            operator_actions::retry(turns, &partition, key, &held, repeats_calls)?
+        }
         HeldTurnAction::RetryLatest => {
-            operator::retry_latest(turns, &partition, key, &held, repeats_calls, deadline).await?;
+            operator_actions::retry_latest(turns, &partition, key, &held, repeats_calls, deadline)
+                .await?;
         }
         HeldTurnAction::Release => {
-            operator::release(turns, &partition, key, &held, deadline).await?;
+            operator_actions::release(turns, &partition, key, &held, deadline).await?;
         }
     }
     Ok(status)

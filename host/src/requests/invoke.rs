@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
-use crate::turn::function::run_function;
 use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::span_attributes::{describe, run_name};
+use crate::turn::stateless_function::run_function;
 
 /// Serves a call.
 ///

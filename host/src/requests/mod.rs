@@ -2,6 +2,7 @@
 //! snapshot.
 
 pub(crate) mod administration;
+pub(crate) mod atomic_transactions;
 pub(crate) mod call_listings;
 pub(crate) mod class_config;
 pub(crate) mod class_http;
@@ -11,6 +12,5 @@ pub(crate) mod query_objects;
 pub(crate) mod read_object;
 pub(crate) mod response_streams;
 pub(crate) mod timers;
-pub(crate) mod transactions;
 pub(crate) mod withdraw_call;
 pub(crate) mod write_object;

@@ -12,7 +12,7 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
-use crate::components::registry::find_class;
+use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::read_consistency::{confirm_object_read, confirm_read};
 

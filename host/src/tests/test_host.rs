@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
-use crate::components::registry::ClassRegistry;
 use crate::configuration::SecretKeys;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;

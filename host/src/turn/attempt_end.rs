@@ -9,7 +9,7 @@ use oprc_types::wire::Tag;
 use tokio_util::task::TaskTracker;
 
 use super::atomic::coordinator::{AtomicCommit, Coordinator};
-use super::atomic::scope::TransactionScope;
+use super::atomic::transaction_scope::TransactionScope;
 use super::commit::{CommitResult, commit};
 use super::hold::turn_hold::TurnHold;
 use super::mailbox::MailboxTicket;

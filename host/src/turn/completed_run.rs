@@ -8,9 +8,9 @@ use oprc_types::catalog::StuckTurnPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{FieldWrite, WriteObject, Written};
 
-use super::atomic::scope::TransactionScope;
+use super::atomic::transaction_scope::TransactionScope;
 use super::external_write;
-use super::guest;
+use super::guest_run;
 use super::hold::dead_letter::add_dead_letter;
 use super::hold::turn_hold::TurnHold;
 use super::idempotency::IdempotencyKey;
@@ -23,7 +23,7 @@ use super::transaction::external_effects::ExternalEffects;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
-use crate::components::registry::{LoadedClass, find_class};
+use crate::components::class_registry::{LoadedClass, find_class};
 use crate::wasm::CallOutput;
 
 /// A body that has run.
@@ -79,7 +79,7 @@ impl CompletedRun {
         if let (Some(_), Err(problem)) = (hold_id, &result)
             && (needs_operator || run_result::is_unfinished(problem) || (is_slow && !is_final))
         {
-            let reply = result.map(|output| TurnReply::Invoked(guest::reply(class, output)));
+            let reply = result.map(|output| TurnReply::Invoked(guest_run::reply(class, output)));
             return Self {
                 snapshot,
                 reply,
@@ -101,7 +101,7 @@ impl CompletedRun {
         if let Some(write_set) = &mut write_set {
             write_set.memory = memory;
         }
-        let reply = result.map(|output| TurnReply::Invoked(guest::reply(class, output)));
+        let reply = result.map(|output| TurnReply::Invoked(guest_run::reply(class, output)));
         if let Some(id) = hold_id {
             let failure = reply.as_ref().err().filter(|_| has_effects);
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);

@@ -21,11 +21,11 @@ use super::attempt_end::{AttemptEnd, AttemptFinisher};
 use super::commit_pipeline::SpeculativeState;
 use super::completed_run::CompletedRun;
 use super::duplicate_check::{DuplicateCheck, check_duplicate};
-use super::guest::{GuestRunner, call_context};
+use super::guest_run::{GuestRunner, call_context};
 use super::hold::busy_object::YieldedTurn;
 use super::hold::deadlock_prevention::name_busy_object;
-use super::hold::durability::{TurnDurability, TurnOrigin};
 use super::hold::hold_context::HoldContext;
+use super::hold::lazy_hold::{TurnDurability, TurnOrigin};
 use super::hold::unfinished_turns::HeldObjectKey;
 use super::idempotency::IdempotencyKey;
 use super::mailbox::{MailboxCounts, MailboxTicket, Mailboxes};
@@ -43,7 +43,7 @@ use super::span_attributes::partition;
 use super::transaction::buffered_changes::BufferedChanges;
 use super::transaction::remote_objects::ObjectClient;
 use super::transaction::turn_transaction::TurnTransaction;
-use crate::components::registry::{ClassRegistry, LoadedClass};
+use crate::components::class_registry::{ClassRegistry, LoadedClass};
 use crate::metrics::Metrics;
 
 /// After this many attempts the caller has to retry.

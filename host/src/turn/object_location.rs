@@ -11,7 +11,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, ObjectId};
 use tokio::time::timeout;
 
-use crate::components::registry::find_class;
+use crate::components::class_registry::find_class;
 
 /// While something waits for a commit, this often the host checks that it can still decide one.
 const SERVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);

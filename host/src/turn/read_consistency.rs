@@ -6,7 +6,7 @@ use oprc_types::id::ObjectId;
 use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
-use super::atomic::undecided::wait_for_decision;
+use super::atomic::undecided_reads::wait_for_decision;
 
 /// A replica that may be read. A snapshot that is taken now has the requested consistency.
 #[derive(Debug, Clone, Copy)]

@@ -5,12 +5,12 @@ use oprc_types::id::ObjectId;
 use oprc_types::wire::Invoked;
 
 use super::executor::TurnExecutor;
-use super::guest::{call_context, reply};
+use super::guest_run::{call_context, reply};
 use super::read_consistency::confirm_object_read;
 use super::request::{MethodCall, TurnSource};
 use super::snapshot::TurnSnapshot;
 use super::transaction::turn_transaction::TurnTransaction;
-use crate::components::registry::LoadedClass;
+use crate::components::class_registry::LoadedClass;
 
 /// Runs a method that the manifest lists as read-only.
 ///

@@ -24,7 +24,7 @@ use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
 use super::triggers;
 use super::triggers::TriggeringEvent;
-use crate::components::registry::find_class;
+use crate::components::class_registry::find_class;
 use crate::wasm::{BufferMemory, CallOutput, GuestMessage};
 
 /// Bytes of a method's error that its triggers get.

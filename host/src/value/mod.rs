@@ -18,18 +18,18 @@
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
 mod argument_memory;
-mod decode;
-mod decode_scalar;
-mod encode;
 mod error;
 mod json_reader;
+mod json_to_wit;
+mod json_to_wit_scalar;
 mod path;
 mod signature;
 #[cfg(test)]
 mod tests;
+mod wit_to_json;
 mod wit_types;
 
-pub(crate) use encode::list_bytes;
 pub(crate) use json_reader::is_json;
 pub(crate) use signature::{CallOutput, Signature, bytes_output, function_error, too_large};
+pub(crate) use wit_to_json::list_bytes;
 pub(crate) use wit_types::{NAMES_BYTES_MAX, TypeBudget, UnsupportedType, WitType, convert_type};

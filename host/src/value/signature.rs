@@ -9,12 +9,12 @@ use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
 use super::argument_memory::ArgumentMemory;
-use super::decode::{decode, object_members};
-use super::decode_scalar::{VALUE_BYTES, bytes_val};
-use super::encode::{EncodeError, base64_bytes, encode, list_bytes};
 use super::error::ValueError;
 use super::json_reader::{JsonReader, ValueKind};
+use super::json_to_wit::{decode, object_members};
+use super::json_to_wit_scalar::{VALUE_BYTES, bytes_val};
 use super::path::ValuePath;
+use super::wit_to_json::{EncodeError, base64_bytes, encode, list_bytes};
 use super::wit_types::WitType;
 
 /// The encoded result of a call.

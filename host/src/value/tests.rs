@@ -10,10 +10,10 @@ use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
 use super::WitType;
-use super::decode::decode;
-use super::encode::encode;
 use super::json_reader::JsonReader;
+use super::json_to_wit::decode;
 use super::path::ValuePath;
+use super::wit_to_json::encode;
 
 fn from_json(ty: &WitType, text: &str) -> Result<Val, String> {
     let mut reader = JsonReader::new(text);

@@ -22,9 +22,9 @@ use uuid::Uuid;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
-use super::engine::code_version;
+use super::engine_config::code_version;
 use super::error::RuntimeError;
-use super::footprint::Footprint;
+use super::memory_footprint::Footprint;
 
 const CHECKSUM_BYTES: usize = 32;
 /// The part of a file that is read at once for its checksum.

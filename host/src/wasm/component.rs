@@ -16,9 +16,9 @@ use super::call_context::CallContext;
 use super::component_interface::{
     ComponentExports, ComponentInterface, ExportedFunction, check_imports, invalid, names,
 };
-use super::engine::places_of;
+use super::cpu_time_and_deadline;
+use super::engine_config::places_of;
 use super::error_mapping;
-use super::execution_time;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::overload::no_memory;
@@ -36,7 +36,7 @@ pub(crate) struct LoadedComponent {
     pre: InstancePre<StoreData>,
     /// The places that each turn takes.
     pub(super) places: u32,
-    /// See [`super::footprint::Footprint::instance_bytes`].
+    /// See [`super::memory_footprint::Footprint::instance_bytes`].
     instance_bytes: usize,
     interface: ComponentInterface,
     /// The function of `wasi:http/incoming-handler`, if the component exports it.
@@ -237,7 +237,8 @@ impl LoadedComponent {
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
         let work = self.execute(&mut run.store, plan, &call);
-        let output = execution_time::run(pin!(work), &run.execution_time, run.deadline).await;
+        let output =
+            cpu_time_and_deadline::run(pin!(work), &run.execution_time, run.deadline).await;
         let (result, access) = run.end(output);
         (
             result.and_then(|output| check_result_size(output, &call)),

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 use wasmtime::{Engine, Store};
 
 use super::call_context::CallContext;
+use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
-use super::execution_time::ExecutionTime;
 use super::grid_access::ObjectAccess;
 use super::overload::no_place;
 use super::stdio;
@@ -49,7 +49,7 @@ impl RuntimeLimits {
     }
 }
 
-/// One run. The caller polls its work with [`super::execution_time::run`] until `deadline`, and then calls [`Self::end`].
+/// One run. The caller polls its work with [`super::cpu_time_and_deadline::run`] until `deadline`, and then calls [`Self::end`].
 pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(super) store: Store<StoreData>,

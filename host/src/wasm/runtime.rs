@@ -21,15 +21,15 @@ use super::compiler::{Compiler, CompilerConfig, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
 use super::component_interface::invalid;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
-use super::engine::{self, PLACES_PER_TURN_MAX};
+use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
 use super::error::RuntimeError;
 use super::error_mapping;
-use super::footprint::Footprint;
 use super::http::add_head_responses;
 use super::instance_run::RuntimeLimits;
 use super::keyvalue;
 use super::loaded_components::LoadedComponents;
+use super::memory_footprint::Footprint;
 use super::overload::no_memory_to_load;
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
@@ -123,7 +123,8 @@ impl Runtime {
             factor: 1,
             nested,
         });
-        let engine = engine::new_engine(config.turns_max + nested as u32).map_err(engine_error)?;
+        let engine =
+            engine_config::new_engine(config.turns_max + nested as u32).map_err(engine_error)?;
         let linker = linker(&engine).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;

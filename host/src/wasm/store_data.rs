@@ -21,11 +21,11 @@ use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
 use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
+use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::current_tick;
-use super::execution_time::ExecutionTime;
-use super::footprint::HANDLES_MAX;
 use super::grid_access::ObjectAccess;
 use super::http::{HttpState, resource_bytes};
+use super::memory_footprint::HANDLES_MAX;
 use super::memory_limiter::MemoryLimiter;
 use super::stdio::{GuestOutput, guest_logger};
 use crate::fairness::Share;

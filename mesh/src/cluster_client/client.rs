@@ -15,10 +15,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::catalog_refresh::CatalogRefresher;
+use super::host_selection::{Route, Target, route};
 use super::retry::{AttemptError, Idempotency, RetryDecision, RetryState, no_host};
-use super::routing::{Route, Target, route};
 use super::shared_class::SharedClass;
-use crate::directory::Directory;
+use crate::cluster_directory::Directory;
 use crate::mesh::Mesh;
 
 /// How often the client checks whether a host that does not respond has been replaced as the leader.

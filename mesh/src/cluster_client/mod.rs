@@ -1,16 +1,16 @@
 //! Sends operations to the host that can serve them, wherever it is, and retries where that is safe.
 //!
-//! [`client`] holds the loop: it builds the operation, asks [`routing`] for a host, sends, learns from the
+//! [`client`] holds the loop: it builds the operation, asks [`host_selection`] for a host, sends, learns from the
 //! response, and asks [`retry`] what follows a failure. [`catalog_refresh`] reads the catalog from a host if
 //! the own copy is too old.
 
 mod catalog_refresh;
 mod client;
+mod host_selection;
 mod retry;
-mod routing;
 mod shared_class;
 
 pub use client::{ClusterClient, ClusterRequest, RequestSender};
+pub use host_selection::Target;
 pub use retry::Idempotency;
-pub use routing::Target;
 pub use shared_class::SharedClass;

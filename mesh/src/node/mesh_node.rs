@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
-use crate::directory::Directory;
 use crate::error::MeshError;
 use crate::node::pending_calls::PendingCalls;
 use crate::operation_handler::OperationHandler;

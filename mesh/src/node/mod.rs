@@ -1,10 +1,10 @@
 //! This process as a node of the mesh: its calls to others, the requests that it serves, and the liveness of
 //! other nodes.
 
-pub(crate) mod cluster_log;
 pub(crate) mod directory_updates;
 mod failure_detector;
 pub(crate) mod mesh_node;
 mod peer_processes;
 mod pending_calls;
+pub(crate) mod reachability_logging;
 pub(crate) mod request_server;

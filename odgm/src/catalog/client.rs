@@ -28,7 +28,7 @@ use super::state::CatalogState;
 use crate::partition::problems::read_failed;
 use crate::peers::peer_client::PeerClient;
 use crate::raft::Group;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::{
     CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
     SplitLogCommand,

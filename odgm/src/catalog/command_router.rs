@@ -18,7 +18,7 @@ use super::shared_catalog::SharedCatalog;
 use crate::partition::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{Command, Group, LOG_VERSION, Reply};
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::{AuditEntry, CatalogChange, CatalogCommand};
 
 /// Time for a command, including retries.

@@ -13,7 +13,7 @@ mod canary;
 mod canary_tests;
 mod change_set;
 mod class_config;
-mod class_space;
+mod class_quota;
 mod class_suspension;
 mod classes;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::apply_command::apply_command;
 use super::audit::record_of;
 use super::change_set::CatalogReply;
-use super::class_space::make_space;
+use super::class_quota::make_space;
 use super::record_keys::CatalogWrite;
 use super::rollback;
 use super::state::CatalogState;

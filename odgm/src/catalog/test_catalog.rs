@@ -11,7 +11,7 @@ use oprc_types::wire::Deployed;
 
 use super::apply_command::apply_command;
 use super::change_set::{Accepted, CatalogReply};
-use super::class_space::make_space;
+use super::class_quota::make_space;
 use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::CatalogState;
 use crate::storage::records::{CatalogChange, CatalogCommand, CatalogItem, DeployRecord};

@@ -1,4 +1,4 @@
-//! Carries out the decisions of [`super::plan`] and [`super::membership_steps`] for the groups that this host
+//! Carries out the decisions of [`super::placement_plan`] and [`super::membership_steps`] for the groups that this host
 //! leads.
 //!
 //! Each group has one step in progress at a time. A failed step is repeated after a pause.
@@ -19,7 +19,7 @@ use super::membership_steps::{
     DesiredState, MembershipStep, ObservedState, RecordedMembers, next_step,
 };
 use super::node_liveness::NodeLiveness;
-use super::plan::{PlanConfig, plan};
+use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::CATALOG_GROUP;
 use crate::placement::catalog_members;
 use crate::storage::records::{CatalogCommand, MembersReport};

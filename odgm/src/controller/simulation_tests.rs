@@ -15,7 +15,7 @@ use super::membership_steps::{
     DesiredState, MembershipStep, ObservedState, RecordedMembers, next_step,
 };
 use super::node_liveness::NodeLiveness;
-use super::plan::{PlanConfig, plan};
+use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::test_catalog::TestCatalog;
 use crate::placement::catalog_members;
 use crate::raft::Members;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::id::NodeId;
 
-use crate::load::ProcessorLoad;
+use crate::load_statistics::ProcessorLoad;
 use crate::storage::records::SplitLogCommand;
 
 /// The version of log entries that has splits by load; see [`crate::raft::LOG_VERSION`].

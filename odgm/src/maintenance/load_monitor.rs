@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::automatic_split::{ClusterLoad, choose_split};
 use crate::catalog::client::Catalog;
-use crate::load::{ProcessorMonitor, SAMPLE_INTERVAL};
+use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::RaftRpc;
 use crate::storage::records::CatalogCommand;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use oprc_types::catalog::PartitionInfo;
 
 use super::*;
-use crate::load::ProcessorLoad;
+use crate::load_statistics::ProcessorLoad;
 use crate::maintenance::verification_tests::{Cluster, until};
 use crate::raft::LOG_VERSION;
 

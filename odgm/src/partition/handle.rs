@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use tokio::sync::{SemaphorePermit, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::batch_proposer::QueuedCommit;
 use super::commit_work::CommitWork;
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
@@ -17,13 +18,12 @@ use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{
     majority_is_full, no_quorum, not_leader, read_failed, stopped_while_pending,
 };
-use super::proposer::QueuedCommit;
 use super::work_shares::ClosedShare;
 use crate::commit::{Commit, CommitReply};
 use crate::error::OdgmError;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
 use crate::state_machine::ObjectWrite;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
 use crate::storage::{EventFilter, EventWaiter, GroupState, QueryReader, Reader};
 

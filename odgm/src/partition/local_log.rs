@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::batch_proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
 use super::pending_entries::CommitCaller;
-use super::proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
 use super::work_shares::{QueuedWork, WorkShares};
 use crate::catalog::SharedCatalog;
 use crate::raft::Group;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
 
 /// A running log.

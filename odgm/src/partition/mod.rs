@@ -1,10 +1,11 @@
 //! Partitions as the rest of the host uses them: [`handle::Partition`] accepts commits and reads.
 //!
-//! A commit waits in the [`proposer`], which combines waiting commits into Raft entries. [`pending_entries`]
+//! A commit waits in the [`batch_proposer`], which combines waiting commits into Raft entries. [`pending_entries`]
 //! replies to callers whose entry gets no majority. [`local_partitions`] starts and stops partitions as the
 //! catalog demands.
 
 mod async_invocations;
+mod batch_proposer;
 mod commit_work;
 pub(crate) mod group_command;
 pub(crate) mod handle;
@@ -16,5 +17,4 @@ mod messages;
 mod outcomes;
 mod pending_entries;
 pub(crate) mod problems;
-mod proposer;
 mod work_shares;

@@ -4,7 +4,7 @@
 use oprc_types::error::{Code, Execution, Problem};
 
 use crate::raft::{ProposalError, ReadError};
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 
 /// The entry was not committed, as far as Raft knows.
 pub(crate) fn proposal_failed(error: ProposalError, poison: &Poison) -> Problem {

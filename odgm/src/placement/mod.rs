@@ -8,8 +8,8 @@
 
 mod assignment;
 mod catalog_members;
-mod leaders;
 mod partition_placement;
+mod preferred_leaders;
 mod rebalance;
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oprc_types::catalog::Node;
 
 use super::assignment::{Assignment, Freedom, PartitionPlacement};
-use super::{leaders, rebalance};
+use super::{preferred_leaders, rebalance};
 
 /// Returns the new hosts of each partition whose placement should change, by group. The first host should lead.
 pub(crate) fn place_partitions(
@@ -16,7 +16,7 @@ pub(crate) fn place_partitions(
     assignment.repair();
     assignment.spread_over_zones();
     rebalance::balance_replicas(&mut assignment);
-    let leaders = leaders::choose_leaders(&assignment);
+    let leaders = preferred_leaders::choose_leaders(&assignment);
     let mut changes = BTreeMap::new();
     for ((partition, hosts), leader) in partitions.iter().zip(&assignment.replicas).zip(leaders) {
         let placement = leader_first(&partition.nodes, hosts, leader);

@@ -25,7 +25,7 @@ use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
 use super::types::{Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::{CatalogChange, SharedEntry, VerificationRecord, VerifyReplicas};
 use crate::storage::{AuditShares, GroupState, PartitionStates};
 

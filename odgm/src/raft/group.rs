@@ -16,17 +16,17 @@ use oprc_types::wire::ReplicaStatus;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::bounded_staleness::Staleness;
 use super::config::{LEASE_MS, QUORUM_LOST_MS, config};
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::first_election::{enable_elections_after, is_sole_voter};
 use super::group_context::GroupContext;
 use super::group_log::GroupLog;
 use super::hibernation::{AwakeGuard, Hibernation};
+use super::leader_lease;
 use super::leader_watch::LeaderWatch;
-use super::lease;
 use super::log_store::LogStore;
 use super::network::Network;
-use super::new_log;
 use super::peer_states::PeerStates;
 use super::quorum_contact::{QuorumContact, VoterRole};
 use super::replica_verifier::ReplicaVerifier;
@@ -34,11 +34,11 @@ use super::request_handler::RequestHandler;
 use super::rpc::RaftRpc;
 use super::shared_log::LogStates;
 use super::snapshot_receiver::SnapshotReceiver;
-use super::staleness::Staleness;
+use super::split_log_start;
 use super::types::{ReadError, TypeConfig};
 use crate::clock::PartitionClock;
 use crate::error::OdgmError;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::{GroupState, PartitionStates};
 
 /// How long a new replica waits for its leader before it counts as started without one.
@@ -97,7 +97,8 @@ impl Group {
         };
         let state = Arc::new(GroupState::open(&context.store.state, id)?);
         let is_new_log =
-            new_log::prepare(context.node, &context.store.log, &context.writer, &state).await?;
+            split_log_start::prepare(context.node, &context.store.log, &context.writer, &state)
+                .await?;
         let log = LogStore::open(&context.store.log, &context.writer, &poison, id)?;
         log.check(&state.applied()?)?;
         let applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
@@ -309,9 +310,9 @@ impl Group {
             // openraft transfers the leadership by itself when the leader leaves the group
             VoterRole::NonVoter => false,
             VoterRole::SoleVoter => true,
-            VoterRole::OneOfSeveral => {
-                acked.is_some_and(|acked| lease::holds(|| TypeConfig::now() - acked.into_inner()))
-            }
+            VoterRole::OneOfSeveral => acked.is_some_and(|acked| {
+                leader_lease::holds(|| TypeConfig::now() - acked.into_inner())
+            }),
         }
     }
 

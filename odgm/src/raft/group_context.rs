@@ -7,8 +7,8 @@ use tokio::sync::Notify;
 
 use super::rpc::RaftRpc;
 use crate::storage::Store;
+use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::LogWriter;
-use crate::storage::poison::Poison;
 
 /// What all groups of a host share.
 #[derive(Clone)]

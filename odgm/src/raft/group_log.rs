@@ -10,8 +10,8 @@ use super::log_sizes::LogSizes;
 use super::types::{LogId, RaftVote};
 use crate::error::{OdgmError, RECOVERY};
 use crate::storage::LogDb;
+use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::LogWriter;
-use crate::storage::poison::Poison;
 use crate::storage::records::{AppliedRecord, LogIdRecord};
 
 /// Why a log and a state do not match.

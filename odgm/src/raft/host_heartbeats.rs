@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::rpc_messages::Heartbeat;
 use crate::clock::HostClock;
-use crate::load::MachineLoads;
+use crate::load_statistics::MachineLoads;
 
 /// The heartbeats that this host sends and receives.
 pub(super) struct HostHeartbeats {

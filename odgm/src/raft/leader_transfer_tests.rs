@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::super::config::LEASE_MS;
 use super::*;
 use crate::catalog::SharedCatalog;
-use crate::drain::{LedGroup, drain};
+use crate::leadership_drain::{LedGroup, drain};
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_log::LocalLog;

@@ -13,8 +13,8 @@ use super::log_reader::LogReader;
 use super::types::{LogId, RaftEntry, RaftVote, TypeConfig};
 use crate::error::OdgmError;
 use crate::storage::LogDb;
+use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{LogOp, LogWriter};
-use crate::storage::poison::Poison;
 use crate::storage::records::{AppliedRecord, FORMAT, LogIdRecord, PurgedRecord};
 
 /// One group's log, as openraft uses it.

@@ -8,6 +8,7 @@ mod archive_pin;
 mod archived_entries;
 mod backup_objects;
 mod backup_piece;
+mod bounded_staleness;
 pub(crate) mod checkpoint;
 mod config;
 mod destroy_replica;
@@ -24,8 +25,9 @@ mod group_context;
 mod group_log;
 mod hibernation;
 mod host_heartbeats;
+mod leader_lease;
+mod leader_verification;
 mod leader_watch;
-mod lease;
 mod log_codec;
 #[cfg(test)]
 mod log_codec_tests;
@@ -35,7 +37,6 @@ mod log_sizes;
 mod log_store;
 mod membership;
 mod network;
-mod new_log;
 #[cfg(test)]
 mod openraft_suite_tests;
 mod partition_applier;
@@ -61,10 +62,9 @@ mod snapshot_sender;
 #[cfg(test)]
 mod snapshot_tests;
 mod sole_voter;
-mod staleness;
+mod split_log_start;
 mod state_checksum;
 mod types;
-mod verification;
 
 pub use self::backup_objects::{BackupObjects, ObjectPart};
 pub(crate) use self::destroy_replica::{

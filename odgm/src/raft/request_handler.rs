@@ -9,6 +9,7 @@ use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::Instant;
 
+use super::bounded_staleness::Staleness;
 use super::entry_applier::EntryApplier;
 use super::hibernation::Hibernation;
 use super::host_heartbeats::HostHeartbeats;
@@ -17,11 +18,10 @@ use super::rpc_messages::{
     Append, Appended, Ballot, Body, Chunk, DiskState, Nothing, Refused, Transfer,
 };
 use super::snapshot_receiver::SnapshotReceiver;
-use super::staleness::Staleness;
 use super::types::TypeConfig;
 use crate::catalog::CATALOG_GROUP;
 use crate::storage::GroupState;
-use crate::storage::poison::Poison;
+use crate::storage::failure_latch::Poison;
 use crate::storage::records::LogIdRecord;
 
 /// One replica, as other hosts see it.

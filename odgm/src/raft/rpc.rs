@@ -25,7 +25,7 @@ use super::rpc_client::{Destination, HELD_BACK, RpcClient};
 use super::rpc_messages::{Body, GroupMessage, Refused};
 use super::snapshot_sender::SnapshotSenders;
 use crate::clock::HostClock;
-use crate::load::MachineLoads;
+use crate::load_statistics::MachineLoads;
 
 /// The interval of the heartbeats between hosts.
 const HEARTBEAT: Duration = Duration::from_millis(250);

@@ -15,12 +15,10 @@ mod apply_outcome_tests;
 #[cfg(test)]
 mod apply_tests;
 #[cfg(test)]
-mod atomic_methods;
+mod atomic_methods_model;
 mod committed_state;
 mod entry_numbers;
 mod entry_state;
-#[cfg(test)]
-mod event_orders;
 pub(crate) mod events;
 pub(crate) mod holds;
 mod index_rows;
@@ -30,6 +28,8 @@ mod index_values;
 #[cfg(test)]
 mod linked_commits_tests;
 pub(crate) mod messaging;
+#[cfg(test)]
+mod model_checker;
 mod outcome_retention;
 mod state_write;
 #[cfg(test)]

@@ -24,7 +24,7 @@ use super::records::{AppliedRecord, FORMAT, GenerationRecord, LogPartitions, Num
 use super::state_db::{StateDb, scan_through, total_order};
 use super::state_key::StateKey;
 use crate::error::OdgmError;
-use crate::load::CommitRate;
+use crate::load_statistics::CommitRate;
 
 /// The state of one group, or of one partition with a shared log, on this host.
 pub(crate) struct GroupState {
@@ -44,7 +44,7 @@ pub(crate) struct GroupState {
     commit_rate: CommitRate,
     pub(super) holds: HoldIndex,
     pub(super) cached: CachedState,
-    /// See `verification.rs`.
+    /// See `verification_state.rs`.
     pub(super) quarantine: watch::Sender<Option<u64>>,
 }
 

@@ -5,7 +5,7 @@
 //! previous one (group commit).
 //!
 //! Operations of a group are written in the order in which they were queued. The queue is bounded by the
-//! number of entries that the groups have in flight (see [`crate::partition::proposer`]).
+//! number of entries that the groups have in flight (see [`crate::partition::batch_proposer`]).
 
 use std::io;
 use std::path::Path;
@@ -19,9 +19,9 @@ use parking_lot::{Condvar, Mutex};
 use rocksdb::WriteBatch;
 use tokio::sync::{Notify, oneshot};
 
+use super::failure_latch::Poison;
 use super::log_db::{LogDb, StoredEntry};
 use super::log_keys;
-use super::poison::Poison;
 use crate::error::OdgmError;
 
 /// One change of a group's log. Records are encoded.

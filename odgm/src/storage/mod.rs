@@ -22,6 +22,7 @@ mod event_log;
 #[cfg(test)]
 mod event_log_tests;
 mod event_notify;
+pub(crate) mod failure_latch;
 mod field_range;
 pub(crate) mod garbage_collector;
 mod group_state;
@@ -39,14 +40,13 @@ mod message_backlog_tests;
 mod message_notify;
 mod messages;
 mod object_cache;
+mod object_reader;
+#[cfg(test)]
+mod object_reader_tests;
 mod partition_states;
-pub(crate) mod poison;
 mod query;
 mod query_rows;
 mod queue_depths;
-mod reader;
-#[cfg(test)]
-mod reader_tests;
 pub(crate) mod records;
 mod rocksdb_options;
 mod state_db;
@@ -55,7 +55,7 @@ mod state_machine_io;
 mod store;
 mod stored_outcomes;
 mod timers;
-mod verification;
+mod verification_state;
 
 pub use self::async_invocations::PendingInvocation;
 pub(crate) use self::audit_shares::AuditShares;
@@ -71,10 +71,10 @@ pub(crate) use self::group_state::{FIRST_GENERATION, GroupState, StateView};
 pub use self::held_turns::HeldObject;
 pub(crate) use self::log_db::{LogDb, StoredEntry};
 pub use self::messages::{ReadyEntry, ReadyMessage};
+pub use self::object_reader::Reader;
 pub(crate) use self::partition_states::PartitionStates;
 pub use self::query::QueryReader;
 pub(crate) use self::queue_depths::QueueDepths;
-pub use self::reader::Reader;
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;
 pub use self::timers::NamedTimer;

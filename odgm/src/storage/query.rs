@@ -13,8 +13,8 @@ use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
 use super::database_snapshot::DatabaseSnapshot;
 use super::group_state::GroupState;
 use super::index_keys::meets_condition;
+use super::object_reader::Reader;
 use super::query_rows::RowMerge;
-use super::reader::Reader;
 use crate::commit::Head;
 use crate::error::OdgmError;
 

@@ -15,7 +15,7 @@ use rocksdb::{DB, DBRawIteratorWithThreadMode};
 use super::group_state::decode;
 use super::index_keys::{invert, matching_rows, push_field, row_key};
 use super::indexes::CLASS_INDEXES;
-use super::reader::Reader;
+use super::object_reader::Reader;
 use super::records::ClassIndexes;
 use super::state_db::total_order;
 use crate::commit::Head;

@@ -17,10 +17,10 @@ use rocksdb::{
 use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
+use super::failure_latch::Poison;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
 use super::object_cache::ObjectCache;
-use super::poison::Poison;
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use crate::error::OdgmError;
 

@@ -6,9 +6,9 @@ use oprc_types::id::NodeId;
 
 use super::data_dir::{DATABASES, DataDir};
 use super::disk_space::DiskSpace;
+use super::failure_latch::Poison;
 use super::log_db::LogDb;
 use super::partition_states::PartitionStates;
-use super::poison::Poison;
 use super::rocksdb_options::SharedOptions;
 use super::state_db::StateDb;
 use crate::config::OdgmConfig;

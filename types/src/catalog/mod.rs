@@ -7,7 +7,7 @@ mod class_access;
 mod class_config;
 mod class_use;
 mod deployment_limits;
-mod logs;
+mod partition_logs;
 mod redundancy;
 mod settings;
 mod supported_settings;
@@ -19,7 +19,7 @@ pub use class_config::{
     ConfigEntry, ConfigValue, EncryptedSecret, check_new_values, check_total, merge_config,
 };
 pub use deployment_limits::MissingScope;
-pub use logs::SHARED_LOGS_VERSION;
+pub use partition_logs::SHARED_LOGS_VERSION;
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, MissedRuns, OwnGrid, Schedule, SocketMethods,

@@ -4,13 +4,13 @@
 //! checks the IP address that DNS returned for the host. The owner of a name controls its addresses, so a
 //! name leads only to public addresses, unless the manifest allows a network too.
 
-mod address;
+mod ip_classification;
 mod network;
 mod origin;
 mod policy;
 mod scope;
 
-pub use address::is_public;
+pub use ip_classification::is_public;
 pub use network::Network;
 pub use origin::{Host, Origin, Scheme};
 pub use policy::{Destination, EgressPolicy};

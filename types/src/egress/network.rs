@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::address::canonical;
+use super::ip_classification::canonical;
 
 /// Shortest prefix of an IPv4 network. Shorter ones would allow large parts of the Internet.
 const BITS_V4_MIN: u8 = 8;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use super::address::canonical;
+use super::ip_classification::canonical;
 
 /// Longest DNS name.
 const NAME_BYTES_MAX: usize = 253;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::address::{canonical, is_cloud_metadata, is_public};
+use super::ip_classification::{canonical, is_cloud_metadata, is_public};
 use super::network::Network;
 use super::origin::{Host, Origin, Scheme, split_port};
 use crate::limits::{HTTP_NETWORKS_MAX, HTTP_ORIGINS_MAX};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::address::is_public;
+use super::ip_classification::is_public;
 use super::network::Network;
 use super::origin::{Host, HostPattern, Origin};
 use super::policy::LOCALHOST;

@@ -10,15 +10,15 @@ mod calls;
 mod class_config;
 mod classes;
 mod consistency;
+mod dead_letters;
 mod empty;
 mod envelope;
 mod events;
-mod grid;
+mod guest_logs;
 mod held_turns;
+mod host_to_host;
 mod http;
 mod invocations;
-mod logs;
-mod messages;
 mod nodes;
 mod objects;
 mod operations;
@@ -46,26 +46,26 @@ pub use classes::{
     Rollback,
 };
 pub use consistency::Consistency;
+pub use dead_letters::{
+    ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
+    ListDeadLetters,
+};
 pub use empty::Empty;
 pub use envelope::{Reply, Request, VERSION};
 pub use events::{
     Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, ReadEvents,
 };
-pub use grid::{
-    Deliver, Delivered, FounderPledge, Greeting, LeaveGroup, PeerOperation, PeerRequest,
-    PeerResponse, PeerResult, Propose, Proposed,
-};
+pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
 pub use held_turns::{
     ChangeHeldTurn, EffectState, HeldTurnAction, HeldTurnPage, HeldTurnState, HeldTurnStatus,
     ListHeldTurns, TurnEffect, TurnEffects,
 };
+pub use host_to_host::{
+    Deliver, Delivered, FounderPledge, Greeting, LeaveGroup, PeerOperation, PeerRequest,
+    PeerResponse, PeerResult, Propose, Proposed,
+};
 pub use http::{HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest};
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
-pub use logs::{LogLine, LogPage, LogStream, ReadLogs};
-pub use messages::{
-    ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
-    ListDeadLetters,
-};
 pub use nodes::{
     CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,
     ReplicaStatus, SetHost, SplitLog,

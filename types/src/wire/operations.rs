@@ -10,14 +10,14 @@ use super::classes::{
     Deployed, FetchComponent, PreviewDeployment, PutChunk, ReadChunk, RemoveClass, Revision,
     Rollback,
 };
+use super::dead_letters::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
-use super::grid::{PeerRequest, PeerResponse};
+use super::guest_logs::{LogPage, ReadLogs};
 use super::held_turns::{ChangeHeldTurn, HeldTurnPage, HeldTurnStatus, ListHeldTurns};
+use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece};
 use super::invocations::{Invocation, ReadInvocation, Submit};
-use super::logs::{LogPage, ReadLogs};
-use super::messages::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
 use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, SetHost, SplitLog};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,

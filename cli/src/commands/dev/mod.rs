@@ -24,7 +24,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::message;
 use crate::server::{self, Signals};
-use crate::settings;
+use crate::settings_file;
 
 /// Runs the command. `config` is the settings file, which also applies to the server.
 pub(crate) async fn run(args: DevArgs, config: Option<PathBuf>) -> Result<(), Failure> {
@@ -37,8 +37,11 @@ pub(crate) async fn run(args: DevArgs, config: Option<PathBuf>) -> Result<(), Fa
     }
     match free_address(&client.server).await {
         Some(listen) => {
-            let server = settings::up_args(listen, &dir.join(DEFAULT_DATA_DIR), config.as_deref())
-                .map_err(|error| Failure::operation("reading the settings of the server", error))?;
+            let server =
+                settings_file::up_args(listen, &dir.join(DEFAULT_DATA_DIR), config.as_deref())
+                    .map_err(|error| {
+                        Failure::operation("reading the settings of the server", error)
+                    })?;
             run_with_server(server, &dir, client).await
         }
         None => run_without_server(&dir, &client).await,

@@ -12,14 +12,14 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::prompt_line::{Call, CallTarget, PromptLine};
-use crate::address::Address;
 use crate::args::{ClientArgs, Format, InvokeArgs, LogsArgs};
+use crate::class_suggestion;
 use crate::client::Client;
-use crate::commands::methods::Methods;
+use crate::commands::method_table::Methods;
 use crate::commands::{invoke, logs};
-use crate::diagnosis;
 use crate::failure::Failure;
 use crate::message;
+use crate::object_address::Address;
 use crate::output;
 use crate::standard_input;
 
@@ -68,7 +68,7 @@ pub(super) async fn run(
             Some(Err(error)) => Err(Failure::Usage(error.to_string())),
         };
         if let Err(failure) = result {
-            diagnosis::explain(failure, client)
+            class_suggestion::explain(failure, client)
                 .await
                 .print(client.output == Format::Json);
         }

@@ -11,10 +11,10 @@ use serde_json::{Map, Value};
 
 use super::record::is_supported;
 use crate::handlers::classes::hex;
-use crate::handlers::listing::Listing;
+use crate::handlers::page_json::Listing;
 use crate::http::api_error::ApiError;
 use crate::http::request::page_token::ListingKind;
-use crate::http::request::query::{Page, Query};
+use crate::http::request::query_params::{Page, Query};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, json};
 

@@ -7,7 +7,7 @@ use oprc_types::wire::{Answer, LogPage, Op, ReadLogs};
 use tokio::time::Instant;
 
 use crate::http::api_error::ApiError;
-use crate::http::request::query::Query;
+use crate::http::request::query_params::Query;
 use crate::shared_state::GatewayState;
 
 /// The selected lines.

@@ -19,8 +19,8 @@ use crate::auth::Permission;
 use crate::event_stream::{SubscriptionRequest, subscribe};
 use crate::handlers::invoke::guest_headers;
 use crate::http::api_error::ApiError;
-use crate::http::cross_site;
-use crate::http::request::query::Query;
+use crate::http::csrf_protection;
+use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, empty};
 use crate::http::upgraded_sessions::{UpgradedSession, UpgradedSessions};
@@ -92,7 +92,7 @@ struct Handshake {
 
 impl Handshake {
     async fn read(context: &RequestContext<'_>) -> Result<Self, ApiError> {
-        cross_site::check_web_socket(&context.state.config, context.parts)?;
+        csrf_protection::check_web_socket(&context.state.config, context.parts)?;
         Query::parse(context.query(), &[])?;
         let mut parts = context.parts.clone();
         let upgrade =

@@ -10,4 +10,4 @@ pub(crate) mod min_data_rate;
 pub(crate) mod multipart;
 pub(crate) mod page_token;
 pub(crate) mod path_params;
-pub(crate) mod query;
+pub(crate) mod query_params;

@@ -7,7 +7,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::Invoke;
 
-use crate::components::registry::LoadedClass;
+use crate::components::class_registry::LoadedClass;
 use crate::turn::commit::LinkedTurn;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;

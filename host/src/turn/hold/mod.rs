@@ -6,7 +6,7 @@
 //! same inputs. Its calls have the same ids, so the callees' stored outcomes answer them.
 //!
 //! A turn that cannot be finished is given up ([`given_up_turn`]), or waits for an operator, if its class wants that
-//! ([`operator`]). A turn that is given up leaves a [`dead_letter`] with its effects ([`held_effects`]).
+//! ([`operator_actions`]). A turn that is given up leaves a [`dead_letter`] with its effects ([`held_effects`]).
 //!
 //! Two turns may each wait for the other's object. [`deadlock_prevention`] decides which of them gives way. It then waits
 //! for the [`busy_object`], which its leader may reserve ([`reservation`]).
@@ -14,12 +14,12 @@
 pub(super) mod busy_object;
 pub(super) mod dead_letter;
 pub(super) mod deadlock_prevention;
-pub(crate) mod durability;
 mod given_up_turn;
 pub(super) mod held_call;
 pub(super) mod held_effects;
 pub(crate) mod hold_context;
-pub(crate) mod operator;
+pub(crate) mod lazy_hold;
+pub(crate) mod operator_actions;
 pub(crate) mod recovery;
 pub(crate) mod reservation;
 pub(crate) mod turn_hold;

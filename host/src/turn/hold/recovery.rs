@@ -16,12 +16,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::durability::TurnDurability;
 use super::given_up_turn::{give_up, location};
 use super::held_call::HeldCall;
+use super::lazy_hold::TurnDurability;
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
-use crate::components::registry::LoadedClass;
+use crate::components::class_registry::LoadedClass;
 use crate::fairness::FairPool;
 use crate::journal::{EffectList, Journal};
 use crate::turn::atomic::recovery::finish as finish_transaction;

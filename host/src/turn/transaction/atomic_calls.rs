@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, request};
 use super::remote_objects::ObjectClient;
-use crate::turn::atomic::scope::TransactionScope;
+use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::wasm::{CallOutcome, Callee};
 
 /// Makes a call within the transaction.

@@ -21,7 +21,7 @@ use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, send};
 use super::remote_objects::ObjectClient;
 use super::{atomic_calls, durable_calls};
 use crate::journal::Journal;
-use crate::turn::atomic::scope::TransactionScope;
+use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
 use crate::wasm::{

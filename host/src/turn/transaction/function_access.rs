@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::external_access::ExternalAccess;
 use super::external_effects::ExternalEffects;
 use super::remote_objects::ObjectClient;
-use crate::turn::atomic::scope::TransactionScope;
+use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, ObjectAccess, OutgoingContext,
     RemoteObjects,

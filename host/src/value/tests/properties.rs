@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use wasmtime::component::Val;
 
 use super::{from_json, option};
-use crate::value::encode::encode;
 use crate::value::json_reader::{JsonReader, ValueKind, is_json};
 use crate::value::path::ValuePath;
+use crate::value::wit_to_json::encode;
 use crate::value::wit_types::WitType;
 
 /// A type and a value of it.

@@ -4,8 +4,8 @@ use wasmtime::component::Val;
 
 use super::{assert_rejected, assert_round_trip, from_json};
 use crate::value::WitType;
-use crate::value::encode::encode;
 use crate::value::path::ValuePath;
+use crate::value::wit_to_json::encode;
 
 #[test]
 fn integer_out_of_range_is_rejected() {

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use wasmtime::Engine;
 
 use super::config::CompileLimits;
-use crate::wasm::engine;
+use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
-use crate::wasm::footprint::Footprint;
+use crate::wasm::memory_footprint::Footprint;
 
 /// The first argument of a compiler process. The second one is the [`CompileRequest`] in JSON.
 pub(super) const COMMAND: &str = "compile-component";
@@ -36,7 +36,7 @@ pub(super) struct CompileRequest {
     /// For operators who list the processes.
     pub(super) digest: String,
     pub(super) component_bytes: usize,
-    /// The code version of the host's engine; see [`engine::code_version`].
+    /// The code version of the host's engine; see [`engine_config::code_version`].
     pub(super) code_version: String,
     pub(super) limits: CompileLimits,
 }
@@ -88,9 +88,9 @@ fn compile(request: &str) -> Result<Vec<u8>, CommandError> {
         .read_exact(&mut component)
         .map_err(CommandError::failed)?;
     end_with_standard_input().map_err(CommandError::failed)?;
-    let engine = engine::new_compiler_engine(component.len())
+    let engine = engine_config::new_compiler_engine(component.len())
         .map_err(|error| CommandError::Failed(error_chain(&error)))?;
-    if engine::code_version(&engine) != request.code_version {
+    if engine_config::code_version(&engine) != request.code_version {
         let reason = "the program of this host was replaced by another version: restart the host";
         return Err(CommandError::failed(reason));
     }
@@ -172,10 +172,13 @@ mod tests {
 
     #[test]
     fn code_of_the_compiler_runs_in_the_engine_of_the_host() {
-        let host = engine::new_engine(8).unwrap();
+        let host = engine_config::new_engine(8).unwrap();
         let component = wat::parse_str("(component (core module (func (export \"f\"))))").unwrap();
-        let compiler = engine::new_compiler_engine(component.len()).unwrap();
-        assert_eq!(engine::code_version(&host), engine::code_version(&compiler));
+        let compiler = engine_config::new_compiler_engine(component.len()).unwrap();
+        assert_eq!(
+            engine_config::code_version(&host),
+            engine_config::code_version(&compiler)
+        );
         let output = machine_code(&compiler, &component).unwrap();
         let footprint = Footprint::from_end(&output).unwrap();
         let dir = tempfile::tempdir().unwrap();

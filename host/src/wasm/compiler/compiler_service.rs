@@ -18,18 +18,18 @@ use wasmtime::Engine;
 
 use super::compile_component::{CompileRequest, machine_code};
 use super::compile_error::{CompileError, GiveUpReason};
+use super::concurrency_limit::Lanes;
 use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, code_bytes_max};
+use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
-use super::lanes::Lanes;
 use super::process;
-use super::refusals::Refusals;
 use crate::fairness::FairPool;
 use crate::wasm::compiled_cache::{CompiledCache, CompiledCode};
 use crate::wasm::component_interface::check_header;
 use crate::wasm::component_store::ComponentStore;
-use crate::wasm::engine;
+use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
-use crate::wasm::footprint::Footprint;
+use crate::wasm::memory_footprint::Footprint;
 use crate::wasm::total_memory::machine_bytes;
 
 /// Components that are being compiled or wait for it; half of them can be of one class. The host rejects further ones with
@@ -77,7 +77,7 @@ impl Compiler {
     pub(in crate::wasm) fn new(config: &CompilerConfig, parts: CompilerParts) -> Self {
         let machine_mib = machine_bytes().map_or(u64::MAX, |bytes| bytes as u64 / (1024 * 1024));
         let memory_mib = config.memory_mib.min(machine_mib / MACHINE_DIVISOR);
-        let refusals = Refusals::open(parts.refusals, engine::code_version(&parts.engine));
+        let refusals = Refusals::open(parts.refusals, engine_config::code_version(&parts.engine));
         Self(Arc::new(Shared {
             config: CompilerConfig {
                 memory_mib,
@@ -237,13 +237,13 @@ impl Shared {
                 let request = CompileRequest {
                     digest: digest.to_string(),
                     component_bytes: component.len(),
-                    code_version: engine::code_version(&self.engine),
+                    code_version: engine_config::code_version(&self.engine),
                     limits,
                 };
                 process::compile(program, args, &request, component).await
             }
             CompilerProgram::ThisProcess => {
-                let engine = engine::new_compiler_engine(component.len())
+                let engine = engine_config::new_compiler_engine(component.len())
                     .map_err(|error| Problem::new(Code::Internal, error_chain(&error)))?;
                 let code = blocking(move || machine_code(&engine, &component)).await?;
                 code.map_err(|reason| does_not_compile(&reason).into())

@@ -7,11 +7,11 @@
 mod compile_component;
 mod compile_error;
 mod compiler_service;
+mod concurrency_limit;
 mod config;
+mod failure_cache;
 mod invalid_component;
-mod lanes;
 mod process;
-mod refusals;
 
 pub use compile_component::run_as_compiler;
 #[cfg(test)]

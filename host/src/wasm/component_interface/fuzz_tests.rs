@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 
 use super::*;
-use crate::wasm::engine::new_compiler_engine;
+use crate::wasm::engine_config::new_compiler_engine;
 
 static ENGINE: LazyLock<Engine> = LazyLock::new(|| new_compiler_engine(COMPONENT.len()).unwrap());
 

@@ -26,7 +26,7 @@ use crate::value::too_large;
 use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::component::{LoadedComponent, subject, unbox};
-use crate::wasm::execution_time;
+use crate::wasm::cpu_time_and_deadline;
 use crate::wasm::grid_access::ObjectAccess;
 use crate::wasm::instance_run::{InstanceRun, check_request, payload_bytes_max};
 use crate::wasm::store_data::StoreData;
@@ -139,7 +139,8 @@ impl LoadedComponent {
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
         let bytes_max = payload_bytes_max(&call);
         let work = self.handle(&mut run.store, handler, request, bytes_max);
-        let response = execution_time::run(pin!(work), &run.execution_time, run.deadline).await;
+        let response =
+            cpu_time_and_deadline::run(pin!(work), &run.execution_time, run.deadline).await;
         run.end(response)
     }
 

@@ -9,7 +9,7 @@ use oprc_types::limits::MIB;
 
 use super::{CallContext, CallOutput, Fixture, call_error, class, json, run};
 use crate::wasm::LoadedComponent;
-use crate::wasm::footprint::HANDLES_MAX;
+use crate::wasm::memory_footprint::HANDLES_MAX;
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
 fn component(items: &str, instances: usize) -> String {
@@ -187,7 +187,7 @@ async fn class_with_the_largest_turns_leaves_room_for_others() {
 
 #[test]
 fn pool_has_the_most_core_instances_for_each_place() {
-    let engine = crate::wasm::engine::new_engine(2).unwrap();
+    let engine = crate::wasm::engine_config::new_engine(2).unwrap();
     let component = wat::parse_str(component("", 128)).unwrap();
     let component = wasmtime::component::Component::new(&engine, component).unwrap();
     let linker = wasmtime::component::Linker::new(&engine);

@@ -12,10 +12,10 @@
 mod fence;
 mod held_turns;
 #[cfg(test)]
+mod interleaving_tests;
+#[cfg(test)]
 mod model;
 mod records;
-#[cfg(test)]
-mod schedule_tests;
 #[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]

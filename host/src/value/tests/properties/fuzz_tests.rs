@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 
 use super::{is_finite, typed_values};
-use crate::value::encode::encode;
 use crate::value::path::ValuePath;
 use crate::value::tests::from_json;
+use crate::value::wit_to_json::encode;
 
 proptest! {
     #[test]

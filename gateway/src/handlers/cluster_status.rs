@@ -1,0 +1,410 @@
+//! `GET /cluster`: the hosts, grids, logs and partitions, with the leader and the lag of each replica. The catalog
+//! contains the intended state. The hosts report the actual state; a host that does not respond in time is
+//! shown as unknown.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use futures::future::join_all;
+use hyper::StatusCode;
+use oprc_types::catalog::{CatalogView, Grid, Node, NodeState, Redundancy};
+use oprc_types::id::NodeId;
+use oprc_types::wire::{Answer, Empty, NodeStatus, Op, ReplicaStatus};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::handlers::replica_verification::VerificationDocument;
+use crate::http::api_error::ApiError;
+use crate::http::request::query_params::Query;
+use crate::http::request_context::RequestContext;
+use crate::http::response::{ApiResponse, json};
+
+/// The Raft group of the catalog.
+const CATALOG_GROUP: u64 = 0;
+/// Timeout for the status of a host.
+const STATUS_MS: u64 = 1_000;
+
+/// The state of the cluster.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Cluster")]
+pub(crate) struct ClusterDocument {
+    /// A random id, chosen when the cluster was created; null until then.
+    id: Option<String>,
+    /// The revision of the catalog at this gateway.
+    revision: u64,
+    nodes: Vec<NodeDocument>,
+    grids: Vec<GridDocument>,
+    /// The Raft group that stores the catalog.
+    catalog: GroupDocument,
+    logs: Vec<LogDocument>,
+    partitions: Vec<PartitionDocument>,
+    /// Further hosts that can be lost, whichever they are, so that all partitions still accept writes.
+    spare_hosts: usize,
+    /// Partitions that accept no writes or lose data if one more host is lost, or already now.
+    warnings: Vec<String>,
+    /// Read-only classes and quarantined methods, each with the command that ends this.
+    suspended: Vec<String>,
+}
+
+/// A host.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "Node")]
+struct NodeDocument {
+    id: String,
+    zone: String,
+    /// - `alive`
+    /// - `draining`: alive, but its partitions move to other hosts
+    /// - `lost`: does not respond
+    /// - `down`: lost for so long that other hosts take over its replicas
+    /// - `stopping`: hands over its leaderships before it stops
+    /// - `failed`: responds, but no longer serves after an error of its disk
+    #[schemars(extend("enum" = ["alive", "draining", "lost", "down", "stopping", "failed"]))]
+    state: &'static str,
+    /// The number of partitions that it leads; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "usize")]
+    leads: Option<usize>,
+    /// The number of its replicas; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "usize")]
+    holds: Option<usize>,
+    /// Processor time that all processes of its machine have used in the last minute, in percent; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u32")]
+    processor_percent: Option<u32>,
+    /// The newest version of log entries that its build knows. Builds with the same number understand each other.
+    log_version: u32,
+    /// Why the host failed, why it leads nothing, or why it accepts only deletions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    reason: Option<String>,
+    /// Counters since the host's start; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "NodeCounters")]
+    work: Option<NodeCounters>,
+}
+
+/// Counters of a host's log. Commits that arrive at the same time share entries and synced writes.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+struct NodeCounters {
+    /// Committed turns.
+    commits: u64,
+    /// Synced writes of the log.
+    fsyncs: u64,
+    /// Raft entries in these writes.
+    entries: u64,
+    /// Bytes in these writes.
+    bytes: u64,
+}
+
+/// A grid.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "Grid")]
+struct GridDocument {
+    name: String,
+    /// The number of partitions.
+    partitions: usize,
+    /// The number of replicas of each partition.
+    replicas: u32,
+}
+
+/// A log, which orders the commits of one or more partitions.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "Log")]
+struct LogDocument {
+    /// The number of its Raft group.
+    group: u64,
+    /// The grid of its partitions.
+    grid: String,
+    /// The indexes of its partitions in the grid.
+    partitions: Vec<usize>,
+    /// The host of the leader; null if unknown.
+    leader: Option<String>,
+    /// The commits of the last minute.
+    commits_per_minute: u64,
+}
+
+/// A partition of a grid.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "Partition")]
+struct PartitionDocument {
+    /// The grid's name.
+    grid: String,
+    /// The index in the grid, from 0.
+    #[serde(rename = "partition")]
+    index: usize,
+    /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
+    group: u64,
+    /// The Raft group of the log that it moves to; absent unless its log is being split.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u64")]
+    next_group: Option<u64>,
+    #[serde(flatten)]
+    status: GroupDocument,
+}
+
+/// The state of a Raft group.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "Group")]
+struct GroupDocument {
+    /// The host of the leader; null if unknown.
+    leader: Option<String>,
+    /// The leader's term; null if unknown.
+    term: Option<u64>,
+    /// The index of the last log entry that the leader applied; null if unknown.
+    applied: Option<u64>,
+    /// The last verification of the replicas; absent if there was none, or if the leader is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "VerificationDocument")]
+    verification: Option<VerificationDocument>,
+    replicas: Vec<ReplicaDocument>,
+}
+
+/// A replica of a Raft group.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "Replica")]
+struct ReplicaDocument {
+    /// The host.
+    node: String,
+    /// The number of the leader's log entries that this replica has not applied; null if unknown.
+    lag: Option<u64>,
+    /// Why the replica has halted; absent if it runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    halted: Option<String>,
+    /// True while the replica is rebuilt, because its state differed from the others; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    quarantined: bool,
+}
+
+/// `GET /cluster`.
+pub(crate) async fn read(context: &RequestContext<'_>) -> Result<ApiResponse, ApiError> {
+    Query::parse(context.query(), &[])?;
+    let mesh = &context.state.mesh;
+    let alive = context.state.live_hosts();
+    let deadline = context
+        .deadline
+        .at
+        .min(Instant::now() + Duration::from_millis(STATUS_MS));
+    let requests = alive.iter().map(|&node| async move {
+        match mesh.call(node, Op::ReadStatus(Empty {}), deadline).await {
+            Ok(Answer::Status(status)) => Some((node, status)),
+            Ok(_) | Err(_) => None,
+        }
+    });
+    let reported: HashMap<NodeId, NodeStatus> =
+        join_all(requests).await.into_iter().flatten().collect();
+    let known_leader = |group| mesh.directory().leader(group);
+    let is_alive = |node| alive.contains(&node);
+    Ok(json(
+        StatusCode::OK,
+        &cluster_document(&context.state.catalog(), is_alive, &reported, known_leader),
+    )?)
+}
+
+/// Combines the catalog with the status that hosts `reported`.
+fn cluster_document(
+    view: &CatalogView,
+    is_alive: impl Fn(NodeId) -> bool,
+    reported: &HashMap<NodeId, NodeStatus>,
+    known_leader: impl Fn(u64) -> Option<NodeId>,
+) -> ClusterDocument {
+    let mut partitions = Vec::new();
+    for grid in &view.grids {
+        for (index, info) in grid.partitions.iter().enumerate() {
+            let replica = |node| {
+                reported
+                    .get(&node)?
+                    .replicas
+                    .iter()
+                    .find(|replica| replica.group == info.group)
+            };
+            let hosts = info.replica_hosts();
+            let log = info.log_number();
+            let status = group_document(log, hosts, replica, reported, known_leader(info.group));
+            let next_group = Some(info.next_log).filter(|log| *log != 0);
+            partitions.push(PartitionDocument {
+                grid: grid.name.clone(),
+                index,
+                group: log,
+                next_group,
+                status,
+            });
+        }
+    }
+    let catalog = group_document(
+        CATALOG_GROUP,
+        view.nodes
+            .iter()
+            .map(|node| NodeId(node.id))
+            .filter(|node| reported.contains_key(node)),
+        |node| reported.get(&node)?.catalog.as_ref(),
+        reported,
+        known_leader(CATALOG_GROUP),
+    );
+    // the catalog keeps removed hosts only to reject them if they return
+    let nodes = view
+        .nodes
+        .iter()
+        .filter(|node| node.state() != NodeState::Removed);
+    let redundancy = Redundancy::of(view, &is_alive);
+    ClusterDocument {
+        id: view
+            .founding
+            .map(|founding| format!("{:016x}", founding.cluster)),
+        revision: view.revision,
+        nodes: nodes
+            .map(|node| {
+                let id = NodeId(node.id);
+                node_document(node, is_alive(id), reported.get(&id))
+            })
+            .collect(),
+        grids: view.grids.iter().map(grid_document).collect(),
+        catalog,
+        logs: log_documents(view, &partitions, reported),
+        partitions,
+        spare_hosts: redundancy.spare_hosts,
+        warnings: redundancy.warnings(),
+        suspended: view.suspension_warnings(),
+    }
+}
+
+/// The logs by number. `partitions` are those of all grids.
+fn log_documents(
+    view: &CatalogView,
+    partitions: &[PartitionDocument],
+    reported: &HashMap<NodeId, NodeStatus>,
+) -> Vec<LogDocument> {
+    let replicas = reported.iter().flat_map(|(node, status)| {
+        status
+            .replicas
+            .iter()
+            .filter(|replica| replica.leader == node.0)
+    });
+    let commits: HashMap<u64, u64> = replicas
+        .map(|replica| (replica.group, replica.commits_per_minute))
+        .collect();
+    let mut logs: BTreeMap<u64, LogDocument> = BTreeMap::new();
+    for (info, partition) in view.partitions().zip(partitions) {
+        let log = logs.entry(partition.group).or_insert_with(|| LogDocument {
+            group: partition.group,
+            grid: partition.grid.clone(),
+            partitions: Vec::new(),
+            leader: partition.status.leader.clone(),
+            commits_per_minute: 0,
+        });
+        log.partitions.push(partition.index);
+        log.commits_per_minute += commits.get(&info.group).copied().unwrap_or(0);
+    }
+    logs.into_values().collect()
+}
+
+fn grid_document(grid: &Grid) -> GridDocument {
+    GridDocument {
+        name: grid.name.clone(),
+        partitions: grid.partitions.len(),
+        replicas: grid.replicas,
+    }
+}
+
+fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> NodeDocument {
+    let failure = status
+        .map(|status| status.poisoned_by.clone())
+        .filter(|reason| !reason.is_empty());
+    let state = match (&failure, node.state(), is_alive) {
+        (Some(_), ..) => "failed",
+        (None, NodeState::Down, _) => "down",
+        (None, _, false) => "lost",
+        (None, _, true) if status.is_some_and(|status| status.draining) => "stopping",
+        (None, NodeState::Draining, true) => "draining",
+        (None, _, true) => "alive",
+    };
+    let leads = status.map(|status| {
+        status
+            .replicas
+            .iter()
+            .filter(|replica| replica.leader == node.id)
+            .count()
+    });
+    let work = status.map(|status| NodeCounters {
+        commits: status.commits,
+        fsyncs: status.log_fsyncs,
+        entries: status.log_entries,
+        bytes: status.log_bytes,
+    });
+    NodeDocument {
+        id: NodeId(node.id).to_string(),
+        zone: node.zone.clone(),
+        state,
+        leads,
+        holds: status.map(|status| status.replicas.len()),
+        processor_percent: status.and_then(|status| status.processor_percent),
+        log_version: node.log_version,
+        reason: failure.or_else(|| wrong_clock(status?)).or_else(|| {
+            Some(status?.disk_shortage.clone()).filter(|shortage| !shortage.is_empty())
+        }),
+        work,
+    }
+}
+
+/// The reason why a host with a wrong clock leads nothing.
+fn wrong_clock(status: &NodeStatus) -> Option<String> {
+    let ahead_ms = status.clock_wrong_by_ms;
+    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let seconds = (ahead_ms.unsigned_abs() + 500) / 1_000;
+    (ahead_ms != 0)
+        .then(|| format!("its clock is {seconds} s {side} the others, so it leads nothing"))
+}
+
+/// The state of the group with replicas on `hosts`. `replica` returns the status that a host reported of its replica.
+fn group_document<'s>(
+    group: u64,
+    hosts: impl Iterator<Item = NodeId>,
+    replica: impl Fn(NodeId) -> Option<&'s ReplicaStatus>,
+    reported: &HashMap<NodeId, NodeStatus>,
+    known_leader: Option<NodeId>,
+) -> GroupDocument {
+    let hosts: Vec<NodeId> = hosts.collect();
+    // a former leader may not know its successor yet: the highest term is right
+    let leading = hosts
+        .iter()
+        .filter_map(|&node| {
+            replica(node)
+                .filter(|status| status.leader == node.0)
+                .map(|status| (node, status))
+        })
+        .max_by_key(|(_, status)| status.term);
+    let leader = leading.map(|(node, _)| node).or(known_leader);
+    let last = leading.map(|(_, status)| status.last_index);
+    let lag = |node| Some(last?.saturating_sub(replica(node)?.applied_index));
+    let replica_document = |&node: &NodeId| {
+        let status = reported.get(&node);
+        let mut halted = status.into_iter().flat_map(|status| &status.halted);
+        let mut quarantined = status.into_iter().flat_map(|status| &status.quarantined);
+        ReplicaDocument {
+            node: node.to_string(),
+            lag: lag(node),
+            halted: halted
+                .find(|halted| halted.group == group)
+                .map(|halted| halted.reason.clone()),
+            quarantined: quarantined.any(|replica| replica.group == group),
+        }
+    };
+    // A former leader may still report an older one.
+    let verifications = reported.values().flat_map(|status| &status.verifications);
+    let verification = verifications
+        .filter(|last| last.group == group)
+        .max_by_key(|last| last.index);
+    GroupDocument {
+        leader: leader.map(|node| node.to_string()),
+        term: leading.map(|(_, status)| status.term),
+        applied: leading.map(|(_, status)| status.applied_index),
+        verification: verification.map(VerificationDocument::from),
+        replicas: hosts.iter().map(replica_document).collect(),
+    }
+}
+
+#[cfg(test)]
+#[path = "cluster_status_tests.rs"]
+mod tests;

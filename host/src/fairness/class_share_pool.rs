@@ -1,0 +1,248 @@
+//! A pool of places or bytes that classes share.
+//!
+//! A class may take a unit while it holds fewer than are free (dynamic thresholds: Choudhury and Hahne, IEEE/ACM Transactions on
+//! Networking 6, 1998). One class alone gets half of all, two get a third each, and the last unit goes to a class without any.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::limits::CALL_DEPTH;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// Levels of nested calls.
+const LEVELS: usize = CALL_DEPTH.cap as usize;
+
+/// Units that classes share. Clones share them too.
+#[derive(Debug, Clone)]
+pub(crate) struct FairPool(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    size: PoolSize,
+    usage: Mutex<Usage>,
+    /// Notified when units were returned.
+    returned: Notify,
+    /// A lock for each class that waits. It lets the requests of the class take units in the order of their arrival.
+    queues: Mutex<HashMap<ClassName, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// The size of a pool, and what one class may use of it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PoolSize {
+    /// The units that classes share.
+    pub(crate) shared: usize,
+    /// How many times the free units a class may hold: 1 allows one class alone half of all, and 3 allows it three quarters.
+    pub(crate) factor: usize,
+    /// Further units for nested calls whose class has its share. A call with more waiting callers may use more of them, so that
+    /// the deepest one always gets some, and its callers go on. Without them, callers could wait for each other's units.
+    pub(crate) nested: usize,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    shared: usize,
+    nested: usize,
+    /// The shared units that each class holds.
+    by_class: HashMap<ClassName, usize>,
+}
+
+/// The units in use and their limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PoolUsage {
+    pub(crate) in_use: usize,
+    pub(crate) max: usize,
+}
+
+/// The units that a task holds for a class. Dropping it returns them.
+#[derive(Debug)]
+pub(crate) struct Share {
+    pool: FairPool,
+    class: ClassName,
+    /// The number of callers that wait for the task.
+    depth: usize,
+    shared: usize,
+    nested: usize,
+}
+
+/// A class gets no more units, because it has its fair share.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ShareReached {
+    pub(crate) class: ClassName,
+    /// The units that the class holds.
+    pub(crate) held: usize,
+    /// The units that all classes share.
+    pub(crate) max: usize,
+}
+
+impl FairPool {
+    /// Creates a pool. One class alone can use half of it.
+    pub(crate) fn new(shared: usize) -> Self {
+        Self::with_size(PoolSize {
+            shared,
+            factor: 1,
+            nested: 0,
+        })
+    }
+
+    pub(crate) fn with_size(size: PoolSize) -> Self {
+        let inner = Inner {
+            size,
+            usage: Mutex::default(),
+            returned: Notify::new(),
+            queues: Mutex::default(),
+        };
+        Self(Arc::new(inner))
+    }
+
+    /// Returns the units in use and their limit.
+    pub(crate) fn usage(&self) -> PoolUsage {
+        let Inner { size, usage, .. } = &*self.0;
+        let usage = usage.lock();
+        PoolUsage {
+            in_use: usage.shared + usage.nested,
+            max: size.shared + size.nested,
+        }
+    }
+
+    /// Creates an empty share for a task with `depth` waiting callers.
+    pub(crate) fn share(&self, class: ClassName, depth: usize) -> Share {
+        Share {
+            pool: self.clone(),
+            class,
+            depth,
+            shared: 0,
+            nested: 0,
+        }
+    }
+
+    /// Takes one unit.
+    ///
+    /// # Errors
+    /// [`ShareReached`]
+    pub(crate) fn take(&self, class: &ClassName) -> Result<Share, ShareReached> {
+        let mut share = self.share(class.clone(), 0);
+        share.grow(1)?;
+        Ok(share)
+    }
+
+    /// Takes one unit as soon as the class may have it.
+    pub(crate) async fn wait(&self, class: &ClassName) -> Share {
+        let queue = self.queue(class);
+        let _first = queue.lock().await;
+        loop {
+            let mut returned = pin!(self.0.returned.notified());
+            returned.as_mut().enable(); // before the attempt, so that no return is missed
+            if let Ok(share) = self.take(class) {
+                return share;
+            }
+            returned.await;
+        }
+    }
+
+    fn queue(&self, class: &ClassName) -> Arc<tokio::sync::Mutex<()>> {
+        let mut queues = self.0.queues.lock();
+        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        queues.entry(class.clone()).or_default().clone()
+    }
+
+    /// Returns whether the class may take one unit now.
+    pub(crate) fn has_room(&self, class: &ClassName) -> bool {
+        self.0.usage.lock().has_room(self.0.size, class, 1)
+    }
+}
+
+impl Usage {
+    fn held(&self, class: &ClassName) -> usize {
+        self.by_class.get(class).copied().unwrap_or_default()
+    }
+
+    /// Whether the class may take this many units. Afterwards it may hold `factor` times what is free, plus one unit: otherwise
+    /// no class could take the last one.
+    fn has_room(&self, size: PoolSize, class: &ClassName, units: usize) -> bool {
+        let free = (size.shared - self.shared).checked_sub(units);
+        free.is_some_and(|free| self.held(class) + units <= size.factor * (free + 1))
+    }
+}
+
+impl Share {
+    /// Takes this many units more.
+    ///
+    /// # Errors
+    /// [`ShareReached`]. The share is unchanged.
+    pub(crate) fn grow(&mut self, units: usize) -> Result<(), ShareReached> {
+        let Inner { size, usage, .. } = &*self.pool.0;
+        let mut usage = usage.lock();
+        if usage.has_room(*size, &self.class, units) {
+            usage.shared += units;
+            *usage.by_class.entry(self.class.clone()).or_default() += units;
+            self.shared += units;
+            return Ok(());
+        }
+        if usage.nested + units <= size.nested / LEVELS * self.depth.min(LEVELS) {
+            usage.nested += units;
+            self.nested += units;
+            return Ok(());
+        }
+        Err(ShareReached {
+            class: self.class.clone(),
+            held: usage.held(&self.class),
+            max: size.shared,
+        })
+    }
+
+    /// Creates another empty share for the same task.
+    pub(crate) fn another(&self) -> Self {
+        self.pool.share(self.class.clone(), self.depth)
+    }
+
+    /// The class that the units count for.
+    pub(crate) fn class(&self) -> &ClassName {
+        &self.class
+    }
+
+    /// The units that the share has.
+    pub(crate) fn units(&self) -> usize {
+        self.shared + self.nested
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        if self.units() == 0 {
+            return; // otherwise a request that waits would wake itself with each attempt
+        }
+        let Inner {
+            usage, returned, ..
+        } = &*self.pool.0;
+        let mut usage = usage.lock();
+        usage.shared -= self.shared;
+        usage.nested -= self.nested;
+        if let Some(held) = usage.by_class.get_mut(&self.class) {
+            *held -= self.shared;
+            if *held == 0 {
+                usage.by_class.remove(&self.class);
+            }
+        }
+        drop(usage);
+        returned.notify_waiters();
+    }
+}
+
+impl ShareReached {
+    /// Returns the problem of a request that gets no place. `purpose` says what the places are for.
+    pub(crate) fn problem(&self, purpose: &str) -> Problem {
+        let Self { class, held, max } = self;
+        let detail = format!(
+            "class {class} uses its fair share of the places for {purpose} on this host: {held} of {max}"
+        );
+        Problem::new(Code::Overloaded, detail).with_execution(Execution::NotRun)
+    }
+}
+
+#[cfg(test)]
+#[path = "class_share_pool_tests.rs"]
+mod tests;

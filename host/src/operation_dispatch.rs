@@ -1,0 +1,410 @@
+//! Serves the mesh: each operation goes to the part of the host that does it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use oprc_mesh::OperationHandler;
+use oprc_odgm::Odgm;
+use oprc_types::access::{ChangeKey, KeyChange};
+use oprc_types::audit::describe;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, Digest, NodeId};
+use oprc_types::wire::{
+    Answer, AuditedRequest, CallPage, CatalogRead, ClassAddress, ClassStatistics, ClassVersions,
+    Deployed, Empty, HaltedGroup, Initiator, Invocation, Invoke, ListCalls, NodeStatus, Op,
+    PreviewDeployment, ReadCatalog, ReadInvocation, TransactionRequest, TransactionStep,
+};
+use tokio::time::Instant;
+
+use crate::components::deploy;
+use crate::components::deploy::DeployContext;
+use crate::events::EventReader;
+use crate::invocations::running_invocations::RunningInvocations;
+use crate::invocations::status::read_invocation;
+use crate::invocations::submit::submit;
+use crate::messages::dead_letters;
+use crate::requests::administration::{change_catalog, unknown_change};
+use crate::requests::atomic_transactions::run_step;
+use crate::requests::call_listings;
+use crate::requests::class_config;
+use crate::requests::class_http::handle_http;
+use crate::requests::held_turns;
+use crate::requests::invoke::invoke;
+use crate::requests::query_objects::{count_objects, query_objects};
+use crate::requests::read_object;
+use crate::requests::response_streams::ResponseStreams;
+use crate::requests::timers;
+use crate::requests::withdraw_call::withdraw_call;
+use crate::requests::write_object::write_object;
+use crate::turn::TurnExecutor;
+use crate::turn::hold::reservation::await_object;
+
+/// Serves the operations that other nodes, and this one, send to the host.
+pub(crate) struct Server {
+    pub(crate) odgm: Arc<Odgm>,
+    pub(crate) deployer: DeployContext,
+    pub(crate) turns: Arc<TurnExecutor>,
+    pub(crate) invocations: Arc<RunningInvocations>,
+    pub(crate) events: EventReader,
+    /// Slow responses of HTTP handlers.
+    pub(crate) response_streams: Arc<ResponseStreams>,
+    /// Set once the host drains.
+    pub(crate) draining: Arc<AtomicBool>,
+}
+
+impl OperationHandler for Server {
+    fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        let (operation, subject) = subject_of(&op);
+        let name = move |problem: Problem| problem.on(operation, subject);
+        match op {
+            Op::Invoke(call) => {
+                let result = invoke(&self.turns, call, deadline);
+                result
+                    .map(|result| result.map(Answer::Invoked).map_err(name))
+                    .boxed()
+            }
+            other => self
+                .answer(other, deadline)
+                .map(|result| result.map_err(name))
+                .boxed(),
+        }
+    }
+}
+
+impl Server {
+    async fn answer(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
+        let turns = &self.turns;
+        Ok(match op {
+            Op::ReadObject(read) => {
+                Answer::Object(read_object::read_object(turns, &read, deadline).await?)
+            }
+            Op::WriteObject(write) => {
+                Answer::Written(Box::pin(write_object(turns, write, deadline)).await?)
+            }
+            Op::ReadField(read) => {
+                Answer::Field(read_object::read_field(turns, &read, deadline).await?)
+            }
+            Op::ListFields(list) => {
+                Answer::Fields(read_object::list_fields(turns, &list, deadline).await?)
+            }
+            Op::ListObjects(list) => {
+                Answer::Objects(read_object::list_objects(turns, &list, deadline).await?)
+            }
+            // boxed, so that the future of the other operations stays small
+            Op::QueryObjects(query) => {
+                Answer::Matches(Box::pin(query_objects(turns, query, deadline)).await?)
+            }
+            Op::CountObjects(query) => {
+                Answer::Counted(Box::pin(count_objects(turns, query, deadline)).await?)
+            }
+            rare => Box::pin(self.answer_rare(rare, deadline)).await?,
+        })
+    }
+
+    #[allow(
+        clippy::too_many_lines,
+        reason = "in one match, the compiler finds an operation without an arm"
+    )]
+    async fn answer_rare(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
+        Ok(match op {
+            Op::ReadStatistics(address) => Answer::Statistics(self.read_statistics(&address)),
+            Op::PreviewDeployment(request) => {
+                Answer::Deployed(self.preview(request, deadline).await?)
+            }
+            Op::PutChunk(chunk) => {
+                self.odgm.check_disk_space()?;
+                Answer::ChunkStored(self.deployer.runtime.components().put(chunk).await?)
+            }
+            Op::ReadChunk(read) => Answer::ChunkRead(self.deployer.fetcher.read_chunk(read).await?),
+            Op::FetchComponent(fetch) => {
+                let digest = Digest::from_bytes(&fetch.digest)?;
+                self.deployer
+                    .fetcher
+                    .fetch(digest, Some(NodeId(fetch.from)))
+                    .await?;
+                Answer::ComponentFetched(Empty {})
+            }
+            Op::Audited(request) => {
+                let AuditedRequest { description, op } = *request;
+                change_catalog(
+                    &self.deployer,
+                    op.ok_or_else(unknown_change)?,
+                    &description,
+                    deadline,
+                )
+                .await?
+            }
+            // of a gateway whose version does not know the audit log
+            op @ (Op::Deploy(_)
+            | Op::DeployCanary(_)
+            | Op::RollBack(_)
+            | Op::Promote(_)
+            | Op::RemoveClass(_)
+            | Op::SetHost(_)
+            | Op::SplitLog(_)
+            | Op::ChangeKey(_)
+            | Op::ChangeConfig(_)
+            | Op::ChangeSuspension(_)) => {
+                let description = describe(&op, Initiator::default()).unwrap_or_default();
+                change_catalog(&self.deployer, op, &description, deadline).await?
+            }
+            Op::RecordOperation(operation) => {
+                self.odgm.catalog().record_operation(&operation).await?;
+                Answer::OperationRecorded(Empty {})
+            }
+            Op::ReadAuditLog(read) => {
+                Answer::AuditLog(self.odgm.catalog().read_audit_log(&read).await?)
+            }
+            Op::ListVersions(address) => {
+                let items = self
+                    .odgm
+                    .catalog()
+                    .versions(&ClassName::parse(&address.class)?)?;
+                Answer::Versions(ClassVersions { items })
+            }
+            Op::ReadConfig(address) => Answer::Config(class_config::read(
+                &self.odgm,
+                &ClassName::parse(&address.class)?,
+            )?),
+            Op::ReadCatalog(read) => Answer::Catalog(self.read_catalog(read)?),
+            Op::ReadStatus(_) => Answer::Status(self.status()),
+            Op::ReadEvents(read) => Answer::Events(self.events.read(&read, deadline).await?),
+            Op::ListDeadLetters(list) => {
+                Answer::DeadLetters(dead_letters::list(&self.turns, &list).await?)
+            }
+            Op::ChangeDeadLetters(change) => {
+                Answer::DeadLettersChanged(dead_letters::change(&self.turns, &change).await?)
+            }
+            Op::Submit(request) => {
+                Answer::Submitted(submit(&self.turns, &self.invocations, request, deadline).await?)
+            }
+            Op::ReadInvocation(read) => {
+                Answer::Invocation(self.read_invocation(&read, deadline).await?)
+            }
+            Op::HandleHttp(request) => {
+                let streams = &self.response_streams;
+                Answer::HttpHandled(handle_http(&self.turns, streams, request, deadline).await?)
+            }
+            Op::ReadResponse(read) => {
+                Answer::ResponseRead(self.response_streams.read(read.stream).await?)
+            }
+            Op::ReadLogs(read) => Answer::Logs(
+                self.turns
+                    .guests
+                    .logs
+                    .read(&read, deadline, &self.events.drain_token)
+                    .await?,
+            ),
+            Op::WithdrawCall(request) => {
+                Answer::CallWithdrawn(withdraw_call(&self.turns, request, deadline).await?)
+            }
+            Op::ListHeldTurns(list) => {
+                Answer::HeldTurns(held_turns::list(&self.turns, &list).await?)
+            }
+            Op::ChangeHeldTurn(change) => {
+                Answer::HeldTurnChanged(held_turns::change(&self.turns, &change, deadline).await?)
+            }
+            Op::ListCalls(list) => Answer::Calls(self.list_calls(&list, deadline).await?),
+            Op::ListTimers(list) => {
+                Answer::Timers(timers::list(&self.turns, &list, deadline).await?)
+            }
+            Op::CancelTimer(cancel) => {
+                Answer::TimerCancelled(timers::cancel(&self.turns, &cancel, deadline).await?)
+            }
+            Op::Transaction(request) => {
+                Answer::Transaction(run_step(&self.turns, request, deadline).await?)
+            }
+            Op::AwaitObject(request) => {
+                await_object(&self.turns, request).await?;
+                Answer::ObjectFree(Empty {})
+            }
+            Op::VerifyReplicas(begin) => {
+                Answer::VerificationsBegun(self.odgm.verify_replicas(begin.trusted).await?)
+            }
+            Op::Backup(request) => Answer::Backup(self.odgm.back_up(request).await?),
+            Op::Peer(request) => {
+                Answer::Peer(self.odgm.handle_peer_request(request, deadline).await?)
+            }
+            Op::Invoke(_)
+            | Op::ReadObject(_)
+            | Op::WriteObject(_)
+            | Op::ReadField(_)
+            | Op::ListFields(_)
+            | Op::ListObjects(_)
+            | Op::QueryObjects(_)
+            | Op::CountObjects(_) => {
+                return Err(Problem::new(
+                    Code::Internal,
+                    "a frequent operation was dispatched as a rare one",
+                ));
+            }
+        })
+    }
+
+    async fn read_invocation(
+        &self,
+        read: &ReadInvocation,
+        deadline: Instant,
+    ) -> Result<Invocation, Problem> {
+        read_invocation(
+            &self.turns,
+            &self.invocations,
+            read,
+            deadline,
+            &self.events.drain_token,
+        )
+        .await
+    }
+
+    async fn list_calls(&self, list: &ListCalls, deadline: Instant) -> Result<CallPage, Problem> {
+        call_listings::list(&self.turns, &self.invocations, list, deadline).await
+    }
+
+    async fn preview(
+        &self,
+        request: PreviewDeployment,
+        deadline: Instant,
+    ) -> Result<Deployed, Problem> {
+        deploy::preview(&self.deployer, request, deadline).await
+    }
+
+    fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {
+        self.turns
+            .metrics
+            .calls
+            .recent_calls(&self.odgm.catalog().view(), &address.class)
+    }
+
+    fn read_catalog(&self, read: ReadCatalog) -> Result<CatalogRead, Problem> {
+        if !self.odgm.has_found_cluster() {
+            let problem = Problem::new(Code::Unavailable, "this host has not joined a cluster yet");
+            return Err(problem.with_execution(Execution::NotRun));
+        }
+        Ok(CatalogRead {
+            catalog: read.select(&self.odgm.catalog().view()),
+            leaderships: self.odgm.leadership().borrow().clone(),
+        })
+    }
+
+    fn status(&self) -> NodeStatus {
+        let log = self.odgm.log_stats();
+        NodeStatus {
+            replicas: self
+                .odgm
+                .partitions()
+                .iter()
+                .map(|partition| partition.status())
+                .collect(),
+            poisoned_by: self.odgm.poisoned().borrow().clone().unwrap_or_default(),
+            log_fsyncs: log.fsyncs,
+            log_entries: log.entries,
+            log_bytes: log.bytes,
+            commits: self.turns.committed(),
+            draining: self.draining.load(Ordering::Relaxed),
+            catalog: Some(self.odgm.catalog_status()),
+            clock_wrong_by_ms: self.odgm.clock_wrong_by_ms().unwrap_or_default(),
+            verifications: self.odgm.verifications(),
+            quarantined: self.odgm.quarantined_replicas(),
+            disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
+            processor_percent: self.odgm.processor_percent(),
+            halted: self
+                .odgm
+                .halted_groups()
+                .into_iter()
+                .map(|(group, reason)| HaltedGroup { group, reason })
+                .collect(),
+        }
+    }
+}
+
+/// The operation's name and subject, for problems.
+fn subject_of(op: &Op) -> (&'static str, String) {
+    let object = |class: &str, object: &str| format!("{class}/{object}");
+    match op {
+        Op::Invoke(invoke)
+        | Op::Transaction(TransactionRequest {
+            step: Some(TransactionStep::Call(invoke)),
+            ..
+        }) => ("invoke", callee(invoke)),
+        Op::Submit(submit) => ("submit", callee(&submit.invoke)),
+        Op::HandleHttp(request) => ("serve", format!("{}.http", request.class)),
+        Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
+        Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
+        Op::WithdrawCall(call) => ("withdraw a call of", object(&call.class, &call.object)),
+        Op::ReadInvocation(read) => ("read invocation", read.invocation.clone()),
+        Op::ReadObject(address) => ("get", object(&address.class, &address.object)),
+        Op::WriteObject(write) => ("write", object(&write.class, &write.object)),
+        Op::ReadField(read) => (
+            "get",
+            format!("{}/{} {}", read.class, read.object, read.key),
+        ),
+        Op::ListFields(list) => ("list fields of", object(&list.class, &list.object)),
+        Op::ListObjects(list) => ("list objects of", list.class.clone()),
+        Op::QueryObjects(query) => ("query objects of", query.class.clone()),
+        Op::CountObjects(query) => ("count objects of", query.class.clone()),
+        Op::PutChunk(_) => ("upload", "a component".to_owned()),
+        Op::ReadChunk(_) | Op::FetchComponent(_) => ("fetch", "a component".to_owned()),
+        Op::ReadStatistics(address) => ("read the statistics of", address.class.clone()),
+        Op::Deploy(deploy) => ("deploy", deploy.class.clone()),
+        Op::PreviewDeployment(request) => ("deploy", request.deploy.class.clone()),
+        Op::DeployCanary(request) => ("deploy", request.deploy.class.clone()),
+        Op::RollBack(request) => ("roll back", request.class.clone()),
+        Op::Promote(request) => ("promote", request.class.clone()),
+        Op::RemoveClass(remove) => ("remove", remove.class.clone()),
+        Op::ListVersions(address) => ("list versions of", address.class.clone()),
+        Op::ChangeConfig(change) => ("configure", change.class.clone()),
+        Op::ChangeSuspension(change) => ("suspend", change.class.clone()),
+        Op::ReadConfig(address) => ("read the configuration of", address.class.clone()),
+        Op::ReadCatalog(_) => ("read", "the catalog".to_owned()),
+        Op::ReadStatus(_) => ("read", "the status".to_owned()),
+        Op::ReadEvents(read) => ("watch", read.class.clone()),
+        Op::ReadLogs(read) => ("read logs of", read.class.clone()),
+        Op::ListDeadLetters(list) => ("list dead letters of", list.class.clone()),
+        Op::ChangeDeadLetters(change) => ("change dead letters of", change.class.clone()),
+        Op::ListHeldTurns(list) => ("list held turns of", list.class.clone()),
+        Op::ChangeHeldTurn(change) => (
+            "change the held turn of",
+            object(&change.class, &change.object),
+        ),
+        Op::ListCalls(ListCalls {
+            class,
+            object: Some(id),
+            ..
+        }) => ("list calls of", object(class, id)),
+        Op::ListCalls(list) => ("list calls of", list.class.clone()),
+        Op::ListTimers(list) => ("list timers of", object(&list.class, &list.object)),
+        Op::CancelTimer(cancel) => ("cancel a timer of", object(&cancel.class, &cancel.object)),
+        Op::SetHost(set) => ("change host", NodeId(set.node).to_string()),
+        Op::VerifyReplicas(_) => ("verify", "the replicas".to_owned()),
+        Op::Backup(_) => ("back up", "the cluster".to_owned()),
+        Op::Audited(request) => request
+            .op
+            .as_ref()
+            .map_or_else(|| ("change", "the catalog".to_owned()), subject_of),
+        Op::RecordOperation(operation) => ("record", operation.name.clone()),
+        Op::ReadAuditLog(_) => ("read", "the audit log".to_owned()),
+        Op::SplitLog(split) => ("split", format!("log {}", split.log)),
+        Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
+        Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
+        // requests between hosts: the part that sends them names the operation
+        Op::Peer(_) => ("", String::new()),
+    }
+}
+
+fn key_name(change: &ChangeKey) -> &str {
+    match &change.change {
+        Some(KeyChange::Create(key)) => &key.name,
+        Some(KeyChange::Rotate(rotate)) => &rotate.name,
+        Some(KeyChange::Revoke(name) | KeyChange::Confirm(name)) => name,
+        None => "",
+    }
+}
+
+fn callee(invoke: &Invoke) -> String {
+    match &invoke.object {
+        Some(object) => format!("{}/{object}.{}", invoke.class, invoke.method),
+        None => format!("{}.{}", invoke.class, invoke.method),
+    }
+}

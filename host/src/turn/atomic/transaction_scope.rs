@@ -1,0 +1,224 @@
+//! What a run knows of its transaction, and which branches its calls have used.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use oprc_types::catalog::{CatalogView, LINKED_COMMITS_VERSION};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ObjectId;
+use oprc_types::limits::ATOMIC_OBJECTS_MAX;
+use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
+use parking_lot::Mutex;
+
+use super::problems::{lost_branch, too_many_objects};
+use super::rollback::BranchRollback;
+use super::running_transactions::{RunningTransaction, RunningTransactions};
+use crate::turn::mailbox::Mailboxes;
+
+/// A run of the atomic method itself, or of a call that it made.
+pub(crate) struct TransactionScope {
+    pub(crate) transaction: Transaction,
+    used: Mutex<UsedBranches>,
+    /// Ends the branches if the run is lost.
+    rollback: Arc<BranchRollback>,
+    /// `None` for a call.
+    method: Option<AtomicMethod>,
+}
+
+/// The branches that the calls of a run have used.
+#[derive(Debug, Default)]
+struct UsedBranches {
+    by_group: BTreeMap<u64, Branch>,
+    has_written: bool,
+    must_roll_back: bool,
+}
+
+impl UsedBranches {
+    fn add(&mut self, branches: &[Branch]) -> Result<(), Problem> {
+        for branch in branches {
+            let known = self.by_group.entry(branch.group).or_insert(*branch);
+            if known.id != branch.id {
+                return Err(lost_branch());
+            }
+            known.objects = known.objects.max(branch.objects);
+        }
+        let objects: usize = self
+            .by_group
+            .values()
+            .map(|branch| branch.objects as usize)
+            .sum();
+        if objects > ATOMIC_OBJECTS_MAX {
+            Err(too_many_objects())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The atomic method's own run.
+pub(super) struct AtomicMethod {
+    pub(super) running: Arc<RunningTransactions>,
+    pub(super) mailboxes: Arc<Mailboxes>,
+    pub(super) class: u64,
+    pub(super) object: ObjectId,
+    /// Set by its first call.
+    pub(super) registration: OnceLock<Arc<RunningTransaction>>,
+}
+
+impl TransactionScope {
+    /// The run of an atomic method. It has made no calls yet.
+    pub(super) fn of_method(
+        transaction: Transaction,
+        method: AtomicMethod,
+        rollback: Arc<BranchRollback>,
+    ) -> Self {
+        Self {
+            transaction,
+            used: Mutex::default(),
+            rollback,
+            method: Some(method),
+        }
+    }
+
+    /// The run of a call within the transaction.
+    pub(super) fn of_call(transaction: Transaction, rollback: Arc<BranchRollback>) -> Self {
+        Self {
+            transaction,
+            used: Mutex::default(),
+            rollback,
+            method: None,
+        }
+    }
+
+    /// To be called before each call of the run leaves.
+    ///
+    /// # Errors
+    /// `unavailable` if a host of the cluster cannot read the log entries of transactions.
+    pub(crate) fn before_call(&self, catalog: &CatalogView) -> Result<(), Problem> {
+        let Some(method) = &self.method else {
+            return Ok(());
+        };
+        if catalog.log_version() < LINKED_COMMITS_VERSION {
+            let detail =
+                "some hosts of the cluster are too old for atomic methods that call others";
+            return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun).hint(
+                "upgrade all hosts, and remove those that will not return (oprc node drain, then remove)",
+            ));
+        }
+        method
+            .registration
+            .get_or_init(|| method.running.begin(&self.transaction.id));
+        // Calls that wait for the object may have to give way from now on.
+        let guard = method.mailboxes.guard(method.class, &method.object);
+        guard
+            .pipeline()
+            .calling_turn
+            .set(0, self.transaction.age, true);
+        Ok(())
+    }
+
+    /// Keeps the transaction running until the result of its commit is certain.
+    pub(super) fn registration(&self) -> Option<Arc<RunningTransaction>> {
+        self.method
+            .as_ref()
+            .and_then(|method| method.registration.get().cloned())
+    }
+
+    /// Adds the branches of a call that has ended.
+    ///
+    /// # Errors
+    /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too many objects.
+    pub(crate) fn add_call(&self, called: &CalledInTransaction) -> Result<(), Problem> {
+        let mut used = self.used.lock();
+        used.has_written |= called.has_written;
+        used.must_roll_back |= called.must_roll_back;
+        let added = used.add(&called.branches);
+        used.must_roll_back |= added.is_err();
+        added
+    }
+
+    /// Whether a call has changed something.
+    pub(crate) fn has_written(&self) -> bool {
+        self.used.lock().has_written
+    }
+
+    /// Whether the transaction cannot commit any longer.
+    pub(crate) fn must_roll_back(&self) -> bool {
+        self.used.lock().must_roll_back
+    }
+
+    /// Whether calls have locked objects.
+    pub(crate) fn has_branches(&self) -> bool {
+        !self.used.lock().by_group.is_empty()
+    }
+
+    pub(super) fn branches(&self) -> Vec<Branch> {
+        self.used.lock().by_group.values().copied().collect()
+    }
+
+    /// Hands the branches over to the caller, who must end them.
+    pub(super) fn take_branches(&self) -> Vec<Branch> {
+        std::mem::take(&mut self.used.lock().by_group)
+            .into_values()
+            .collect()
+    }
+
+    /// Unlocks everything that the transaction has called, and drops its changes.
+    pub(crate) fn roll_back(&self) {
+        let branches = self.take_branches();
+        self.rollback.roll_back(&self.transaction, branches);
+    }
+}
+
+impl Drop for TransactionScope {
+    /// Rolls back the branches of a run that was dropped: no other part of the host knows them.
+    fn drop(&mut self) {
+        self.roll_back();
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn branch(group: u64, id: u64, objects: u32) -> [Branch; 1] {
+        [Branch {
+            group,
+            id,
+            objects,
+            ..Branch::default()
+        }]
+    }
+
+    #[test]
+    fn lost_branch_ends_the_transaction() {
+        let mut used = UsedBranches::default();
+        used.add(&branch(1, 7, 1)).unwrap();
+        used.add(&branch(2, 8, 1)).unwrap();
+        used.add(&branch(1, 7, 2)).unwrap();
+        assert_eq!(
+            used.by_group
+                .values()
+                .map(|branch| branch.objects)
+                .collect::<Vec<_>>(),
+            [2, 1]
+        );
+        assert_eq!(
+            used.add(&branch(1, 9, 1)).unwrap_err().kind(),
+            Code::Unavailable
+        );
+    }
+
+    #[test]
+    fn number_of_objects_is_limited_over_all_partitions() {
+        let mut used = UsedBranches::default();
+        used.add(&branch(1, 7, ATOMIC_OBJECTS_MAX as u32 - 1))
+            .unwrap();
+        used.add(&branch(2, 8, 1)).unwrap();
+        assert_eq!(
+            used.add(&branch(2, 8, 2)).unwrap_err().kind(),
+            Code::WriteLimit
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Runs a class's code with the context of its call, and attaches the run's logs and trace.
+
+use std::sync::Arc;
+
+use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
+use oprc_types::error::Problem;
+use oprc_types::wire::{Header, Invoke, Invoked};
+
+use super::request::MethodCall;
+use super::transaction::remote_objects::ObjectClient;
+use crate::components::class_registry::LoadedClass;
+use crate::logs::{GuestLogContext, GuestLogs};
+use crate::wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess};
+
+/// Runs guests of this host.
+pub(crate) struct GuestRunner {
+    /// How guests reach other objects.
+    pub(crate) objects: Arc<ObjectClient>,
+    /// What guests print.
+    pub(crate) logs: Arc<GuestLogs>,
+}
+
+impl GuestRunner {
+    pub(super) fn new(objects: Arc<ObjectClient>) -> Self {
+        Self {
+            objects,
+            logs: Arc::default(),
+        }
+    }
+
+    /// Runs a method or function in a fresh instance. Returns `access` with everything that the run did.
+    pub(super) async fn call<A: ObjectAccess>(
+        &self,
+        class: &LoadedClass,
+        mut context: CallContext,
+        access: A,
+    ) -> (Result<CallOutput, Problem>, A) {
+        let span = self.attach(&mut context);
+        // boxed: it is large, and each future around it would be moved with it
+        let run = Box::pin(class.component.call(context, access));
+        let (result, access) = if span.is_none() {
+            run.await
+        } else {
+            span.within(run).await
+        };
+        end_span(&span, &result);
+        (result, access)
+    }
+
+    /// Runs the class's HTTP handler in the same way.
+    pub(super) async fn serve_http<A: ObjectAccess>(
+        &self,
+        class: &LoadedClass,
+        mut context: CallContext,
+        access: A,
+        request: HttpRequest,
+    ) -> (Result<(), Problem>, A) {
+        let span = self.attach(&mut context);
+        let (result, access) = span
+            .within(Box::pin(class.component.serve(context, access, request)))
+            .await;
+        end_span(&span, &result);
+        (result, access)
+    }
+
+    /// Begins the run's span, and attaches it and the host's logs to the context.
+    fn attach(&self, context: &mut CallContext) -> Span {
+        context.log.logs = Some(self.logs.clone());
+        let span = Span::current().child(SpanKind::Internal, || "guest".into());
+        if !span.is_none() {
+            replace_trace_headers(&mut context.headers, &span);
+            context.log.span = span.clone();
+        }
+        span
+    }
+}
+
+fn end_span<T>(span: &Span, result: &Result<T, Problem>) {
+    if let Err(problem) = result {
+        span.fail(problem);
+    }
+    span.end();
+}
+
+/// The guest sees the span of its own run: what it calls elsewhere belongs below that.
+fn replace_trace_headers(headers: &mut Vec<Header>, span: &Span) {
+    headers.retain(|header| header.name != TRACEPARENT && header.name != TRACESTATE);
+    let values = [
+        (TRACEPARENT, span.traceparent()),
+        (TRACESTATE, span.tracestate()),
+    ];
+    let values = values
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)));
+    headers.extend(values.map(|(name, value)| Header {
+        name: name.to_owned(),
+        value,
+    }));
+}
+
+/// What the guest of a call is given.
+pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallContext {
+    let MethodCall {
+        method,
+        invoke,
+        source,
+        deadline,
+    } = *call;
+    let attempt = source.attempt_number();
+    CallContext {
+        class: class.name.clone(),
+        method: method.clone(),
+        payload: invoke.payload.clone(),
+        form: invoke.form(),
+        accept: invoke.result_form(),
+        invocation: invoke.invocation.clone(),
+        caller: invoke.caller.clone(),
+        headers: invoke.headers.clone(),
+        limits: class.class.settings.limits,
+        deadline,
+        keyed: invoke.keyed || attempt.is_some(),
+        attempts: attempt.unwrap_or_default(),
+        chain: invoke.chain.clone(),
+        age: invoke.age,
+        calling_class: calling_class(invoke),
+        access: class.access.clone(),
+        egress: class.egress.clone(),
+        config: class.config.clone(),
+        log: GuestLogContext::default(),
+    }
+}
+
+/// The class whose code made the call or sent the message. `None` if a client did.
+fn calling_class(invoke: &Invoke) -> Option<String> {
+    let sender = Some(&invoke.sending_class).filter(|class| !class.is_empty());
+    invoke
+        .chain
+        .last()
+        .map(|caller| &caller.class)
+        .or(sender)
+        .cloned()
+}
+
+/// The reply of a run. Its version is not set.
+pub(super) fn reply(class: &LoadedClass, output: CallOutput) -> Invoked {
+    let class_version = Some(class.class.version);
+    let mut invoked = Invoked {
+        payload: output.payload,
+        class_version,
+        ..Invoked::default()
+    };
+    invoked.set_form(output.form);
+    invoked
+}

@@ -1,0 +1,259 @@
+//! What an operator can do with a held turn: see it, run it again, continue it with newer code, or give it up.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_odgm::{HeldTurn, HoldChange, Partition, ReplaceTurn};
+use oprc_types::canary::CallTarget;
+use oprc_types::catalog::Class;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::MethodName;
+use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
+use prost::Message as _;
+use tokio::time::{Instant, timeout};
+
+use super::given_up_turn::{give_up, location};
+use super::held_call::{HeldCall, TransactionRecord, stored_class};
+use super::recovery::is_too_old;
+use super::unfinished_turns::HeldObjectKey;
+use crate::components::class_registry::LoadedClass;
+use crate::turn::atomic::recovery::drop_change;
+use crate::turn::commit::{CommitResult, commit};
+use crate::turn::executor::{TurnExecutor, take_snapshot};
+use crate::turn::mailbox::MailboxTicket;
+use crate::turn::problems::given_up;
+use crate::turn::request::{MethodCall, TurnRequest};
+use crate::turn::write_set::WriteSet;
+
+/// How long a run may go on after it was interrupted, until it is interrupted again: another run may have begun.
+const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What is known of the turn that holds an object, without its effects.
+///
+/// # Errors
+/// `internal` if the stored turn cannot be read.
+pub(crate) fn status(
+    turns: &TurnExecutor,
+    key: &HeldObjectKey,
+    held: &HeldTurn,
+) -> Result<HeldTurnStatus, Problem> {
+    let call = HeldCall::read(&held.turn)?;
+    let runs = turns
+        .holds
+        .unfinished
+        .get(key)
+        .map(|unfinished| unfinished.runs())
+        .unwrap_or_default();
+    let is_calling = turns
+        .mailboxes
+        .guard(key.class, &key.object)
+        .pipeline()
+        .calling_turn
+        .is_calling();
+    let state = match (runs.is_stuck, runs.is_running || is_calling) {
+        (true, _) => HeldTurnState::Stuck,
+        (false, true) => HeldTurnState::Running,
+        (false, false) => HeldTurnState::Waiting,
+    };
+    Ok(HeldTurnStatus {
+        object: key.object.as_str().to_owned(),
+        delivers_message: call.source().delivery().is_some(),
+        method: call.invoke.method,
+        invocation: held.invocation.clone(),
+        caller: call.invoke.caller,
+        calling: call.invoke.chain.into_iter().next_back(),
+        class_version: call.class.version,
+        begun_ms: held.begun_ms,
+        failed_runs: runs.failed,
+        problem: runs.problem,
+        state: state as i32,
+        effects: None,
+    })
+}
+
+/// Like [`status`], with the effects of the turn. A change that waits for an atomic method has none.
+///
+/// # Errors
+/// Those of [`status`].
+pub(crate) fn status_with_effects(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    key: &HeldObjectKey,
+    held: &HeldTurn,
+) -> Result<HeldTurnStatus, Problem> {
+    let is_turn = HeldCall::read(&held.turn)?.transaction.is_none();
+    let effects = is_turn.then(|| turns.holds.effects.find(partition, key, held).read());
+    Ok(HeldTurnStatus {
+        effects,
+        ..status(turns, key, held)?
+    })
+}
+
+/// Runs the turn of `held` again now. With `repeats_calls` it may make calls again whose outcomes the called objects no
+/// longer store.
+///
+/// # Errors
+/// `conflict` if only such a run is possible.
+pub(crate) fn retry(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    key: HeldObjectKey,
+    held: &HeldTurn,
+    repeats_calls: bool,
+) -> Result<(), Problem> {
+    check_age(partition, held, repeats_calls)?;
+    turns.holds.unfinished.retry(key, repeats_calls);
+    Ok(())
+}
+
+/// Continues the turn of `held` with the newest code of its class, as [`retry`] does with the code that began it.
+///
+/// # Errors
+/// `conflict` if the newest code has no such method, or it only reads; those of [`retry`]; why the change could not be
+/// committed.
+pub(crate) async fn retry_latest(
+    turns: &TurnExecutor,
+    partition: &Arc<Partition>,
+    key: HeldObjectKey,
+    held: &HeldTurn,
+    repeats_calls: bool,
+    deadline: Instant,
+) -> Result<(), Problem> {
+    check_age(partition, held, repeats_calls)?;
+    let class = turns
+        .classes
+        .resolve(&key.name, CallTarget::Object(&key.object))
+        .await?;
+    let HeldObject { mut ticket, held } =
+        take_over(turns, partition, &key, held.id, deadline).await?;
+    let call = HeldCall::read(&held.turn)?;
+    if call.transaction.is_some() {
+        let detail = "the object waits for the decision of an atomic method, not for code";
+        return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
+    }
+    let call = with_code_of(&class, call)?;
+    let turn = ReplaceTurn {
+        id: held.id,
+        turn: call.encode_to_vec().into(),
+    };
+    let method = MethodName::parse(&call.invoke.method)?;
+    let method_call = MethodCall {
+        method: &method,
+        invoke: &call.invoke,
+        source: call.source(),
+        deadline,
+    };
+    let request = TurnRequest::method(&key.name, &key.object, method_call);
+    let snapshot = take_snapshot(
+        &request,
+        location(turns, partition, &key, &class.class),
+        None,
+    )?;
+    let write_set = WriteSet {
+        hold: Some(HoldChange::Replace(turn)),
+        ..WriteSet::unchanged()
+    };
+    let committed = commit(&turns.holds.tasks, &mut ticket, &snapshot, write_set, None).await?;
+    if !matches!(committed, CommitResult::Committed(_)) {
+        return Err(changed_meanwhile());
+    }
+    drop(ticket);
+    turns.holds.unfinished.retry(key, repeats_calls);
+    Ok(())
+}
+
+/// Gives up the turn of `held`, also while it runs.
+///
+/// # Errors
+/// Why the object may still be held.
+pub(crate) async fn release(
+    turns: &TurnExecutor,
+    partition: &Arc<Partition>,
+    key: HeldObjectKey,
+    held: &HeldTurn,
+    deadline: Instant,
+) -> Result<(), Problem> {
+    let HeldObject { mut ticket, held } =
+        take_over(turns, partition, &key, held.id, deadline).await?;
+    if let Some(TransactionRecord::Prepared(change)) = &HeldCall::read(&held.turn)?.transaction {
+        drop_change(turns, partition, &key, &ticket, &held, change).await?;
+    } else {
+        let problem = given_up("the call was released by an operator");
+        give_up(turns, partition, &key, &mut ticket, &held, &problem).await?;
+    }
+    drop(ticket);
+    turns.holds.unfinished.retry(key, false); // it finds nothing to do, and lets those continue that wait
+    Ok(())
+}
+
+/// A held object whose turn does not run.
+struct HeldObject {
+    ticket: MailboxTicket,
+    held: HeldTurn,
+}
+
+/// Ends the run of the turn that holds an object, and keeps others from beginning. `id` is that of the hold.
+async fn take_over(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    key: &HeldObjectKey,
+    id: u64,
+    deadline: Instant,
+) -> Result<HeldObject, Problem> {
+    let guard = turns.mailboxes.guard(key.class, &key.object);
+    let mut entering = pin!(turns.mailboxes.enter_to_finish(key.class, &key.object));
+    let ticket = loop {
+        // The place in the queue comes first, so that few other runs can begin before this one's turn.
+        if let Ok(ticket) = timeout(INTERRUPT_INTERVAL, &mut entering).await {
+            break ticket?;
+        }
+        if Instant::now() >= deadline {
+            let detail = "the run of the held turn did not end in time";
+            return Err(Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun));
+        }
+        guard.pipeline().calling_turn.interrupt();
+    };
+    let has_commits = ticket.pipeline().ready().await.is_some();
+    let held = partition
+        .held_turn(key.class, &key.object)?
+        .filter(|held| held.id == id && !has_commits);
+    let held = held.ok_or_else(changed_meanwhile)?;
+    Ok(HeldObject { ticket, held })
+}
+
+/// The call, to be run by the code of `class`.
+fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem> {
+    let Class {
+        methods,
+        generic,
+        version,
+        ..
+    } = &class.class;
+    let method = &call.invoke.method;
+    let is_exported = *generic || methods.iter().any(|exported| exported.name == *method);
+    let is_readonly = class.class.settings.readonly.contains(method);
+    if !is_exported || is_readonly {
+        let detail = format!("version {version} of the class has no method {method} that writes");
+        return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
+    }
+    Ok(HeldCall {
+        class: stored_class(&class.class),
+        ..call
+    })
+}
+
+fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Result<(), Problem> {
+    if repeats_calls || !is_too_old(partition, held) {
+        return Ok(());
+    }
+    let detail = "the called objects may have dropped the outcomes of the turn's calls, so that another run would \
+                  make them twice";
+    Err(Problem::new(Code::Conflict, detail)
+        .with_execution(Execution::NotRun)
+        .hint("check the called objects; then release the turn, or retry it with `--repeat-calls`"))
+}
+
+fn changed_meanwhile() -> Problem {
+    Problem::new(Code::Conflict, "the held turn ended meanwhile").with_execution(Execution::NotRun)
+}

@@ -1,0 +1,287 @@
+//! Combines the commits of one log into Raft entries. Several partitions can share the log.
+//!
+//! Only a few entries are pending at a time. Commits that arrive meanwhile go into the next entry together,
+//! so that entries grow with the load and the cost of each commit falls.
+//!
+//! No caller waits forever for a majority. Commits that are not proposed yet fail as soon as the leader has
+//! lost the majority, and [`PendingEntries`] replies to the callers of proposed ones.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_types::error::Problem;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::pending_entries::{CommitCaller, EntryCallers, PendingEntries, fail_all};
+use super::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
+use super::work_shares::{QueuedWork, WorkShare};
+use crate::catalog::SharedCatalog;
+use crate::commit::ENTRY_COMMITS_MAX;
+use crate::raft::{Command, Group, LOG_VERSION, ProposalError, Reply};
+use crate::storage::failure_latch::Poison;
+use crate::storage::records::{
+    CommitBatch, CommitRecord, PartitionCommits, SharedCommits, SharedEntry, SharedOperation,
+};
+
+/// Commits in the queue. Further callers wait until there is space.
+pub(super) const QUEUED_COMMITS_MAX: usize = 4096;
+/// Size of an entry. A single commit may be larger.
+const ENTRY_BYTES_MAX: usize = 1024 * 1024;
+/// Interval at which the proposer checks the leadership while it waits for a pending entry.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a stopping proposer waits for pending entries. By then, [`PendingEntries`] has replied to all
+/// callers.
+const STOP_MAX: Duration = Duration::from_secs(8);
+/// The log version from which on the state has the failures of pending asynchronous calls.
+const RETRY_PROBLEM_VERSION: u32 = 8;
+/// The log version from which on dead letters list the effects of released turns.
+const RELEASED_TURNS_VERSION: u32 = 8;
+
+/// A commit to one of the log's partitions, and its caller.
+pub(super) struct QueuedCommit {
+    pub(super) partition: u64,
+    pub(super) commit: CommitRecord,
+    /// Counted towards the size of its entry.
+    pub(super) bytes: usize,
+    pub(super) work: QueuedWork,
+    pub(super) caller: CommitCaller,
+}
+
+/// The task that proposes the commits of one log.
+pub(crate) struct Proposer {
+    group: Arc<Group>,
+    poison: Poison,
+    /// Says which log versions all hosts read.
+    catalog: Arc<SharedCatalog>,
+    queue: mpsc::Receiver<QueuedCommit>,
+    /// Commits for the next entries.
+    received: VecDeque<QueuedCommit>,
+    /// One permit for each entry that may be pending.
+    entry_permits: Arc<Semaphore>,
+    entries_max: u32,
+    pending: Arc<PendingEntries>,
+    finished: CancellationToken,
+}
+
+impl Proposer {
+    /// `entry_permits` has one permit for each entry that may be pending. `finished` is cancelled when the
+    /// proposer has ended.
+    pub(super) fn new(
+        group: Arc<Group>,
+        poison: Poison,
+        catalog: Arc<SharedCatalog>,
+        queue: mpsc::Receiver<QueuedCommit>,
+        entry_permits: Arc<Semaphore>,
+        finished: CancellationToken,
+    ) -> Self {
+        Self {
+            group,
+            poison,
+            catalog,
+            queue,
+            received: VecDeque::new(),
+            entries_max: entry_permits.available_permits() as u32,
+            entry_permits,
+            pending: Arc::default(),
+            finished,
+        }
+    }
+
+    /// Runs until the partition is dropped or `stop` is cancelled. Then it accepts no further commits,
+    /// proposes those that it has, and waits for their outcome.
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
+        let finished = self.finished.clone().drop_guard();
+        let group = self.group.clone();
+        let pending = self.pending.clone();
+        let propose = async {
+            self.propose_all(&stop).await;
+            // When the group stops, the remaining entries are dropped.
+            let _ = timeout(STOP_MAX, self.entry_permits.acquire_many(self.entries_max)).await;
+        };
+        tokio::select! {
+            () = propose => {}
+            () = pending.watch(&group) => {}
+        }
+        drop(finished);
+    }
+
+    async fn propose_all(&mut self, stop: &CancellationToken) {
+        let mut is_stopping = false;
+        loop {
+            if self.received.is_empty() && !self.wait_for_commit(stop, &mut is_stopping).await {
+                return;
+            }
+            // First wait for the permit: all commits that arrive meanwhile go into this entry.
+            let permit = timeout(CHECK_INTERVAL, self.entry_permits.clone().acquire_owned()).await;
+            self.receive_waiting();
+            if self.group.has_lost_quorum() {
+                self.fail_received(&no_quorum());
+                continue;
+            }
+            let Ok(permit) = permit else {
+                if !self.group.is_leader() {
+                    self.fail_received(&not_leader(self.group.leader()));
+                }
+                continue;
+            };
+            let Ok(permit) = permit else { return };
+            let entry = self.next_entry();
+            if !entry.is_empty() {
+                self.propose(entry, permit).await;
+            }
+        }
+    }
+
+    /// Waits for a commit. Returns `false` if there will be none.
+    async fn wait_for_commit(&mut self, stop: &CancellationToken, is_stopping: &mut bool) -> bool {
+        let commit = tokio::select! {
+            biased;
+            commit = self.queue.recv() => commit,
+            () = stop.cancelled(), if !*is_stopping => {
+                *is_stopping = true;
+                self.queue.close();
+                self.queue.recv().await
+            }
+        };
+        let has_commit = commit.is_some();
+        self.received.extend(commit);
+        has_commit
+    }
+
+    /// Takes the waiting commits from the queue, up to the size of an entry.
+    fn receive_waiting(&mut self) {
+        while self.received.len() < ENTRY_COMMITS_MAX {
+            let Ok(commit) = self.queue.try_recv() else {
+                return;
+            };
+            self.received.push_back(commit);
+        }
+    }
+
+    /// Replies with an error to the callers of commits that were not proposed.
+    fn fail_received(&mut self, problem: &Problem) {
+        fail_all(
+            self.received.drain(..).map(|queued| queued.caller.reply),
+            problem,
+        );
+    }
+
+    /// Takes the commits of the next entry. If a caller has disconnected, its commit is dropped.
+    fn next_entry(&mut self) -> Vec<QueuedCommit> {
+        let mut entry = Vec::with_capacity(self.received.len());
+        let mut bytes = 0;
+        let mut positions = 0;
+        while let Some(next) = self.received.front() {
+            bytes += next.bytes;
+            positions += next.commit.positions();
+            let is_full =
+                positions > ENTRY_COMMITS_MAX || (bytes > ENTRY_BYTES_MAX && !entry.is_empty());
+            if is_full {
+                break;
+            }
+            let next = self.received.pop_front();
+            entry.extend(next.filter(|queued| !queued.caller.reply.is_closed()));
+        }
+        entry
+    }
+
+    async fn propose(&self, mut entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
+        let log_version = self.catalog.view().log_version().min(LOG_VERSION);
+        let now_ms = self.group.now_ms();
+        // The replies have this order. Commits to the same partition keep theirs.
+        entry.sort_by_key(|queued| queued.partition);
+        let mut callers = Vec::with_capacity(entry.len());
+        let mut shares = Vec::new();
+        let mut partitions: Vec<PartitionCommits> = Vec::new();
+        for QueuedCommit {
+            partition,
+            mut commit,
+            caller,
+            work,
+            ..
+        } in entry
+        {
+            if let Some(settle) = commit
+                .settle
+                .as_mut()
+                .filter(|_| log_version < RETRY_PROBLEM_VERSION)
+            {
+                settle.omit_retry_problem();
+            }
+            if log_version < RELEASED_TURNS_VERSION {
+                commit.omit_released_turn();
+            }
+            callers.push(caller);
+            drop(work.permit);
+            shares.extend(work.shares);
+            if let Some(last) = partitions
+                .last_mut()
+                .filter(|last| last.partition == partition)
+            {
+                last.batch.commits.push(commit);
+            } else {
+                let batch = CommitBatch {
+                    commits: vec![commit],
+                    now_ms,
+                    log_version,
+                };
+                partitions.push(PartitionCommits { partition, batch });
+            }
+        }
+        let command = if self.group.is_shared() {
+            let operation = Some(SharedOperation::Commits(SharedCommits { partitions }));
+            Command::Shared(Arc::new(SharedEntry { operation }))
+        } else {
+            let batch = partitions.pop().map(|only| only.batch).unwrap_or_default();
+            Command::Commits(Arc::new(batch))
+        };
+        let callers = Arc::new(EntryCallers::new(callers));
+        self.pending.add(&callers);
+        let guard = ReplyGuard {
+            callers,
+            poison: self.poison.clone(),
+            _permit: permit,
+            _shares: shares,
+        };
+        // If the proposal fails, the guard is dropped, and replies to the callers.
+        let _ = self
+            .group
+            .propose(command, move |result| guard.reply(result))
+            .await;
+    }
+}
+
+/// Replies to the callers of a pending entry. If it is dropped before, the reply is that the outcome is unknown.
+struct ReplyGuard {
+    callers: Arc<EntryCallers>,
+    poison: Poison,
+    _permit: OwnedSemaphorePermit,
+    /// See [`QueuedWork::shares`].
+    _shares: Vec<Arc<WorkShare>>,
+}
+
+impl ReplyGuard {
+    fn reply(self, result: Result<Reply, ProposalError>) {
+        match result {
+            Ok(Reply::Commits(replies)) => {
+                for (caller, reply) in self.callers.take_waiting().into_iter().zip(replies) {
+                    // A caller that has disconnected needs no reply.
+                    let _ = caller.send(Ok(reply));
+                }
+            }
+            Ok(Reply::None | Reply::Catalog(_) | Reply::Messages(_)) => {
+                self.callers.fail(&stopped_while_pending(&self.poison));
+            }
+            Err(error) => self.callers.fail(&proposal_failed(error, &self.poison)),
+        }
+    }
+}
+
+impl Drop for ReplyGuard {
+    fn drop(&mut self) {
+        self.callers.fail(&stopped_while_pending(&self.poison));
+    }
+}

@@ -1,5 +1,5 @@
-//! The leader dies right after it accepted asynchronous calls: another one runs each of them once, and a client that waits for one
-//! at a gateway is answered.
+//! The leader dies right after it accepted asynchronous calls. The next leader runs each call once, and a waiting
+//! client gets the result.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const ROUNDS: u64 = 3;
 const PATIENCE: Duration = Duration::from_mins(2);
 
 #[test]
-fn the_leader_dies_after_it_accepted() {
+fn accepted_calls_survive_the_leader() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -25,7 +25,7 @@ fn the_leader_dies_after_it_accepted() {
             let locations = submit(&object, round).await;
             let victim = cluster.leader_of(&class.name, "o").await;
             cluster.kill(Party::Host(victim));
-            // through the other gateway, which has never heard of them
+            // wait at the other gateway, which did not accept the calls
             let mut results = wait(&class.through(&cluster.gateways()[1]), locations).await;
             results.sort_unstable();
             let first = round * CALLS + 1;
@@ -41,7 +41,7 @@ fn the_leader_dies_after_it_accepted() {
     });
 }
 
-/// Has calls accepted; one whose answer is lost is made again under its key.
+/// Submits asynchronous calls. If a response is lost, the call is retried with its idempotency key.
 async fn submit(object: &Object, round: u64) -> Vec<String> {
     let mut calls = JoinSet::new();
     for number in 0..CALLS {

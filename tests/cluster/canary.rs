@@ -11,7 +11,7 @@ use crate::run_in_turn;
 const OBJECTS: usize = 48;
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The objects that run the code of `generation`, which each gateway finds alike.
+/// The objects that run the code of `generation`. All gateways must agree on them.
 async fn running(cluster: &Cluster, class: &Class, generation: u32) -> BTreeSet<String> {
     let mut found = Vec::new();
     for gateway in cluster.gateways() {
@@ -42,9 +42,10 @@ fn of_canary(class: &Class, share: u32) -> BTreeSet<String> {
         .collect()
 }
 
-/// A host that was away leads objects of both kinds when it is back, and never had the canary's component.
+/// A host misses the deployment of a canary. After its return it leads objects of both versions, so it must fetch the
+/// component.
 #[test]
-fn a_host_that_was_away_runs_the_same() {
+fn restarted_host_runs_the_same_versions() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -84,7 +85,7 @@ fn a_host_that_was_away_runs_the_same() {
 
 /// A host that does not know the canary serves no calls; after the partition it does as the others.
 #[test]
-fn a_host_that_was_cut_off_runs_the_same() {
+fn partitioned_host_runs_the_same_versions() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(1).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -114,9 +115,9 @@ fn a_host_that_was_cut_off_runs_the_same() {
     });
 }
 
-/// The catalog's leader dies somewhere in a deployment of a canary: it is everywhere or nowhere.
+/// The catalog's leader dies during the deployment of a canary. Afterwards all hosts have the canary, or none.
 #[test]
-fn a_canary_cut_short_is_everywhere_or_nowhere() {
+fn interrupted_canary_deployment_is_atomic() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -136,7 +137,7 @@ fn a_canary_cut_short_is_everywhere_or_nowhere() {
             tokio::time::sleep(Duration::from_millis(round * 40)).await;
             cluster.kill(Party::Host(leader));
             let status = deploying.await.unwrap();
-            // one that was not acknowledged may be taken by the next leader at any time
+            // the next leader may commit an unacknowledged deployment at any time
             if status == 201 {
                 let seen = running(&cluster, &class, 2).await;
                 assert_eq!(

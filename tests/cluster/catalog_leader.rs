@@ -1,5 +1,4 @@
-//! The catalog's leader dies while replicas are being moved: the next leader completes the move, and nothing
-//! is lost on the way.
+//! The catalog's leader dies while replicas are being moved. The next leader completes the move, and no write is lost.
 
 use std::time::Duration;
 
@@ -43,7 +42,7 @@ fn killed_during_a_placement_change() {
         );
         load.stop().await;
         ledger.check().await;
-        // what is deployed now reaches every host
+        // a new deployment reaches every host
         Class::deploy(&cluster, "After", guests::counter(), "").await;
     });
 }

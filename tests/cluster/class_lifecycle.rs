@@ -1,5 +1,5 @@
-//! A change of a class's code is all or nothing across the cluster: whichever host is lost in the middle, every host runs the same
-//! code afterwards; and what a rollback brings back is had also by hosts that never held it.
+//! A change of a class's code is atomic across the cluster: all hosts run the same code, even if one dies during the
+//! change. After a rollback, hosts that never had the old component fetch it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::run_in_turn;
 const OBJECTS: usize = 24;
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The generations that answer for objects on all partitions, through each gateway.
+/// The code generations that serve objects on all partitions, through each gateway.
 async fn generations(cluster: &Cluster, class: &Class) -> BTreeSet<String> {
     let mut seen = BTreeSet::new();
     for gateway in cluster.gateways() {
@@ -31,7 +31,7 @@ async fn generations(cluster: &Cluster, class: &Class) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_deploy_cut_short_is_everywhere_or_nowhere() {
+fn interrupted_deployment_is_atomic() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -83,7 +83,7 @@ fn a_rollback_reaches_hosts_that_never_had_the_component() {
             .redeploy(guests::prober_generation(2), "")
             .await
             .expect(201);
-        // it joins when only the second one is in use
+        // this host joins while only the second component is in use
         let late = cluster.add_host().await;
         cluster.settled(4).await;
         let late = cluster.node_id(late).unwrap();

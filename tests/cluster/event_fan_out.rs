@@ -17,8 +17,8 @@ use crate::run_in_turn;
 const READERS_MAX: usize = 10_000;
 const READER_PATIENCE: Duration = Duration::from_mins(2);
 
-/// How many files this process may open, less some for everything else. Its soft limit is raised first, for itself and for
-/// what it starts.
+/// The number of files that this process may open, minus a reserve. First raises the soft limit, which child processes
+/// inherit.
 fn room() -> usize {
     let pid = std::process::id().to_string();
     for files in ["20000", "12000"] {
@@ -42,7 +42,7 @@ fn room() -> usize {
     soft.unwrap_or(1_024).saturating_sub(500)
 }
 
-/// A reader that only counts: it takes what comes as it is.
+/// A subscriber that counts events without parsing them.
 async fn counting(server: &Server, path: String, seen: Arc<AtomicUsize>, ready: Arc<AtomicUsize>) {
     let mut stream = TcpStream::connect(server.http().address())
         .await
@@ -82,14 +82,14 @@ async fn counting(server: &Server, path: String, seen: Arc<AtomicUsize>, ready: 
 }
 
 #[test]
-fn each_gets_everything_and_one_that_reads_nothing_delays_nobody() {
+fn stalled_subscriber_does_not_delay_the_others() {
     run_in_turn(async {
         let readers = READERS_MAX.min(room());
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Many", guests::prober(), "").await;
         let path = format!("/classes/{}/objects/o/events", class.name);
-        // one that takes its opening and then nothing
+        // this subscriber reads the start of its stream and then stalls
         let idle = Events::watch(&class.http, &path, None).await;
         let seen = Arc::new(AtomicUsize::new(0));
         let ready = Arc::new(AtomicUsize::new(0));
@@ -106,7 +106,7 @@ fn each_gets_everything_and_one_that_reads_nothing_delays_nobody() {
         }
         reached(&ready, readers - 1, "all readers are taken in").await;
         if readers == READERS_MAX {
-            // one past it
+            // one past the limit
             let refused = class.http.get(format!("/api/v1{path}")).send().await;
             refused.problem(oprc_types::error::Code::Overloaded);
         }
@@ -135,9 +135,9 @@ fn each_gets_everything_and_one_that_reads_nothing_delays_nobody() {
     });
 }
 
-/// A reader that reads nothing is cut off with a reason, and one beside it gets everything meanwhile.
+/// The gateway disconnects a stalled subscriber with a reason. Another subscriber gets every event meanwhile.
 #[test]
-fn a_slow_reader_is_cut_off_with_a_reason() {
+fn slow_subscriber_is_disconnected_with_a_reason() {
     for kind in [Kind::Embedded, Kind::Apart] {
         run_in_turn(async {
             let server = Server::start(kind).await;
@@ -146,7 +146,7 @@ fn a_slow_reader_is_cut_off_with_a_reason() {
             let path = format!("/classes/{}/objects/o/events", class.name);
             let mut slow = Events::watch(&class.http, &path, None).await;
             let mut quick = Events::watch(&class.http, &path, None).await;
-            // far more than what the sockets between take, and what a gateway keeps for one reader
+            // far more than the socket buffers and the subscriber's queue can hold
             let turns = 100;
             for _ in 0..turns {
                 let emitted = json!({ "count": 1, "bytes": EMITTED_BYTES_MAX - 1 });
@@ -168,7 +168,7 @@ fn a_slow_reader_is_cut_off_with_a_reason() {
             assert_eq!(end["reason"], "slow-reader");
             assert!((1..turns).contains(&got), "it got {got} of {turns}");
             assert_eq!(slow.next().await, None);
-            // nothing is lost that is still kept: it goes on where it was
+            // the subscriber resumes at its position, and gets all retained events
             class
                 .object("o")
                 .invoke("add", json!([1]))

@@ -1,5 +1,5 @@
-//! A reader of a class's events misses nothing while leaders die, and sees the versions of each object in order and without
-//! a hole: also on the same connection, as long as its gateway lives.
+//! A subscriber misses no event while leaders die, and sees the versions of each object in order and without gaps. Its
+//! connection stays open as long as its gateway runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 
 type Versions = BTreeMap<String, u64>;
 
-/// Follows a stream that must not break; shows how far each object is.
+/// Reads a stream that must not break, and publishes the latest version of each object.
 async fn follow(mut events: Events, latest: watch::Sender<Versions>) {
     while let Some(block) = events.next().await {
         assert_eq!(block.name, "", "neither a gap nor an end: {block:?}");
@@ -33,9 +33,9 @@ async fn follow(mut events: Events, latest: watch::Sender<Versions>) {
 }
 
 #[test]
-fn a_reader_misses_nothing_while_leaders_die() {
+fn subscriber_misses_no_event_while_leaders_die() {
     run_in_turn(async {
-        let mut rng = seed::rng("a_reader_misses_nothing_while_leaders_die");
+        let mut rng = seed::rng("subscriber_misses_no_event_while_leaders_die");
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Told", guests::counter(), "").await;
@@ -47,7 +47,7 @@ fn a_reader_misses_nothing_while_leaders_die() {
             let stop = stop.clone();
             writers.spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    // what came of it is what the stream tells
+                    // the stream shows whether the call took effect
                     let call = object.method("increment").json(&json!({ "by": 1 }));
                     drop(call.header("x-request-timeout-ms", 3_000).try_send().await);
                     tokio::time::sleep(Duration::from_millis(2)).await;

@@ -1,5 +1,5 @@
-//! Leaders are killed at random while clients call under keys of their own and try again until they are answered: every
-//! call takes effect exactly once, and each later try gets the same answer.
+//! Leaders are killed at random while clients retry calls with idempotency keys until they succeed. Every call takes
+//! effect exactly once, and each retry gets the same result.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,10 +17,10 @@ const CLIENTS: usize = 12;
 const OBJECTS: usize = 5;
 const PATIENCE: Duration = Duration::from_mins(2);
 
-/// What was answered, by object and key.
+/// The results of the calls, by object and idempotency key.
 type Answers = Arc<Mutex<BTreeMap<(usize, String), Value>>>;
 
-/// Calls under `key` until there is an answer.
+/// Retries the call with `key` until it has a result.
 async fn add(object: &Object, key: &str) -> Value {
     within(PATIENCE, "a keyed call is answered", || async {
         let call = object
@@ -106,9 +106,9 @@ async fn check(cluster: &Cluster, class: &Class, answers: &BTreeMap<(usize, Stri
 }
 
 #[test]
-fn through_leader_kills() {
+fn calls_run_once_despite_leader_kills() {
     run_in_turn(kill_leaders_while_clients_call(
-        "through_leader_kills",
+        "calls_run_once_despite_leader_kills",
         1_500,
         3,
     ));
@@ -116,7 +116,7 @@ fn through_leader_kills() {
 
 #[test]
 #[ignore = "make soak runs it"]
-fn ten_thousand_calls_through_leader_kills() {
+fn ten_thousand_calls_run_once_despite_leader_kills() {
     run_in_turn(kill_leaders_while_clients_call(
         "ten_thousand_calls",
         10_000,

@@ -1,4 +1,4 @@
-//! What can be done to a cluster, alone and in random order.
+//! Injects faults into a cluster: single ones, and random sequences.
 
 use std::time::Duration;
 
@@ -9,26 +9,26 @@ use rand::seq::IndexedRandom as _;
 
 use crate::PAST_THE_LEASE;
 
-/// One thing that goes wrong. Those that it strikes are hosts.
+/// One fault. Its numbers are indexes of hosts, unless stated otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// SIGKILL, and back after so long.
+    /// SIGKILL, and a restart after the duration.
     Kill(Vec<usize>, Duration),
-    /// SIGSTOP, and on after so long.
+    /// SIGSTOP, and SIGCONT after the duration.
     Pause(Vec<usize>, Duration),
-    /// One host and everybody else hear nothing of each other.
+    /// One host is partitioned from all other processes.
     Alone(usize),
-    /// One host and the other hosts hear nothing of each other; gateways reach all of them.
+    /// One host is partitioned from the other hosts. Gateways reach all hosts.
     AloneAmongHosts(usize),
-    /// A host and some gateways on one side, all others on the other.
+    /// A partition with one host and the listed gateways on one side, and all other processes on the other.
     Split(usize, Vec<usize>),
-    /// What a host sends to the others vanishes; what they send arrives.
+    /// Packets from one host to the others are dropped. The opposite direction works.
     Mute(usize),
-    /// What is sent to a host by the others vanishes; what it sends arrives.
+    /// Packets from the others to one host are dropped. The opposite direction works.
     Deaf(usize),
-    /// Two hosts hear nothing of each other, and everybody else of both.
+    /// Two hosts are partitioned from each other. All other processes reach both.
     Apart(usize, usize),
-    /// What the first sends to the second vanishes.
+    /// Packets from the first host to the second are dropped.
     OneWay(usize, usize),
 }
 
@@ -48,11 +48,11 @@ impl Fault {
         ]
     }
 
-    /// A random one, on a cluster whose links can be cut and which leaves a quorum of its hosts most of the time.
+    /// A random fault for a cluster whose links can be cut. Most faults leave a quorum of the hosts.
     pub(crate) fn any(rng: &mut StdRng, hosts: usize, gateways: usize) -> Self {
         let all: Vec<usize> = (0..hosts).collect();
         let host = rng.random_range(0..hosts);
-        // one in ten strikes everybody
+        // one fault in ten affects all hosts
         let several = |rng: &mut StdRng| {
             if rng.random_bool(0.1) {
                 all.clone()
@@ -80,12 +80,12 @@ impl Fault {
         }
     }
 
-    /// Does it, keeps it up for a while (for `hold`, where it has no time of its own), and takes it back.
+    /// Injects the fault, waits, and heals it. A fault without its own duration lasts for `hold`.
     pub(crate) async fn strike(&self, cluster: &Cluster, hold: Duration) {
         self.strike_with(None, cluster, hold).await;
     }
 
-    /// The same with a second fault a moment later; both are taken back together.
+    /// Like [`Self::strike`], with a second fault shortly after the first. Both are healed together.
     pub(crate) async fn strike_with(
         &self,
         second: Option<&Self>,
@@ -121,7 +121,7 @@ impl Fault {
                 .iter()
                 .for_each(|&host| cluster.kill(Party::Host(host))),
             Self::Pause(hosts, _) => {
-                // one that was killed by an earlier fault cannot be stopped
+                // a host that an earlier fault killed cannot be paused
                 let running = cluster.running();
                 let there = hosts.iter().filter(|host| running.contains(host));
                 there.for_each(|&host| cluster.signal(Party::Host(host), "STOP"));
@@ -181,7 +181,7 @@ fn others(hosts: &[Party], host: usize) -> impl Iterator<Item = Party> {
         .filter(move |party| *party != Party::Host(host))
 }
 
-/// How long a cut lasts in the short tests: until leases have run out, elections were held and links given up.
+/// The duration of a partition in the short tests: long enough for lease expiry, elections and link timeouts.
 pub(crate) fn hold(rng: &mut StdRng) -> Duration {
     PAST_THE_LEASE + Duration::from_millis(rng.random_range(0..1_500))
 }

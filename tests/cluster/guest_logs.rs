@@ -1,5 +1,5 @@
-//! What guests print on several hosts is read and followed as one, also while hosts come and go; and a trace that crosses hosts
-//! is one trace.
+//! The guest logs of several hosts can be listed and followed as one log, also while hosts restart. A call that crosses
+//! hosts has one trace.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ async fn say(class: &Class, at: usize, text: &str) {
         .object(format!("o{at}"))
         .method("say")
         .json(&json!({ "out": text, "err": "" }));
-    // a host that is lost takes its calls with it
+    // calls fail when their host dies
     eventually(&format!("{text} is said"), || async {
         let reply = call.clone().try_send().await.ok()?;
         (reply.status == 204).then_some(())
@@ -78,7 +78,7 @@ fn lines_of_all_hosts_are_one_list_and_one_stream() {
                 .expect(200)
                 .json();
             let items = read["items"].as_array().unwrap();
-            // a turn that is tried again prints again
+            // a retried turn prints again
             (read["missing"] == json!([]) && texts(items) == texts(&followed)).then_some(read)
         })
         .await;
@@ -92,7 +92,7 @@ fn lines_of_all_hosts_are_one_list_and_one_stream() {
                 .map(|line| line["time_us"].as_u64().unwrap())
                 .is_sorted()
         );
-        // a host dies, and comes back: the stream goes on with what there is
+        // a host dies and restarts: the stream continues with the available lines
         let host = cluster.leader_of(&class.name, "o0").await;
         cluster.kill(Party::Host(host));
         for at in 0..OBJECTS {
@@ -109,7 +109,7 @@ fn lines_of_all_hosts_are_one_list_and_one_stream() {
 }
 
 #[test]
-fn a_trace_goes_through_hosts() {
+fn trace_spans_several_hosts() {
     run_in_turn(async {
         let collector = Collector::start().await;
         let endpoint = collector.endpoint();

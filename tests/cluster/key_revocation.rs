@@ -1,4 +1,4 @@
-//! A key that is revoked through one gateway counts no more at any other, and streams that it opened end.
+//! A key that is revoked through one gateway is rejected by all gateways, and its open streams end.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +7,11 @@ use serde_json::json;
 
 use crate::run_in_turn;
 
-/// A revoked key may be used for so long.
+/// How long a gateway may still accept a revoked key.
 const REVOKED: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_revoked_key_stops_at_every_gateway() {
+fn revoked_key_is_rejected_by_every_gateway() {
     run_in_turn(async {
         let place = tempfile::tempdir().unwrap();
         let token = Cli::run(&["key", "token"], place.path(), &[], None)

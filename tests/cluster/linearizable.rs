@@ -1,6 +1,5 @@
-//! Whatever happens to hosts and to the network between them, concurrent reads, additions and compare-and-sets through
-//! several gateways look as if each took effect at one moment between its invocation and its answer; and afterwards
-//! everything answers again by itself.
+//! Concurrent reads, additions and compare-and-sets through several gateways are linearizable under host and network
+//! faults. Afterwards the cluster recovers without an operator.
 
 use oprc_tests::{Cluster, Consistency, Plan, Registers, seed};
 use rand::Rng as _;
@@ -18,7 +17,7 @@ const READS: &[Consistency] = &[
     Consistency::Stale,
 ];
 
-/// Runs clients against three hosts while `disturb` does its worst, then checks what they saw.
+/// Runs clients against three hosts while `disturb` injects faults, then checks their history.
 async fn under<F: Future<Output = ()>>(
     name: &str,
     plan: Plan,
@@ -38,7 +37,7 @@ async fn under<F: Future<Output = ()>>(
     registers.check().await;
 }
 
-/// The host that leads an object, or one that does not.
+/// The leader of an object if `leads` is set, otherwise another host.
 async fn host(cluster: &Cluster, registers: &Registers, leads: bool, rng: &mut StdRng) -> usize {
     let ids: Vec<&str> = registers.ids().collect();
     let leader = cluster
@@ -64,7 +63,7 @@ fn under_sigkill() {
                 registers.progress(100).await;
                 cluster.settled(HOSTS).await;
             }
-            // all at once, as in a power cut
+            // all hosts at once, as in a power failure
             Fault::Kill((0..HOSTS).collect(), PAST_THE_LEASE)
                 .strike(&cluster, PAST_THE_LEASE)
                 .await;

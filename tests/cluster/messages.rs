@@ -1,4 +1,5 @@
-//! Messages between objects on hosts that are killed and come back: each takes effect once, and pairs keep their order.
+//! Objects exchange messages while hosts are killed and restarted. Each message takes effect once, in order for each
+//! pair of sender and receiver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,7 +51,7 @@ fn hosts_are_killed_with_messages_in_flight() {
     });
 }
 
-/// Each object sends batches to the next; only what was acknowledged must come.
+/// Each object sends batches to the next one. Only acknowledged batches must arrive.
 async fn send(
     class: &Class,
     mut next: u64,
@@ -82,7 +83,8 @@ async fn send(
     next
 }
 
-/// The numbers that an object has noted, in the order in which they came: too many for one read of the object.
+/// The numbers that an object has recorded, in order of arrival. They exceed the limit for reading the object as a
+/// whole.
 async fn notes(object: &Object) -> Option<Vec<u64>> {
     let mut notes = Vec::new();
     let mut cursor = String::new();

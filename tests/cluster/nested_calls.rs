@@ -7,13 +7,13 @@ use serde_json::json;
 
 use crate::run_in_turn;
 
-/// For a whole chain: its outermost turn waits for all others.
+/// The time limit for a whole chain, because its outermost turn waits for all others.
 const WALL_MS: u64 = 60_000;
 /// Enough objects that each host leads some.
 const OBJECTS: u32 = 64;
 
 #[test]
-fn a_chain_goes_through_all_hosts() {
+fn call_chain_crosses_all_hosts() {
     run_in_turn(async {
         let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -25,7 +25,7 @@ fn a_chain_goes_through_all_hosts() {
                 .filter_map(|n| Some((status.of(&class.name, &of(n)).leader.clone()?, of(n))))
                 .collect()
         };
-        // two may lead everything for a while
+        // two hosts may lead all partitions for a while
         let status = cluster
             .wait_for_status("the objects are spread", |status| {
                 by_leader(status).len() == 3

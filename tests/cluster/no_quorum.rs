@@ -1,5 +1,5 @@
-//! With two of three hosts gone, writes are refused soon and say why, and nothing is acknowledged falsely; when they are
-//! back, all is well by itself.
+//! Without two of three hosts, writes are rejected quickly with a reason, and none is falsely acknowledged. The cluster
+//! recovers when the hosts return.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,11 @@ use serde_json::json;
 
 use crate::run_in_turn;
 
-/// Well before the deadline that each call has here, on a busy machine too.
+/// Well below the deadline of these calls, also on a busy machine.
 const SOON: Duration = Duration::from_secs(20);
 const DEADLINE_MS: u64 = 60_000;
 
-/// Every write is refused, soon, and says whether it ran.
+/// Checks that every write is rejected quickly, and that the error says whether it ran.
 async fn writes_are_refused(ledger: &Ledger) {
     for number in 0..12 {
         let begin = Instant::now();
@@ -81,9 +81,9 @@ fn two_of_three_killed() {
     });
 }
 
-/// All three run, and none reaches another: each for itself has no quorum, whatever it led.
+/// All three hosts run, but are partitioned from each other. No host has a quorum, not even a former leader.
 #[test]
-fn all_three_apart() {
+fn all_three_partitioned() {
     run_in_turn(async {
         let cluster = Plan::of(3).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();

@@ -1,5 +1,5 @@
-//! Requests that classes send stand behind the gate that calls stand behind: none leaves before it is certain that what its
-//! turn saw stands.
+//! Outgoing HTTP requests pass the same output gate as nested calls. No request leaves before the state that its turn
+//! read is committed.
 
 use oprc_tests::{Class, HttpOrigin, Party, Plan, ReceivedRequest, eventually, guests};
 use serde_json::json;
@@ -8,9 +8,9 @@ use crate::{PAST_THE_LEASE, run_in_turn};
 
 const DEADLINE_MS: u64 = 60_000;
 
-/// The leader alone goes on: it runs a turn whose commit it cannot finish, and behind it one that would send.
+/// The isolated leader runs a turn that it cannot commit, and then a turn that would send a request.
 #[test]
-fn nothing_is_sent_on_what_may_not_stand() {
+fn no_request_is_sent_on_uncommitted_state() {
     run_in_turn(async {
         let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();

@@ -1,6 +1,6 @@
-//! What an operator sees, as the issue of many hosts tells it: hosts form one grid with a router and a gateway; when one
-//! is killed calls soon go on; it comes back and catches up; a fourth gets its share. Zones never share a partition's
-//! replicas as long as there are enough of them.
+//! Placement and failover as an operator sees them. Hosts form one grid with a router and a gateway. Calls resume soon
+//! after a host is killed, and the host catches up after its restart. A fourth host gets its share. The replicas of a
+//! partition are in different zones if there are enough zones.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,9 +11,9 @@ use serde_json::json;
 
 use crate::run_in_turn;
 
-/// The promise is 3 s on a machine of its own; a busy one gets more.
+/// The target is 3 s on an idle machine. This bound allows for a busy one.
 const FAILOVER_MAX: Duration = Duration::from_secs(10);
-/// Leaders move back by transfer, no sooner than half a minute after they were elected elsewhere.
+/// Tolerated imbalance: a leadership is transferred back at the earliest 30 s after an election elsewhere.
 const BALANCE_SLACK: usize = 2;
 
 #[test]
@@ -55,13 +55,13 @@ fn three_hosts_a_router_and_a_gateway() {
     });
 }
 
-/// `OPRC_FAILOVER_KILLS` sets how often; median and worst are printed.
+/// `OPRC_FAILOVER_KILLS` sets the number of kills. The test prints the median and the maximum failover time.
 #[test]
-fn calls_go_on_soon_after_a_kill() {
+fn calls_resume_soon_after_a_kill() {
     run_in_turn(async {
         let kills =
             std::env::var("OPRC_FAILOVER_KILLS").map_or(3, |text| text.parse().expect("a number"));
-        let mut rng = seed::rng("calls_go_on_soon_after_a_kill");
+        let mut rng = seed::rng("calls_resume_soon_after_a_kill");
         let cluster = Plan::of(3).default_logs().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Failover", guests::counter(), "").await;
@@ -102,11 +102,11 @@ fn calls_go_on_soon_after_a_kill() {
 }
 
 #[test]
-fn zones_are_spread() {
+fn replicas_are_spread_over_zones() {
     run_in_turn(async {
         let cluster = Plan::of(4).zones(&["east", "west", "north"]).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
-        // the fourth stands in the first one's zone: no partition is on both
+        // the fourth host is in the zone of the first, so no partition has replicas on both
         let twins = [0, 3].map(|host| cluster.node_id(host).expect("a host has an id"));
         let apart = |status: &ClusterStatus| {
             status.partitions.iter().all(|partition| {

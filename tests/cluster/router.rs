@@ -1,11 +1,11 @@
-//! Hosts and gateways that reach the router alone work all the same; those that reach each other do not need it any more.
+//! Hosts and gateways work if they can reach only the router. Once they are connected directly, they no longer need it.
 
 use oprc_tests::{Ledger, Party, Plan};
 
 use crate::run_in_turn;
 
 #[test]
-fn the_router_alone_is_enough() {
+fn cluster_works_through_the_router_only() {
     run_in_turn(async {
         let cluster = Plan::of(3).router().cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -18,7 +18,7 @@ fn the_router_alone_is_enough() {
             .filter(|party| *party != Party::Router)
             .collect();
         cluster.part(&peers, &peers);
-        // what was under way is over after this many
+        // after this many writes, those that were in flight have ended
         ledger.progress(200).await;
         cluster.settled(3).await;
         cluster.heal();
@@ -29,7 +29,7 @@ fn the_router_alone_is_enough() {
 }
 
 #[test]
-fn peers_go_on_without_the_router() {
+fn connected_peers_work_without_the_router() {
     run_in_turn(async {
         let cluster = Plan::of(3).router().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();

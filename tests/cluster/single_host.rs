@@ -1,15 +1,15 @@
-//! A cluster of one is a server like any other: the harness itself, on what needs no second host.
+//! A cluster of one host works like a single server. This also tests the cluster harness itself.
 
 use oprc_tests::{Cluster, Ledger, Party, Registers, seed};
 
 use crate::run_in_turn;
 
 #[test]
-fn it_serves_and_comes_back() {
+fn single_host_serves_and_restarts() {
     run_in_turn(async {
         let cluster = Cluster::start(1, false).await;
         let _logs_on_panic = cluster.show_logs_on_panic();
-        let mut rng = seed::rng("it_serves_and_comes_back");
+        let mut rng = seed::rng("single_host_serves_and_restarts");
         let registers = Registers::open(&cluster, 2).await;
         let ledger = Ledger::open(&cluster).await;
         assert_eq!(cluster.leader_of(&registers.class().name, "r0").await, 0);

@@ -1,5 +1,5 @@
-//! A host that lost its disk, or missed everything, gets all of it from the others while they are written to, also when it
-//! dies in the middle; what it then holds is what the others hold.
+//! A host that lost its disk or lags behind the logs gets snapshots under write load, also if it dies during the
+//! transfer. Afterwards it has the same data as the other hosts.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::run_in_turn;
 const OBJECTS: usize = 160;
 const BYTES: usize = 64 * 1024;
 
-/// The content of an object's field: large, its own, and not to be compressed away.
+/// The value of an object's field: large, unique and incompressible.
 fn content(number: usize) -> Bytes {
     let mut word = 0x9e37_79b9_7f4a_7c15u64.wrapping_mul(number as u64 + 1);
     let mut next = || {
@@ -83,10 +83,10 @@ async fn holds_everything(cluster: &Cluster, gateway: usize, host: usize, class:
 }
 
 #[test]
-fn a_wiped_disk_is_filled_again_under_load() {
+fn wiped_host_is_rebuilt_under_load() {
     run_in_turn(async {
-        let mut rng = seed::rng("a_wiped_disk_is_filled_again_under_load");
-        // one that does not come back as itself is soon replaced
+        let mut rng = seed::rng("wiped_host_is_rebuilt_under_load");
+        // a host that does not return with its node id is replaced soon
         let cluster = Plan::of(3)
             .gateways(2)
             .cuttable()
@@ -104,7 +104,7 @@ fn a_wiped_disk_is_filled_again_under_load() {
         cluster.wipe(host);
         cluster.start_host(host).await;
         for _ in 0..3 {
-            // dies somewhere on the way
+            // kill the host at a random point of the transfer
             tokio::time::sleep(Duration::from_millis(rng.random_range(500..3_000))).await;
             cluster.kill(Party::Host(host));
             cluster.start_host(host).await;
@@ -118,11 +118,11 @@ fn a_wiped_disk_is_filled_again_under_load() {
     });
 }
 
-/// It kept its disk but was away while everything was written, more than the others keep in their logs.
+/// The host kept its disk, but missed more writes than the logs of the others retain.
 #[test]
-fn one_that_missed_everything_catches_up_under_load() {
+fn lagging_host_catches_up_under_load() {
     run_in_turn(async {
-        let mut rng = seed::rng("one_that_missed_everything_catches_up_under_load");
+        let mut rng = seed::rng("lagging_host_catches_up_under_load");
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let host = rng.random_range(0..3);

@@ -13,7 +13,7 @@ use crate::indexed_objects::IndexedObjects;
 use crate::maintenance::{LogSplit, check_replicas, rebuild};
 use crate::run_in_turn;
 
-/// Faults after which what was seen is checked, so that a long run's history is checked in pieces.
+/// The history is checked after this many faults, so that a long run is checked in pieces.
 const FAULTS_PER_ROUND: usize = 5;
 const HOSTS: usize = 3;
 const GATEWAYS: usize = 2;

@@ -1,6 +1,6 @@
-//! A read that is invoked after a new leader acknowledged a write never misses it, whatever the old leader does:
-//! stopped past its lease, cut off, or restarted inside it. The reads go through a gateway of their own, which knows
-//! nothing of the new leader and so asks the old one.
+//! A read that begins after a new leader acknowledged a write always sees that write. The old leader may be paused
+//! beyond its lease, partitioned, or restarted within its lease. Reads use a separate gateway, which does not know the
+//! new leader and so sends them to the old one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use tokio::task::JoinSet;
 
 use crate::{PAST_THE_LEASE, run_in_turn};
 
-/// The gateway through which is written.
+/// The gateway for writes.
 const NEW: usize = 0;
-/// The one that keeps to the old leader.
+/// The gateway for reads, which still routes to the old leader.
 const OLD: usize = 1;
 const READERS: u32 = 6;
 const READS: [Consistency; 2] = [Consistency::Lease, Consistency::Linearizable];
 
 struct Scene {
     cluster: Cluster,
-    /// Through the gateway that writes, and through the one that reads.
+    /// The same registers through the gateway for writes, and through the gateway for reads.
     writer: Registers,
     reader: Registers,
     leader: usize,
@@ -63,7 +63,7 @@ impl Scene {
         .await;
     }
 
-    /// Starts reads through the other gateway, in every way; whatever they see goes into the history.
+    /// Starts reads of every kind through the gateway for reads, and records their results in the history.
     fn read(&self, readings: &mut JoinSet<()>) {
         for number in 0..READERS {
             let reader = self.reader.clone();
@@ -83,9 +83,9 @@ impl Scene {
     }
 }
 
-/// Stopped past its lease, together with the gateway that asks it; both go on with the reads already in their queues.
+/// The old leader and its gateway are paused beyond the lease. Both resume with reads already in their queues.
 #[test]
-fn the_old_leader_was_stopped() {
+fn paused_leader_serves_no_stale_read() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -96,7 +96,7 @@ fn the_old_leader_was_stopped() {
             scene.write().await;
             let mut readings = JoinSet::new();
             scene.read(&mut readings);
-            // who wakes up first differs
+            // vary which process resumes first
             let waking = [Party::Gateway(OLD), Party::Host(scene.leader)];
             for at in [round % 2, (round + 1) % 2] {
                 cluster.signal(waking[at], "CONT");
@@ -111,9 +111,9 @@ fn the_old_leader_was_stopped() {
     });
 }
 
-/// Cut off from the other hosts together with the gateway that asks it.
+/// The old leader and its gateway are partitioned from the other hosts.
 #[test]
-fn the_old_leader_was_cut_off() {
+fn partitioned_leader_serves_no_stale_read() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -137,10 +137,10 @@ fn the_old_leader_was_cut_off() {
     });
 }
 
-/// Its followers are killed and come back inside its lease while it is cut off: they must not elect another before the
-/// lease has run out.
+/// The followers restart within the lease of the partitioned leader. They must not elect another leader before the
+/// lease expires.
 #[test]
-fn its_followers_were_restarted() {
+fn restarted_followers_respect_the_lease() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -158,8 +158,8 @@ fn its_followers_were_restarted() {
         }
         let mut readings = JoinSet::new();
         let reading = scene.reader.clone();
-        // reads all the while, although they only fail once the old leader is cut off: each that succeeds is checked against
-        // what was acknowledged before it
+        // Read continuously. Reads fail only after the old leader is partitioned. Each successful read is checked
+        // against the writes that were acknowledged before it.
         let over = Arc::new(AtomicBool::new(false));
         let seen = over.clone();
         let reads = tokio::spawn(async move {
@@ -181,9 +181,9 @@ fn its_followers_were_restarted() {
     });
 }
 
-/// Killed and back at once: it must not go on as if it still led.
+/// The leader is killed and restarts at once. It must not assume that it still leads.
 #[test]
-fn the_old_leader_was_restarted() {
+fn restarted_leader_serves_no_stale_read() {
     run_in_turn(async {
         let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();

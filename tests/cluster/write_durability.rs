@@ -1,5 +1,5 @@
-//! No acknowledged write is lost and none takes effect twice, and none that was reported as not run is there,
-//! through kills, pauses and partitions in random order. What is compared, and how, stands in `Ledger`.
+//! Under random kills, pauses and partitions, no acknowledged write is lost or duplicated. A write that was reported as
+//! not run has no effect. `Ledger` describes the comparison.
 
 use oprc_tests::{Ledger, Plan, seed};
 
@@ -7,9 +7,9 @@ use crate::fault_injection::{Fault, hold};
 use crate::run_in_turn;
 
 #[test]
-fn through_random_faults() {
+fn writes_survive_random_faults() {
     run_in_turn(async {
-        let mut rng = seed::rng("through_random_faults");
+        let mut rng = seed::rng("writes_survive_random_faults");
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await;

@@ -1,5 +1,5 @@
-//! A body that does not fit the method's signature is refused before the method runs, naming the parameter and the type
-//! that was expected.
+//! A body that does not match the method's signature is rejected before the method runs. The error names the parameter
+//! and the expected type.
 
 use oprc_tests::{Class, Server, both, guests};
 use oprc_types::error::Code;
@@ -13,13 +13,13 @@ both!(
     no_json,
     bodies_of_other_programs,
     raw_bodies,
-    nothing_ran,
-    by_address
+    rejected_call_does_not_run,
+    address_in_the_body
 );
 
 async fn wrong_types(server: Server) {
     let class = types(&server).await;
-    // method, argument, the type as it must be named
+    // method, argument, and the type that the error must name
     let cases: &[(&str, Value, &str)] = &[
         ("echo-bool", json!(0), "bool"),
         ("echo-bool", json!("true"), "bool"),
@@ -100,9 +100,9 @@ async fn wrong_types(server: Server) {
                 detail.contains("value"),
                 "{method} {body}: the parameter is named: {detail}"
             );
-            // types with a name of their own may be named or written out
+            // the error may give a named type by its name or by its definition
             let named = detail.contains(expected)
-                || written_out(expected).is_some_and(|text| detail.contains(text));
+                || type_definition(expected).is_some_and(|text| detail.contains(text));
             assert!(
                 named,
                 "{method} {body}: the expected type {expected} is named: {detail}"
@@ -111,8 +111,8 @@ async fn wrong_types(server: Server) {
     }
 }
 
-/// A part of the definition of a type that has a name in the guest's WIT.
-fn written_out(name: &str) -> Option<&'static str> {
+/// A part of the definition of a named type in the guest's WIT.
+fn type_definition(name: &str) -> Option<&'static str> {
     match name {
         "shape" => Some("polygon"),
         "colour" => Some("dark-green"),
@@ -134,7 +134,7 @@ async fn wrong_names(server: Server) {
             json!({ "left": "a", "right": "b", "Times": 1 }),
             "Times",
         ),
-        // a record parameter has its own name, too
+        // a record parameter needs its name too
         ("echo-point", json!({ "x": 1, "y": 2 }), "x"),
         (
             "echo-point",
@@ -159,7 +159,7 @@ async fn wrong_names(server: Server) {
             "{method} {body}: {named} is named: {problem}"
         );
     }
-    // the same name twice
+    // a duplicate name
     for body in [
         "{\"value\":1,\"value\":2}",
         "{\"value\":1,\"\\u0076alue\":2}",
@@ -202,7 +202,7 @@ async fn positions(server: Server) {
         ("echo-list", json!([1, 2])),
         ("echo-list", json!([])),
         ("nothing", json!([null])),
-        // a bare value is no list of arguments
+        // a bare value is not a list of arguments
         ("echo-u32", json!(1)),
         ("echo-string", json!("x")),
         ("echo-bool", json!(true)),
@@ -212,7 +212,7 @@ async fn positions(server: Server) {
     }
 }
 
-/// An empty body is no arguments; an option may be left out.
+/// An empty body means no arguments. An option may be omitted.
 async fn no_body(server: Server) {
     let class = types(&server).await;
     class.function("nothing").send().await.expect(204);
@@ -364,7 +364,7 @@ async fn bodies_of_other_programs(server: Server) {
     assert_eq!(object.fields().await, json!({ "a": 1 }));
 }
 
-/// Bytes as they are go to a sole `list<u8>`, and to nothing else.
+/// A raw body is accepted only for a single parameter of type `list<u8>`.
 async fn raw_bodies(server: Server) {
     let class = types(&server).await;
     let every_byte: Vec<u8> = (0..=255).collect();
@@ -395,7 +395,7 @@ async fn raw_bodies(server: Server) {
             .await
             .problem(Code::Invalid);
     }
-    // only a result of bytes leaves as bytes
+    // only a result of type `list<u8>` can be returned as raw bytes
     let reply = class
         .function("echo-u32")
         .json(&json!([7]))
@@ -405,8 +405,8 @@ async fn raw_bodies(server: Server) {
     assert_eq!(reply.expect(200).json(), 7);
 }
 
-/// What is refused has not run: no object comes into being, no version changes.
-async fn nothing_ran(server: Server) {
+/// A rejected call has not run: it creates no object and changes no version.
+async fn rejected_call_does_not_run(server: Server) {
     let class = Class::deploy(&server, "Counter", guests::counter(), "").await;
     let alice = class.object("alice");
     for body in [
@@ -438,7 +438,7 @@ async fn nothing_ran(server: Server) {
 }
 
 /// `POST /invoke` takes the address in its body.
-async fn by_address(server: Server) {
+async fn address_in_the_body(server: Server) {
     let http = server.http();
     let class = Class::deploy(&server, "Counter", guests::counter(), "").await;
     let invoke = |body: Value| http.post("/api/v1/invoke").json(&body).send();

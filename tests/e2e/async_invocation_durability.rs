@@ -1,5 +1,5 @@
-//! An asynchronous call that was accepted is as durable as a write: it survives SIGKILL and is run exactly once. And no more
-//! are accepted than may wait.
+//! An accepted asynchronous call is as durable as a write: it survives SIGKILL and runs exactly once. The number of
+//! waiting calls is limited.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use tokio::task::JoinSet;
 use crate::async_invocations::{accepted, decided, later};
 use crate::message_crashes::ready;
 
-both!(as_many_as_may_wait);
+both!(waiting_calls_are_limited);
 
 const OBJECTS: usize = 8;
 const CALLS: usize = 48;
 const ROUNDS: u64 = 3;
 
 #[test]
-fn through_a_crash_of_everything() {
-    run(through_crashes(Kind::Embedded));
+fn accepted_calls_survive_a_server_crash() {
+    run(survive_crashes(Kind::Embedded));
 }
 
 #[test]
-fn through_a_crash_of_the_host() {
-    run(through_crashes(Kind::Apart));
+fn accepted_calls_survive_a_host_crash() {
+    run(survive_crashes(Kind::Apart));
 }
 
-/// Calls are accepted until the host dies, at some moment of their way; after the restart each of them has one result, and
-/// every sum from the first to the last was returned once.
-async fn through_crashes(kind: Kind) {
+/// Submits calls until the host is killed at an arbitrary point. After the restart each call has one result, and each
+/// running sum was returned exactly once.
+async fn survive_crashes(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Kept", guests::prober(), "").await;
@@ -86,7 +86,7 @@ async fn check(class: &Class, all: &[Vec<String>]) {
             locations.len(),
             "o{n}: each has a sum of its own"
         );
-        // the last ones may have been taken in without anybody being told
+        // the last calls may have been accepted although their responses were lost
         let object = class.object(format!("o{n}"));
         let reply = object.get().await;
         if locations.is_empty() && reply.status == 404 {
@@ -104,7 +104,7 @@ async fn check(class: &Class, all: &[Vec<String>]) {
     }
 }
 
-/// Every step of a call's way after it was accepted; those that commit nothing pass the last two.
+/// The failpoints that an accepted call passes. Calls that commit nothing pass only the last two.
 const STEPS: [&str; 5] = [
     "before-turn",
     "before-commit",
@@ -163,10 +163,10 @@ fn the_host_dies_at_each_step() {
     });
 }
 
-/// What each step is met by.
+/// The number of additions for each failpoint.
 const ADDS: u64 = 3;
 
-/// Calls of a method that writes, of one that reads, and of a function, under keys of their own.
+/// Calls of a writing method, a read-only method and a function, each with its own idempotency key.
 fn calls(class: &Class, stem: &str) -> Vec<Call> {
     let object = class.object("o");
     let add = || object.method("add").json(&json!({ "by": 1 }));
@@ -178,8 +178,8 @@ fn calls(class: &Class, stem: &str) -> Vec<Call> {
         .collect()
 }
 
-/// The first one traps and is tried again for long: all others wait behind it.
-async fn as_many_as_may_wait(server: Server) {
+/// The first call traps and is retried for a long time, so all others wait behind it.
+async fn waiting_calls_are_limited(server: Server) {
     let manifest = "[class.messages]\nattempts = 100\n";
     let class = Class::deploy(&server, "Many", guests::prober(), manifest).await;
     let object = class.object("o");
@@ -199,13 +199,13 @@ async fn as_many_as_may_wait(server: Server) {
     let refused = one_more().send().await;
     assert_eq!(refused.header("retry-after"), Some("1"));
     refused.problem(Code::Overloaded);
-    // one that is known already is no further one
+    // a duplicate does not count towards the limit
     let known = object
         .method("add")
         .json(&json!({ "by": 1 }))
         .header("idempotency-key", 7);
     accepted(&later(known).send().await);
-    // others are not held up, and a call that is waited for goes past them
+    // other objects are not delayed, and a synchronous call overtakes the queue
     let location = accepted(
         &later(class.object("p").method("add").json(&json!({ "by": 1 })))
             .send()
@@ -213,7 +213,7 @@ async fn as_many_as_may_wait(server: Server) {
     );
     assert_eq!(decided(&class, &location).await["result"], 1);
     object.invoke("add", json!({ "by": 1 })).await.expect(200);
-    // a deploy that mends it lets all of them through
+    // a deployment that fixes the trap lets all calls run
     class
         .redeploy(guests::prober(), "[class.messages]\nattempts = 1\n")
         .await

@@ -39,7 +39,7 @@ async fn key_of_another_call_is_rejected(server: Server) {
     }
     assert_eq!(accepted(&call().send().await), location);
     assert_eq!(object.fields().await, json!({ "n": 5 }));
-    // another object's key is another
+    // the same key on another object identifies another call
     let other = object.class.object("p");
     assert_ne!(
         accepted(&later(keyed(add(&other, 5), "k")).send().await),

@@ -95,7 +95,7 @@ async fn outcome_equals_that_of_a_synchronous_call(server: Server) {
         (again.json(), again.header("idempotency-replayed")),
         (json!(5), Some("true"))
     );
-    // without a key the gateway makes one; many calls of an object run in the order in which they were accepted
+    // without a key the gateway generates one; the calls of an object run in the order of their acceptance
     let mut locations = Vec::new();
     for _ in 0..10 {
         locations.push(accepted(&later(add(&object, 1)).send().await));
@@ -103,7 +103,7 @@ async fn outcome_equals_that_of_a_synchronous_call(server: Server) {
     for (location, sum) in locations.iter().zip(6..) {
         assert_eq!(decided(&object.class, location).await["result"], sum);
     }
-    // bytes, and nothing at all
+    // raw bytes, and no result
     let class = Class::deploy(&server, "Later", guests::echo(), "").await;
     let echo = class
         .function("echo")
@@ -155,7 +155,7 @@ async fn functions_and_read_only_methods_are_accepted(server: Server) {
         ),
         (Some("done"), Some("true"))
     );
-    // addressed in the body
+    // the address is in the body
     let body =
         json!({ "class": object.class.name, "object": "o", "function": "add", "payload": [4] });
     let location = accepted(
@@ -195,7 +195,7 @@ async fn function_error_is_not_retried(server: Server) {
         None,
         "it was run once: {invocation}"
     );
-    // and so are arguments that do not fit
+    // arguments of the wrong type are rejected too
     let wrong = object.method("add").json(&json!({ "by": "x" }));
     let location = accepted(&later(keyed(wrong, "w")).send().await);
     let invocation = decided(&object.class, &location).await;
@@ -317,7 +317,7 @@ async fn call_is_pending_behind_a_running_turn(server: Server) {
         "it is answered once it is done"
     );
     napping.await.unwrap().expect(204);
-    // one that has its turn is running, and the next one waits
+    // the first call is running, and the next one waits
     let napping = nap(&server, &object, 5_000, later).await.await.unwrap();
     let next = accepted(&later(add(&object, 2)).send().await);
     let napping = accepted(&napping);

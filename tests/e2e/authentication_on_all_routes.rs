@@ -1,5 +1,5 @@
-//! A request without a key is rejected on every route: the routes are those that the server's own documents and descriptors name, so
-//! that a new one is tried without anybody's thinking of it.
+//! Every route rejects a request without a key. The routes come from the server's OpenAPI documents and gRPC
+//! descriptors, so a new route is tested automatically.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +14,19 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 use crate::authorization::closed;
 
-/// What answers everybody: whether the server works, and what can be read in its source.
+/// Operations without authentication: health checks, and the document that follows from the source code.
 const OPEN: [&str; 3] = ["document", "health", "readiness"];
-/// gRPC's own services, which do as well.
+/// The standard gRPC services need no authentication either.
 const OPEN_SERVICES: &str = "grpc.";
 
-/// The path of a document with something in the place of each name.
+/// A path template with a value for each parameter.
 pub(crate) fn filled(template: &str, class: &str) -> String {
     let part = |part: &str| match part {
         "{class}" => class.to_owned(),
         "{id}" => "o".to_owned(),
         "{key}" => "count".to_owned(),
         "{node}" => "1".to_owned(),
-        // of an object of a class that is not there
+        // an invocation id of a class that does not exist
         "{invocation}" => "ATEyMzQ1Njc4QwBvAGs".to_owned(),
         name if name.starts_with('{') => "increment".to_owned(),
         literal => literal.to_owned(),
@@ -34,7 +34,7 @@ pub(crate) fn filled(template: &str, class: &str) -> String {
     template.split('/').map(part).collect::<Vec<_>>().join("/")
 }
 
-/// Every operation of a document: its name, verb and path, and whether it is open.
+/// Every operation of a document: its name, verb and path, and whether it needs no authentication.
 pub(crate) fn operations(document: &Value) -> Vec<(&str, String, &str, bool)> {
     let paths = document["paths"].as_object().unwrap().iter();
     let all = paths.flat_map(|(path, item)| {
@@ -145,7 +145,7 @@ async fn by_rest(kind: Kind) {
     );
 }
 
-/// The services that the server says it has.
+/// The services that the server lists by reflection.
 async fn services(grpc: &Grpc) -> BTreeSet<String> {
     let list = MessageRequest::ListServices(String::new());
     let request = ServerReflectionRequest {
@@ -196,7 +196,7 @@ async fn by_grpc(kind: Kind) {
             Some(unknown.trim()),
             Some("eyJhbGciOiJub25lIn0.e30.AA"),
         ] {
-            // a message without anything in it, which every method can read
+            // an empty message, which every method can decode
             let mut call = stranger.post(*method).body("application/grpc", vec![0; 5]);
             if let Some(token) = shown {
                 call = call.header("authorization", format!("Bearer {token}"));

@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A server that wants keys, and a client of it that may do everything.
+/// Starts a server that requires API keys. Returns it with an administrator's client.
 pub(crate) async fn closed(kind: Kind) -> (Server, Http) {
     let server = Server::prepare(kind);
     let root = close(&server, &[]).await;
     (server, root)
 }
 
-/// Starts a server that wants keys, with `more` arguments; gives a client that may do everything.
+/// Starts `server` with authentication and the arguments `more`. Returns an administrator's client.
 pub(crate) async fn close(server: &Server, more: &[&str]) -> Http {
     let token = Cli::run(&["key", "token"], server.scratch(), &[], None)
         .await
@@ -29,7 +29,7 @@ pub(crate) async fn close(server: &Server, more: &[&str]) -> Http {
     server.http().with_key(token.trim())
 }
 
-/// Makes a key, and gives a client that shows it.
+/// Creates an API key, and returns a client that sends its token.
 pub(crate) async fn key(root: &Http, scopes: &[String]) -> (String, Http) {
     let name = unique("key");
     let made = root
@@ -42,7 +42,7 @@ pub(crate) async fn key(root: &Http, scopes: &[String]) -> (String, Http) {
     (name, client)
 }
 
-/// Every operation of the interface, with what it needs in the class and everywhere.
+/// Every operation of the REST interface, with the permission that it needs in the class or in all classes.
 fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
     let at = |rest: &str| format!("/api/v1/classes/{class}{rest}");
     let by = json!({ "by": 1 });
@@ -102,7 +102,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
     ]
 }
 
-async fn nothing_without_a_key(kind: Kind) {
+async fn requests_without_a_key_are_rejected(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Closed", guests::counter(), "").await;
@@ -120,7 +120,7 @@ async fn nothing_without_a_key(kind: Kind) {
         stranger.with_key(unknown.trim()),
         stranger.with_key("oprc_1_2"),
     ] {
-        // what is there and what is not get the same answer
+        // existing and missing classes get the same response
         for name in [&class.name, "Absent"] {
             for (call, _) in operations(&http, name) {
                 let reply = call.send().await;
@@ -147,7 +147,7 @@ async fn nothing_without_a_key(kind: Kind) {
     );
 }
 
-async fn scopes_hold(kind: Kind) {
+async fn scopes_are_enforced(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Scoped", guests::counter(), "").await;
@@ -209,7 +209,7 @@ async fn scopes_hold(kind: Kind) {
     deployer.delete(class.path()).send().await.ok();
 }
 
-async fn a_key_from_its_making_to_its_end(kind: Kind) {
+async fn key_lifecycle(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Kept", guests::prober(), "").await;
@@ -261,7 +261,7 @@ async fn a_key_from_its_making_to_its_end(kind: Kind) {
         "a secret is shown once"
     );
     assert!(oprc(&["key", "ls"]).await.ok().contains("in "));
-    // the new token counts beside the old one as long as was said, and then alone
+    // the old token stays valid for the grace period; afterwards only the new one is
     let beside = oprc(&["key", "rotate", "ci", "--grace", "1s"]).await.ok();
     assert_eq!(circumstances(&beside).await, Some(json!("key:ci")));
     eventually("the old token counts no more", || async {
@@ -273,7 +273,7 @@ async fn a_key_from_its_making_to_its_end(kind: Kind) {
         (circumstances(&beside).await, circumstances(&alone).await),
         (None, Some(json!("key:ci")))
     );
-    // keys outlive the process
+    // keys survive a restart
     server.kill_host();
     server.launch().await;
     eventually("the key counts after a restart", || async {
@@ -300,7 +300,7 @@ async fn a_key_from_its_making_to_its_end(kind: Kind) {
             .fails(1)
             .contains("root")
     );
-    // a token with a slip in it is still a secret
+    // a mistyped token is still a secret
     let slip = [
         ("OPRC_SERVER", url.as_str()),
         ("OPRC_KEY", "oprc_0123456789abcdef_SECRET"),
@@ -314,13 +314,13 @@ async fn a_key_from_its_making_to_its_end(kind: Kind) {
     );
 }
 
-/// What was begun with a key that counted is not done once it counts no more: a body that comes slowly, a wait.
-async fn a_key_that_is_revoked_meanwhile(kind: Kind) {
+/// A request fails if its key is revoked while it is in progress: during a slow upload, or during a wait.
+async fn revocation_ends_running_requests(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Slow", guests::prober(), "").await;
     let (name, client) = key(&root, &["admin".to_owned()]).await;
-    // one that waits for a call which takes its time
+    // a request that waits for a slow call
     let sleep = class
         .through(&client)
         .object("o")
@@ -362,9 +362,9 @@ async fn a_key_that_is_revoked_meanwhile(kind: Kind) {
     assert_eq!(keys["items"], json!([]), "no key came of it");
 }
 
-/// `oprc up --auth` makes the operator's own token at its first start, and keeps it.
+/// `oprc up --auth` creates the operator's token at its first start, and keeps it.
 #[test]
-fn up_makes_the_first_token() {
+fn up_creates_the_first_token() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let _logs_on_panic = server.show_logs_on_panic();
@@ -397,7 +397,7 @@ fn up_makes_the_first_token() {
 }
 
 #[test]
-fn nobody_is_let_in_from_elsewhere_by_mistake() {
+fn remote_access_is_not_open_by_accident() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let listen = format!("0.0.0.0:{}", free_port());
@@ -416,8 +416,8 @@ fn nobody_is_let_in_from_elsewhere_by_mistake() {
 }
 
 both_kinds!(
-    a_key_that_is_revoked_meanwhile,
-    nothing_without_a_key,
-    scopes_hold,
-    a_key_from_its_making_to_its_end
+    revocation_ends_running_requests,
+    requests_without_a_key_are_rejected,
+    scopes_are_enforced,
+    key_lifecycle
 );

@@ -1,4 +1,4 @@
-//! A canary begins, grows, is promoted or ended: no call fails because of it, and whatever crashes, it happened or did not.
+//! Starting, growing, promoting and ending a canary fails no call. Each change is atomic across crashes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use oprc_tests::{BackgroundLoad, Class, Kind, Server, both, both_kinds, eventually, guests, run};
 use serde_json::{Value, json};
 
-both!(no_call_fails, by_the_command_line);
+both!(no_call_fails, cli_commands);
 
 const CLIENTS: usize = 8;
 
@@ -15,7 +15,7 @@ async fn described(class: &Class) -> Value {
     class.http.get(class.path()).send().await.expect(200).json()
 }
 
-/// Each client counts on objects of its own; it gives what it has counted by the end.
+/// Starts clients that each increment their own objects, and return their counts at the end.
 fn counting(class: &Class, load: &mut BackgroundLoad, calls: &Arc<AtomicU64>) {
     for client in 0..CLIENTS {
         let class = class.clone();
@@ -66,7 +66,7 @@ async fn no_call_fails(server: Server) {
                 .canary(guests::prober_generation(generation), readonly, share)
                 .await
                 .expect(201);
-            // what is acknowledged holds for every call that begins now
+            // an acknowledged change applies to every later call
             for id in (0..20).map(|n| format!("new-{generation}-{share}-{n}")) {
                 let now = class
                     .object(id.as_str())
@@ -96,7 +96,7 @@ async fn no_call_fails(server: Server) {
     load.stop().await;
 }
 
-async fn by_the_command_line(server: Server) {
+async fn cli_commands(server: Server) {
     let class = Class::deploy(&server, "CliCanary", guests::prober_generation(1), "").await;
     let name = class.name.as_str();
     let wasm = format!("{name}.wasm");
@@ -176,15 +176,15 @@ async fn by_the_command_line(server: Server) {
     );
 }
 
-/// The steps of a deployment at which the host may die; before the last it has not happened, and then it has.
+/// The failpoints of a deployment, and whether it has taken effect there. It has only at the last one.
 const STEPS: [(&str, bool); 3] = [
     ("before-spread", false),
     ("before-revision", false),
     ("after-revision", true),
 ];
 
-/// The class's versions, as a host lists them (a gateway's own copy may lag without a notice), and which objects run the
-/// second generation.
+/// The versions of the class, and the objects that run the second generation. The versions come from a host, because a
+/// gateway's copy of the catalog may lag.
 async fn seen(class: &Class) -> (Value, BTreeSet<String>) {
     let versions = class
         .http
@@ -209,7 +209,7 @@ async fn seen(class: &Class) -> (Value, BTreeSet<String>) {
     (versions["items"].clone(), second)
 }
 
-async fn cut_short(kind: Kind) {
+async fn interrupted_by_a_crash(kind: Kind) {
     let server = Server::prepare(kind);
     let _logs_on_panic = server.show_logs_on_panic();
     server.launch().await;
@@ -272,4 +272,4 @@ fn a_canary_survives_a_crash() {
     });
 }
 
-both_kinds!(cut_short);
+both_kinds!(interrupted_by_a_crash);

@@ -1,4 +1,4 @@
-//! A canary serves its share of a class's objects: always the same ones, by whatever way they are reached.
+//! A canary serves its share of a class's objects. They are always the same objects, however they are called.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use crate::async_invocations::{accepted, decided, later};
 
 both!(
-    a_share_of_the_objects,
-    every_way_leads_to_the_same_code,
-    calls_of_functions_are_shared_out,
-    each_has_its_own_manifest,
+    canary_serves_its_share_of_objects,
+    all_call_kinds_run_the_same_version,
+    function_calls_are_split_by_id,
+    each_version_uses_its_manifest,
     refused,
 );
 
@@ -29,7 +29,7 @@ fn of_canary(class: &Class, count: usize, share: u32) -> BTreeSet<String> {
     ids(count).filter(|id| class.is_canary(id, share)).collect()
 }
 
-/// The objects that answer `method` with the second generation. The version that the answer names is the one that ran.
+/// The objects for which `method` runs the second generation. The version in each response must be the one that ran.
 async fn second(class: &Class, method: &str, versions: (u64, u64)) -> BTreeSet<String> {
     let requests = stream::iter(ids(OBJECTS)).map(|id| async move {
         let reply = class
@@ -64,7 +64,7 @@ async fn described(class: &Class) -> Value {
     class.http.get(class.path()).send().await.expect(200).json()
 }
 
-async fn a_share_of_the_objects(server: Server) {
+async fn canary_serves_its_share_of_objects(server: Server) {
     let class = Class::deploy(&server, "Share", guests::prober_generation(1), READONLY).await;
     let begun = class
         .canary_carefully(guests::prober_generation(2), READONLY, 10)
@@ -102,7 +102,7 @@ async fn a_share_of_the_objects(server: Server) {
         ten,
         "the same ones every time"
     );
-    // a larger share has them all, and others
+    // a larger share includes all of these objects, and more
     let more = class
         .canary_carefully(guests::prober_generation(2), READONLY, 40)
         .await
@@ -125,7 +125,7 @@ async fn a_share_of_the_objects(server: Server) {
         .expect(200)
         .json();
     assert_eq!(same, more);
-    // promoted it keeps its number, and objects keep what they were written
+    // a promoted canary keeps its version number, and objects keep their fields
     let promoted = class.promote().await.expect(201).json();
     assert_eq!(
         (&promoted["version"], promoted.get("canary")),
@@ -143,8 +143,8 @@ async fn a_share_of_the_objects(server: Server) {
     assert_eq!(described(&class).await.get("canary"), None);
 }
 
-/// Turns, readers, also stale ones, asynchronous calls, messages and nested calls.
-async fn every_way_leads_to_the_same_code(server: Server) {
+/// Covers turns, read-only methods (also with stale reads), asynchronous calls, messages and nested calls.
+async fn all_call_kinds_run_the_same_version(server: Server) {
     const SOME: usize = 40;
     let caller = Class::deploy(&server, "Caller", guests::caller(), "")
         .await
@@ -195,7 +195,7 @@ async fn every_way_leads_to_the_same_code(server: Server) {
                 .contains(expected.as_str().unwrap()),
             "{id}: {answer}"
         );
-        // the message writes over what is written here
+        // the message overwrites this value
         object
             .patch(&json!({ "generation": "before" }))
             .send()
@@ -212,8 +212,8 @@ async fn every_way_leads_to_the_same_code(server: Server) {
     }
 }
 
-/// A function has no object: its calls are shared out by their ids, so that one that is tried again meets the same code.
-async fn calls_of_functions_are_shared_out(server: Server) {
+/// A function has no object. Its calls are assigned by their ids, so that a retry runs the same code.
+async fn function_calls_are_split_by_id(server: Server) {
     let class = Class::deploy(&server, "Functions", guests::prober_generation(1), "").await;
     class
         .canary(guests::prober_generation(2), "", 30)
@@ -232,8 +232,8 @@ async fn calls_of_functions_are_shared_out(server: Server) {
     assert!((25..=95).contains(&canary), "{canary} of 200");
 }
 
-/// Limits, triggers and read-only methods are those of the code that serves the object, also for writes from outside.
-async fn each_has_its_own_manifest(server: Server) {
+/// Limits, triggers and read-only methods come from the version that serves the object, also for external writes.
+async fn each_version_uses_its_manifest(server: Server) {
     const SOME: usize = 24;
     let audit = Class::deploy(&server, "Audit", guests::mailer(), "").await;
     let log = audit.object("log");
@@ -270,7 +270,7 @@ async fn each_has_its_own_manifest(server: Server) {
             many.expect(204);
             patched.ok();
         }
-        // a turn that only reads may be stale, another one may not
+        // only a read-only method may use stale state
         let stale = class
             .http
             .post(format!("{}/invoke/value?consistency=stale", object.path()))
@@ -291,7 +291,7 @@ async fn each_has_its_own_manifest(server: Server) {
     .await;
 }
 
-/// What is refused changes nothing.
+/// A rejected request changes nothing.
 async fn refused(server: Server) {
     let class = Class::deploy(
         &server,
@@ -349,7 +349,7 @@ async fn refused(server: Server) {
     assert_eq!(described(&class).await, before);
     class.canary(guests::account(), "", 10).await.expect(201);
     let begun = described(&class).await;
-    // what is to become of the canary is not for a deployment to guess
+    // a deployment must say what happens to an existing canary
     for component in [guests::counter(), guests::account(), guests::echo()] {
         let problem = class.redeploy(component, "").await.problem(Code::Conflict);
         let hint = problem["hint"].as_str().unwrap();

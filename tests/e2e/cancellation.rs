@@ -1,5 +1,5 @@
-//! A client that disconnects cancels its turn, as long as it has not committed: it ends where it is, writes nothing, and its object
-//! is free at once. The turns here would sleep for a minute.
+//! If a client disconnects before the commit, the host cancels its turn. The turn writes nothing, and its object is
+//! free at once. Without cancellation, the turns in these tests would sleep for a minute.
 
 use std::time::Duration;
 
@@ -41,9 +41,10 @@ async fn runs(server: &Server, object: &Object) {
         .await;
 }
 
-/// The turn has ended long before it would have by itself, and left nothing.
-async fn is_gone(object: &Object) {
-    // turns run one at a time: this one could not run before that one ended, and gives up sooner than it would have
+/// Checks that the turn ended early and wrote nothing.
+async fn assert_cancelled(object: &Object) {
+    // Turns run one at a time. This call times out before the sleep would end, so it succeeds only after a
+    // cancellation.
     let next = object
         .method("run")
         .json(&json!([[{ "scan": ["", "", 10] }, { "set": ["end", "1"] }]]));
@@ -72,7 +73,7 @@ async fn over_http_1(server: Server) {
     stream.write_all((head + &body).as_bytes()).await.unwrap();
     runs(&server, &object).await;
     drop(stream);
-    is_gone(&object).await;
+    assert_cancelled(&object).await;
 }
 
 async fn http2(server: &Server) -> (http2::SendRequest<Full<Bytes>>, tokio::task::JoinHandle<()>) {
@@ -100,14 +101,14 @@ fn nap(server: &Server, object: &Object) -> Request<Full<Bytes>> {
         .unwrap()
 }
 
-/// One stream is reset; its connection goes on.
+/// The client resets one stream and keeps the connection.
 async fn over_http_2(server: Server) {
     let object = object(&server).await;
     let (mut sender, connection) = http2(&server).await;
     let call = tokio::spawn(sender.send_request(nap(&server, &object)));
     runs(&server, &object).await;
     call.abort();
-    is_gone(&object).await;
+    assert_cancelled(&object).await;
     let again = Request::get(format!("http://{}/healthz", server.http().address()));
     let again = sender
         .send_request(again.body(Full::default()).unwrap())
@@ -119,7 +120,7 @@ async fn over_http_2(server: Server) {
 
 async fn over_http_2_with_its_connection(server: Server) {
     let object = object(&server).await;
-    // the client's own tasks keep the connection open while a call waits: it is cut below them
+    // the client's tasks keep the connection open while a call waits, so the test closes the socket directly
     let stream = std::net::TcpStream::connect(server.http().address()).unwrap();
     let cut = stream.try_clone().unwrap();
     stream.set_nonblocking(true).unwrap();
@@ -127,7 +128,7 @@ async fn over_http_2_with_its_connection(server: Server) {
     let call = tokio::spawn(sender.send_request(nap(&server, &object)));
     runs(&server, &object).await;
     cut.shutdown(std::net::Shutdown::Both).unwrap();
-    is_gone(&object).await;
+    assert_cancelled(&object).await;
     call.abort();
     connection.abort();
 }
@@ -149,5 +150,5 @@ async fn over_grpc(server: Server) {
     let call = tokio::spawn(async move { client.invoke(request).await });
     runs(&server, &object).await;
     call.abort();
-    is_gone(&object).await;
+    assert_cancelled(&object).await;
 }

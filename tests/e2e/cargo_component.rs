@@ -1,4 +1,4 @@
-//! The same counter through `cargo component`: both ways to build a guest give one that works.
+//! The counter also works if it is built with `cargo component`.
 
 use oprc_tests::{Class, Kind, Server, guests, run};
 use serde_json::json;
@@ -22,7 +22,7 @@ fn the_counter_built_by_cargo_component() {
             5
         );
         assert_eq!(alice.invoke("value", json!({})).await.expect(200).json(), 5);
-        // state is the class's, not the toolchain's
+        // the state belongs to the class, whichever toolchain built its code
         class
             .redeploy(guests::counter(), "readonly = [\"value\"]")
             .await

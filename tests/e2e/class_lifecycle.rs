@@ -1,4 +1,4 @@
-//! A class through its life: rolled back, changed so that callers would break, purged across a crash.
+//! The lifecycle of a class: rollbacks, incompatible deployments, and purges across a crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 
 both!(
     rolled_back,
-    not_rolled_back,
+    invalid_rollbacks_are_rejected,
     rolled_back_under_load,
-    callers_would_break,
-    by_the_command_line
+    breaking_changes_are_rejected,
+    cli_commands
 );
 
 async fn generation(class: &Class) -> String {
@@ -39,7 +39,7 @@ async fn versions(class: &Class) -> Vec<Value> {
     listed["items"].as_array().unwrap().clone()
 }
 
-/// A rollback is a new version with what an earlier one had: component, methods, manifest. Objects stay.
+/// A rollback creates a new version with the component, methods and manifest of an earlier one. Objects are unchanged.
 async fn rolled_back(server: Server) {
     let class = Class::deploy(
         &server,
@@ -76,7 +76,7 @@ async fn rolled_back(server: Server) {
     assert_eq!(generation(&class).await, guests::generation(1));
     let described = class.http.get(class.path()).send().await.expect(200).json();
     assert_eq!(described["readonly"], json!(["value"]));
-    // what is so already stays so
+    // a rollback to the current state changes nothing
     assert_eq!(
         class.roll_back(Some(5)).await.expect(200).json()["version"],
         5
@@ -102,7 +102,7 @@ async fn rolled_back(server: Server) {
     );
 }
 
-async fn not_rolled_back(server: Server) {
+async fn invalid_rollbacks_are_rejected(server: Server) {
     let class = Class::deploy(&server, "Back", guests::counter(), "").await;
     class.roll_back(None).await.problem(Code::Conflict);
     let problem = class.roll_back(Some(2)).await.problem(Code::NotFound);
@@ -136,7 +136,7 @@ async fn not_rolled_back(server: Server) {
 
 const GENERATIONS: u32 = 6;
 
-/// As a deployment: no call fails, and every call that begins after the rollback was acknowledged runs what it brought back.
+/// No call fails during a rollback. Every call that begins after its acknowledgement runs the restored code.
 async fn rolled_back_under_load(server: Server) {
     let class = Class::deploy(&server, "Back", guests::prober_generation(1), "").await;
     for generation in 2..=GENERATIONS {
@@ -187,8 +187,8 @@ async fn rolled_back_under_load(server: Server) {
     assert_eq!(generation(&class).await, guests::generation(1));
 }
 
-/// A deployment that callers would notice is refused with what they would notice, unless it is forced.
-async fn callers_would_break(server: Server) {
+/// An incompatible deployment is rejected with a list of the breaking changes, unless it is forced.
+async fn breaking_changes_are_rejected(server: Server) {
     let readonly = "readonly = [\"value\"]";
     let class = Class::deploy(&server, "Broken", guests::counter(), readonly).await;
     let object = class.object("o");
@@ -227,7 +227,7 @@ async fn callers_would_break(server: Server) {
         .redeploy_carefully(guests::kv(), "")
         .await
         .problem(Code::Conflict);
-    // nothing came of any of them
+    // none of them created a version
     assert_eq!(versions(&class).await.len(), 1);
     assert_eq!(
         object.invoke("value", json!({})).await.expect(200).json(),
@@ -243,13 +243,13 @@ async fn callers_would_break(server: Server) {
         .invoke("value", json!({}))
         .await
         .problem(Code::NotFound);
-    // back again, although callers of the account break
+    // a rollback succeeds although it breaks callers of the account
     class.roll_back(Some(1)).await.expect(201);
     assert_eq!(
         object.invoke("value", json!({})).await.expect(200).json(),
         5
     );
-    // in the query of a plain body too
+    // with a plain body, the option is a query parameter
     let plain = |query: &str| {
         let call = class.http.put(format!("{}?{query}", class.path()));
         call.body("application/wasm", guests::account())
@@ -274,7 +274,7 @@ async fn callers_would_break(server: Server) {
         .expect(201);
 }
 
-async fn by_the_command_line(server: Server) {
+async fn cli_commands(server: Server) {
     let class = Class::deploy(&server, "Cli", guests::counter(), "").await;
     let name = class.name.as_str();
     std::fs::write(
@@ -360,9 +360,9 @@ async fn by_the_command_line(server: Server) {
     );
 }
 
-/// A purge that a SIGKILL may have cut short happened or did not: the class has all its objects or is gone, and what is
-/// deployed afterwards has none. Rollbacks survive it as deployments do.
-async fn purged_in_a_crash(kind: Kind) {
+/// A purge is atomic across SIGKILL: the class keeps all its objects, or it is gone and a new deployment has no
+/// objects. Rollbacks survive the crash like deployments.
+async fn purge_is_atomic_across_a_crash(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let mut purges = 0;
@@ -389,7 +389,7 @@ async fn purged_in_a_crash(kind: Kind) {
                 .await
                 .is_ok_and(|reply| reply.status == 204)
         });
-        // anywhere between before it came and after it was done
+        // kill at any time from before the request arrives until after it has completed
         tokio::time::sleep(std::time::Duration::from_millis(round * 2)).await;
         server.kill_host();
         let acknowledged = purging.await.unwrap();
@@ -460,4 +460,4 @@ fn a_rollback_survives_a_crash() {
     });
 }
 
-both_kinds!(purged_in_a_crash);
+both_kinds!(purge_is_atomic_across_a_crash);

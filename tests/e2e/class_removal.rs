@@ -1,12 +1,12 @@
-//! A removed class cannot be used; its objects stay and come back when it is deployed again, unless they were purged.
+//! A removed class cannot be used. Unless it was purged, its objects are available again after a new deployment.
 
 use oprc_tests::{Class, Object, Server, both, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
 both!(
-    objects_stay,
-    objects_go,
+    removal_keeps_objects,
+    purge_deletes_objects,
     removed_twice,
     under_load,
     purged_under_load
@@ -24,7 +24,7 @@ async fn filled(server: &Server) -> Class {
     class
 }
 
-/// The gateway may hear of a removal a moment after it was acknowledged.
+/// Waits until the class is gone. The gateway may learn of a removal shortly after its acknowledgement.
 async fn gone(class: &Class) {
     eventually("the class is gone", || async {
         (class.http.get(class.path()).send().await.status == 404).then_some(())
@@ -50,7 +50,7 @@ async fn gone(class: &Class) {
         .problem(Code::NotFound);
 }
 
-async fn objects_stay(server: Server) {
+async fn removal_keeps_objects(server: Server) {
     let class = filled(&server).await;
     let before = class.object("o7").get().await.expect(200);
     class.http.delete(class.path()).send().await.ok();
@@ -80,7 +80,7 @@ async fn objects_stay(server: Server) {
     }
 }
 
-async fn objects_go(server: Server) {
+async fn purge_deletes_objects(server: Server) {
     let class = filled(&server).await;
     let before = class.object("o7").get().await.expect(200).etag();
     for bad in ["purge=1", "purge=yes", "purge=", "prune=true"] {
@@ -168,10 +168,10 @@ async fn removed_twice(server: Server) {
     );
 }
 
-/// Calls that meet the removal succeed or find no class: nothing else, and nothing is half done.
+/// A call that races with the removal either succeeds or finds no class. It never has a partial effect.
 async fn under_load(server: Server) {
     let class = filled(&server).await;
-    for (object, done) in removed_meanwhile(&class, "").await {
+    for (object, done) in remove_during_calls(&class, "").await {
         assert_eq!(
             object.invoke("value", json!({})).await.expect(200).json(),
             done
@@ -179,11 +179,11 @@ async fn under_load(server: Server) {
     }
 }
 
-/// The same with a purge: no call that was under way leaves anything in the class that is deployed afterwards.
+/// A call that races with a purge leaves no data in the class that is deployed afterwards.
 async fn purged_under_load(server: Server) {
     let class = filled(&server).await;
     for round in 0..3 {
-        for (object, _) in removed_meanwhile(&class, "?purge=true").await {
+        for (object, _) in remove_during_calls(&class, "?purge=true").await {
             object.get().await.problem(Code::NotFound);
         }
         let listed = class
@@ -197,9 +197,9 @@ async fn purged_under_load(server: Server) {
     }
 }
 
-/// Removes the class while clients count, and deploys it again; gives each client's object and how many of its calls
-/// were acknowledged.
-async fn removed_meanwhile(class: &Class, query: &str) -> Vec<(Object, u64)> {
+/// Removes the class while clients increment, and deploys it again. Returns each client's object and its number of
+/// acknowledged calls.
+async fn remove_during_calls(class: &Class, query: &str) -> Vec<(Object, u64)> {
     let mut clients = tokio::task::JoinSet::new();
     for client in 0..8 {
         let object = class.object(format!("load{client}"));

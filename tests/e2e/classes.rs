@@ -1,4 +1,4 @@
-//! Classes as they are listed and described, and their history.
+//! Listings, descriptions and version histories of classes.
 
 use oprc_tests::{Class, Server, both, guests};
 use oprc_types::error::Code;
@@ -10,7 +10,7 @@ both!(
     unknown,
     own_grid,
     one_component_many_classes,
-    deployed_at_once
+    concurrent_deployments
 );
 
 async fn described(server: Server) {
@@ -56,7 +56,7 @@ async fn described(server: Server) {
         ),
         (&json!(false), &json!(true))
     );
-    // it stands in the listing alike
+    // the listing has the same description
     let listed = class
         .http
         .get(format!("/api/v1/classes?prefix={}", class.name))
@@ -74,7 +74,7 @@ async fn described(server: Server) {
         (&item["version"], &item["digest"]),
         (&document["version"], &document["digest"])
     );
-    // a handler has no methods of its own to list
+    // a generic handler lists no methods
     let kv = Class::deploy(&server, "Kv", guests::kv(), "").await;
     let document = kv.http.get(kv.path()).send().await.expect(200).json();
     assert_eq!(document["methods"], json!([]));
@@ -134,7 +134,7 @@ async fn unknown(server: Server) {
     }
 }
 
-/// A class may have a grid to itself; it works the same, and another class's objects are not in it.
+/// A class works the same in its own grid, which contains no objects of other classes.
 async fn own_grid(server: Server) {
     let class = Class::deploy(
         &server,
@@ -194,7 +194,7 @@ async fn own_grid(server: Server) {
     );
 }
 
-/// Classes share a component, never objects.
+/// Classes can share a component, but never share objects.
 async fn one_component_many_classes(server: Server) {
     let one = Class::deploy(&server, "Same", guests::counter(), "").await;
     let two = Class::deploy(&server, "Same", guests::counter(), "").await;
@@ -222,8 +222,8 @@ async fn one_component_many_classes(server: Server) {
     );
 }
 
-/// Many deployments of one class at the same time: each is a version of its own, and the last one is what runs.
-async fn deployed_at_once(server: Server) {
+/// Each of many concurrent deployments of a class creates a version, and the last version runs.
+async fn concurrent_deployments(server: Server) {
     let class = Class::deploy(&server, "Crowd", guests::prober_generation(1), "").await;
     let mut deployments = tokio::task::JoinSet::new();
     for generation in 2..=9 {

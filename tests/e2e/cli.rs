@@ -1,4 +1,4 @@
-//! The session that the README promises, by hand, and how commands fail.
+//! The example session of the README, and the errors of commands.
 
 use std::path::PathBuf;
 
@@ -13,9 +13,9 @@ fn file(server: &Server, name: &str, bytes: &[u8]) -> PathBuf {
     path
 }
 
-/// From an empty directory to a value that survived SIGKILL.
+/// From an empty directory to a value that survives SIGKILL.
 #[test]
-fn the_session_of_the_issue() {
+fn first_session_survives_a_crash() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -49,7 +49,7 @@ fn the_session_of_the_issue() {
             server.cli(&["invoke", "Counter/alice", "value"]).await.ok(),
             "5\n"
         );
-        // the first start in a directory tells a newcomer what to try
+        // the first start in a directory prints first steps
         let log = server.host_log();
         assert!(log.contains("oprc deploy") || log.contains("curl"), "{log}");
     });
@@ -57,7 +57,7 @@ fn the_session_of_the_issue() {
 
 /// curl sends a form's content type by default: the README's line must work as printed.
 #[test]
-fn as_curl_sends_it() {
+fn curl_requests_work() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;
         let class = oprc_tests::Class::deploy(&server, "Curl", guests::counter(), "").await;
@@ -76,7 +76,7 @@ async fn deploying(server: Server) {
     let name = unique("Cli");
     file(&server, &format!("{name}.wasm"), &guests::counter());
     let wasm = format!("{name}.wasm");
-    // the class is called like the file, unless a manifest or a flag names it
+    // the class is named after the file, unless a manifest or a flag names it
     let deployed = server
         .cli(&["deploy", &wasm, "--output", "json"])
         .await
@@ -201,7 +201,7 @@ async fn calling(server: Server) {
         .await
         .ok();
     assert_eq!(raw, "as it is");
-    // the environment names the server; the flag wins over it
+    // the environment selects the server, and the flag overrides it
     let url = server.url();
     let elsewhere = [("OPRC_SERVER", "http://127.0.0.1:9")];
     let flagged = Cli::run(

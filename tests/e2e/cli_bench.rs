@@ -1,4 +1,4 @@
-//! `oprc bench` measures what it says: its figures fit together, and the increments that it counts are there.
+//! The figures of `oprc bench` are consistent, and the increments that it reports are stored.
 
 use oprc_tests::{Class, Server, both, guests};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ both!(
     figures,
     calls_of_random_objects,
     requests_to_any_path,
-    nobody_to_measure
+    invalid_targets_are_reported
 );
 
 async fn figures(server: Server) {
@@ -75,7 +75,7 @@ async fn figures(server: Server) {
             .unwrap();
     }
     assert_eq!(balances, 5_000_000, "transfers keep the sum");
-    // two measurements of 200 increments each of many objects and of one; warming up may have added some
+    // two measurements of 200 increments, each on many objects and on one; the warm-up may add more
     let class = Class {
         http: server.http(),
         name: counter.clone(),
@@ -224,7 +224,7 @@ async fn requests_to_any_path(server: Server) {
     );
 }
 
-async fn nobody_to_measure(server: Server) {
+async fn invalid_targets_are_reported(server: Server) {
     let complaint = server
         .cli(&[
             "bench",

@@ -47,7 +47,7 @@ async fn get_and_set(server: Server) {
             .json(),
         json!(5)
     );
-    // all assignments of one command are one commit, and leave the other fields alone
+    // all assignments of one command are one commit, and other fields are unchanged
     server
         .cli(&["set", &object, "count=6", "größe=x=y"])
         .await
@@ -151,7 +151,7 @@ async fn status(server: Server) {
         table.contains("(catalog)") && table.contains("default/0-15"),
         "a line per log: {table}"
     );
-    // a host tells its zone
+    // a host reports its zone
     if server.kind() == Kind::Embedded {
         assert!(document["nodes"][0]["state"].is_string(), "{document}");
     }

@@ -1,5 +1,5 @@
-//! No increment is lost and none counts twice, however many clients there are; an object's version is the number of
-//! its commits.
+//! No increment is lost or duplicated, with any number of clients. The version of an object is the number of its
+//! commits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -95,7 +95,7 @@ async fn a_hundred_objects(server: Server) {
     }
 }
 
-/// Writes over REST are turns too: they queue with the calls, and no call's increment is lost between them.
+/// REST writes are turns too. They queue with the calls, so no increment is lost.
 async fn calls_and_writes_together(server: Server) {
     let class = Class::deploy(&server, "Counter", guests::prober(), "").await;
     let mut clients = JoinSet::new();

@@ -1,4 +1,4 @@
-//! `If-None-Match: *` under a crowd: one creates the object, everybody else hears that it is there.
+//! Of many concurrent requests with `If-None-Match: *`, one creates the object. The others learn that it exists.
 
 use oprc_tests::{Class, Server, both, guests};
 use oprc_types::error::Code;

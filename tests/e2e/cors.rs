@@ -1,5 +1,5 @@
-//! Web pages may use a gateway if the operator names their origin, and a browser's question beforehand needs no key and
-//! tells nothing.
+//! Web pages may use a gateway if the operator allows their origin. A preflight request needs no key and reveals
+//! nothing.
 
 use oprc_tests::{Call, Class, Cli, Kind, Reply, Server, both_kinds, guests, run, write_secret};
 use oprc_types::error::Code;
@@ -15,7 +15,7 @@ async fn server(kind: Kind, args: &[&str]) -> Server {
     server
 }
 
-/// A browser's question beforehand.
+/// Sends `call` as a preflight request from `origin`.
 async fn asks(call: Call, origin: &str) -> Reply {
     let call = call
         .header("origin", origin)
@@ -28,7 +28,7 @@ async fn asks(call: Call, origin: &str) -> Reply {
     .await
 }
 
-async fn named_origins_may(kind: Kind) {
+async fn listed_origins_are_allowed(kind: Kind) {
     let server = Server::prepare(kind);
     let token = Cli::run(&["key", "token"], server.scratch(), &[], None)
         .await
@@ -102,7 +102,7 @@ async fn named_origins_may(kind: Kind) {
             .header("access-control-allow-origin"),
         None
     );
-    // a page that shows no key is refused, and may read that it is
+    // a request without a key is rejected, and the page may read the error
     let refused = server
         .http()
         .post(&path)
@@ -112,7 +112,7 @@ async fn named_origins_may(kind: Kind) {
         .await;
     assert_eq!(refused.header("access-control-allow-origin"), Some(APP));
     refused.problem(Code::Unauthenticated);
-    // OPTIONS that is no browser's question is what it was
+    // an OPTIONS request that is not a preflight is handled as usual
     server
         .http()
         .call("OPTIONS", &path)
@@ -122,7 +122,7 @@ async fn named_origins_may(kind: Kind) {
 }
 
 #[test]
-fn all_may_but_without_a_browsers_credentials() {
+fn wildcard_allows_no_browser_credentials() {
     run(async {
         let server = server(Kind::Embedded, &["--cors-origin", "*"]).await;
         let answer = server
@@ -157,4 +157,4 @@ fn no_origin_may_by_default() {
     });
 }
 
-both_kinds!(named_origins_may);
+both_kinds!(listed_origins_are_allowed);

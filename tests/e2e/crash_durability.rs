@@ -1,4 +1,4 @@
-//! What was acknowledged survives SIGKILL at once, whatever kind of change it was; and what was deleted stays deleted.
+//! Every kind of acknowledged change survives an immediate SIGKILL, including deletions.
 
 use oprc_tests::{Class, Kind, Server, guests, run};
 use oprc_types::error::Code;
@@ -148,7 +148,8 @@ async fn change_objects(class: &Class) -> [oprc_tests::Object; 4] {
     [called, written, deleted, recreated]
 }
 
-/// More than one checkpoint's worth of large values, killed while more come in: each is there as it was acknowledged.
+/// Writes more large values than one checkpoint covers, and kills the host during further writes. Each acknowledged
+/// value is intact.
 #[test]
 fn large_values() {
     run(async {
@@ -175,7 +176,7 @@ fn large_values() {
             for reply in writers.join_all().await {
                 reply.ok();
             }
-            // more is under way when it dies
+            // another write is in flight at the kill
             let last = class
                 .object("last")
                 .field("PUT", "large")
@@ -197,7 +198,7 @@ fn large_values() {
     });
 }
 
-/// What lies on disk is read again from the log or the state, however often the process dies on the way.
+/// The host recovers its data from the log or the state after any number of crashes.
 #[test]
 fn many_restarts() {
     run(async {

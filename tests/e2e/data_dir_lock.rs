@@ -1,4 +1,4 @@
-//! A data directory has one process at a time. Another gets a clear error, and does the first no harm.
+//! Only one process can use a data directory. A second one fails with a clear error and does not disturb the first.
 
 use oprc_tests::{Class, Cli, Kind, Server, free_port, guests, run};
 use serde_json::json;
@@ -33,7 +33,7 @@ fn a_second_process_is_refused() {
             .invoke("increment", json!({ "by": 1 }))
             .await
             .expect(200);
-        // the lock goes with the process, however it ends
+        // the lock is released when the process dies
         server.kill_host();
         server.launch().await;
         assert_eq!(
@@ -49,7 +49,7 @@ fn a_second_process_is_refused() {
 }
 
 #[test]
-fn what_is_no_data_directory_is_refused() {
+fn foreign_directory_is_refused() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let listen = format!("127.0.0.1:{}", free_port());
@@ -61,7 +61,7 @@ fn what_is_no_data_directory_is_refused() {
     });
 }
 
-/// A format that a newer version wrote is not guessed at.
+/// A directory with the format of a newer version is rejected.
 #[test]
 fn an_unknown_format_is_refused() {
     run(async {
@@ -110,9 +110,9 @@ fn an_unknown_format_is_refused() {
     });
 }
 
-/// A port that is taken is a clear error, too.
+/// A port that is in use also causes a clear error.
 #[test]
-fn a_taken_port_is_refused() {
+fn port_in_use_is_refused() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,5 +1,5 @@
-//! A call's deadline holds wherever the call is: running, waiting for its object, or on its way. A call whose deadline
-//! passed while it waited does not run afterwards.
+//! The deadline of a call applies while it runs, waits for its object, or is in transit. A call whose deadline expires
+//! in the queue never runs.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use serde_json::json;
 both!(
     while_running,
     while_waiting,
-    caller_goes_away,
+    disconnect_drops_a_waiting_call,
     long_turn_has_its_time,
     malformed
 );
@@ -39,7 +39,7 @@ async fn while_running(server: Server) {
         begin.elapsed() < Duration::from_secs(25),
         "it did not wait for the nap"
     );
-    // its turn is over: nothing was written, the object is free
+    // the turn has ended: it wrote nothing, and the object is free
     object.get().await.problem(Code::NotFound);
     let add = object
         .method("add")
@@ -75,7 +75,7 @@ async fn while_waiting(server: Server) {
         "they did not wait for the turn before them"
     );
     nap.await.unwrap();
-    // turns run in order: when this one has run, the others would have, too
+    // turns run in order, so the expired calls would have run before this one
     let seen = object
         .invoke(
             "run",
@@ -90,8 +90,8 @@ async fn while_waiting(server: Server) {
     );
 }
 
-/// A caller that hangs up while its call waits takes the call with it.
-async fn caller_goes_away(server: Server) {
+/// A waiting call is dropped when its client disconnects.
+async fn disconnect_drops_a_waiting_call(server: Server) {
     let object = sleepy(&server).await;
     let nap = tokio::spawn({
         let nap = object

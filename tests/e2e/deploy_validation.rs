@@ -1,5 +1,4 @@
-//! What cannot be deployed is refused at deploy, saying why, and changes nothing: the class that was there answers as
-//! before.
+//! An invalid component is rejected at deployment with a reason. The deployed version of the class keeps working.
 
 use bytes::Bytes;
 use oprc_tests::{Class, Server, both, guests, seed, unique};
@@ -12,16 +11,17 @@ both!(
     truncated,
     damaged,
     core_module,
-    import_not_offered,
-    import_of_another_shape,
-    capabilities_not_given,
+    unknown_import,
+    import_with_wrong_type,
+    unsupported_capabilities,
     resources,
-    one_name_twice,
-    names_that_are_no_methods,
-    readonly_that_is_not_there,
+    duplicate_method_name,
+    invalid_method_names,
+    unknown_readonly_method,
 );
 
-/// Deploys `component` twice, under a new name and over a running class; both must be refused. Gives the detail.
+/// Deploys `component` under a new name and over a running class, and expects two rejections. Returns the problem's
+/// detail.
 async fn refused(server: &Server, component: impl Into<Bytes>) -> String {
     let component = component.into();
     let fresh = Class {
@@ -103,7 +103,7 @@ async fn no_webassembly(server: Server) {
     ] {
         refused(&server, component).await;
     }
-    // no body at all is a request gone wrong, or no component: either is said
+    // an empty body may be reported as a bad request or as an invalid component
     let empty = Class {
         http: server.http(),
         name: unique("Empty"),
@@ -123,7 +123,7 @@ async fn truncated(server: Server) {
             http: server.http(),
             name: unique("Cut"),
         };
-        // eight bytes are a valid, empty component: nothing in it can be called
+        // these eight bytes are a valid component without exports
         let problem = class
             .upload(whole.slice(..cut), None)
             .send()
@@ -136,7 +136,7 @@ async fn truncated(server: Server) {
     }
 }
 
-/// Bits turned over anywhere: refused, or a component after all; never a crash, and the server goes on.
+/// A component with random bit flips is rejected or still valid. It never crashes the server.
 async fn damaged(server: Server) {
     let whole = guests::counter();
     let mut rng = seed::rng("damaged");
@@ -153,7 +153,7 @@ async fn damaged(server: Server) {
         let reply = class.upload(component.into(), None).send().await;
         match reply.status {
             201 => {
-                // whatever it does now, it answers, and the server lives
+                // the call may have any result, but it gets a response and the server keeps running
                 let reply = class
                     .object("o")
                     .invoke("increment", json!({ "by": 1 }))
@@ -183,13 +183,13 @@ async fn core_module(server: Server) {
     );
 }
 
-/// One function that can be called, so that only what is before it is at fault.
+/// One valid export, so that only the text before it can cause the rejection.
 const GO: &str = "(core module $m (func (export \"go\")))
     (core instance $i (instantiate $m))
     (func $go (canon lift (core func $i \"go\")))
     (export \"go\" (func $go))";
 
-async fn import_not_offered(server: Server) {
+async fn unknown_import(server: Server) {
     for (import, named) in [
         (
             "(import \"acme:warehouse/shelf@1.2.3\" (instance (export \"count\" (func (result u32)))))",
@@ -214,7 +214,7 @@ async fn import_not_offered(server: Server) {
     }
 }
 
-async fn import_of_another_shape(server: Server) {
+async fn import_with_wrong_type(server: Server) {
     let import = "(import \"oprc:odgm/fields@0.1.0\" (instance (export \"delete\" (func (param \"key\" u32) (result bool)))))";
     let detail = refused_text(&server, &format!("(component {import} {GO})")).await;
     assert!(
@@ -223,8 +223,8 @@ async fn import_of_another_shape(server: Server) {
     );
 }
 
-/// A class serves HTTP and sends requests; it is no proxy between a client and another handler.
-async fn capabilities_not_given(server: Server) {
+/// A class may serve HTTP and send requests, but cannot be a proxy between a client and another handler.
+async fn unsupported_capabilities(server: Server) {
     let import = "(import \"wasi:http/incoming-handler@0.2.0\" (instance (export \"handle\" (func (result u32)))))";
     let detail = refused_text(&server, &format!("(component {import} {GO})")).await;
     assert!(
@@ -257,7 +257,7 @@ async fn resources(server: Server) {
     }
 }
 
-async fn one_name_twice(server: Server) {
+async fn duplicate_method_name(server: Server) {
     let parts = "(core module $m (func (export \"go\")))
         (core instance $i (instantiate $m))
         (func $go (canon lift (core func $i \"go\")))
@@ -282,7 +282,7 @@ async fn one_name_twice(server: Server) {
     let alike = "(export \"acme:a/one\" (instance $both)) (export \"acme:b/one\" (instance $both))";
     let detail = refused_text(&server, &format!("(component {parts} {alike})")).await;
     assert!(detail.contains("one.go"), "the method is named: {detail}");
-    // in one interface it is a method like any other
+    // in a single interface, the name is a valid method
     let once = wat::parse_str(format!(
         "(component {parts} (export \"acme:a/one\" (instance $both)))"
     ))
@@ -291,8 +291,8 @@ async fn one_name_twice(server: Server) {
     class.function("go").send().await.expect(204);
 }
 
-/// An export whose name could never be called.
-async fn names_that_are_no_methods(server: Server) {
+/// Exports whose names cannot be called are rejected.
+async fn invalid_method_names(server: Server) {
     let long = "m".repeat(65);
     let component = format!(
         "(component (core module $m (func (export \"go\"))) (core instance $i (instantiate $m))
@@ -307,7 +307,7 @@ async fn names_that_are_no_methods(server: Server) {
     assert!(!empty.is_empty());
 }
 
-async fn readonly_that_is_not_there(server: Server) {
+async fn unknown_readonly_method(server: Server) {
     let class = Class {
         http: server.http(),
         name: unique("Readonly"),

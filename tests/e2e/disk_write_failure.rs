@@ -1,5 +1,4 @@
-//! A write that the disk refuses stops the node, which says why; it never carries on. What was acknowledged before is
-//! there after a restart.
+//! A failed disk write stops the host with an error message. Writes that were acknowledged before survive the restart.
 
 use oprc_tests::{Kind, Ledger, STOP_PATIENCE, Server, run};
 use serde_json::json;

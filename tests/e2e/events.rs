@@ -1,5 +1,5 @@
-//! Every commit has one event, with the changes of the object and its fields, and the guest's own events. A client that
-//! watches the object, its class or a prefix of ids gets the events in the order of the commits, once each.
+//! Every commit has one event, with the changes of the object and its fields, and the guest's own events. A subscriber
+//! of an object, a class or an id prefix gets each event once, in commit order.
 
 use std::time::Duration;
 
@@ -136,7 +136,7 @@ async fn emitted_events_are_delivered_and_limited(server: Server) {
     let class = Class::deploy(&server, "Watched", guests::prober(), "").await;
     let mut events = Events::watch(&class.http, &path(&class, "o"), None).await;
     let run = async |steps: Value| class.object("o").invoke("run", json!([steps])).await;
-    // before there is an object, and without making one
+    // emitting needs no object, and creates none
     run(json!([{ "emit": ["early", "[1,\n 2]"] }]))
         .await
         .expect(200);
@@ -175,7 +175,7 @@ async fn emitted_events_are_delivered_and_limited(server: Server) {
         let event = events.event().await;
         assert_eq!((brief(&event), &event["emitted"]), (what, &emitted));
     }
-    // as much as allowed, and one past it
+    // at the limit, and one past it
     let many = async |count: usize, bytes: usize| {
         class
             .object("m")
@@ -312,7 +312,7 @@ async fn prefixes_and_keys_filter_events(server: Server) {
     }
     class.object("b").delete().send().await.expect(204);
     class.object("ab").delete().send().await.expect(204);
-    // of one object in order; of several, each in its own
+    // events are ordered within each object
     let objects = async |stream: &mut Events, count: usize| {
         let mut seen = Vec::new();
         for _ in 0..count {
@@ -397,7 +397,7 @@ async fn invalid_watches_and_emits_are_rejected(server: Server) {
         .send()
         .await
         .problem_with(Code::Invalid, 405);
-    // to emit is to write
+    // emitting counts as a write
     let refused = class
         .object("o")
         .invoke("emit-many", json!({ "count": 1, "bytes": 1 }))

@@ -18,7 +18,7 @@ both!(
     head_request_gets_no_body
 );
 
-/// A stream ends with its class, and says so; a class that comes back is watched anew.
+/// A stream ends with a reason when its class is removed. A redeployed class needs a new subscription.
 async fn stream_ends_with_its_class(server: Server) {
     let class = Class::deploy(&server, "Watched", guests::counter(), "").await;
     let mut events = Events::watch(&class.http, &path(&class, "o"), None).await;
@@ -40,7 +40,7 @@ async fn stream_ends_with_its_class(server: Server) {
         .await
         .problem(Code::NotFound);
     class.redeploy(guests::counter(), "").await.expect(201);
-    // it is another class: the id is of none of its events
+    // this is a new class, so the id belongs to none of its events
     let mut events = Events::watch(&class.http, &path(&class, "o"), Some(&last)).await;
     assert_eq!(events.named("gap").await["reason"], "unknown-id");
     class.object("o").put(&json!({})).send().await.expect(201);
@@ -138,7 +138,7 @@ async fn head_request_gets_no_body(server: Server) {
     assert_eq!(reply.header("cache-control"), Some("no-store"));
 }
 
-/// A gateway that stops ends its streams, says why, and does not wait for their readers.
+/// A stopping gateway ends its streams with a reason, and does not wait for their subscribers.
 #[test]
 fn stopping_gateway_ends_its_streams() {
     for kind in [Kind::Embedded, Kind::Apart] {
@@ -217,7 +217,7 @@ fn zenoh_client_gets_events() {
     });
 }
 
-/// `oprc watch` outlives its server.
+/// `oprc watch` resumes after a restart of the server.
 #[test]
 fn watch_command_resumes_after_a_crash() {
     run(async {

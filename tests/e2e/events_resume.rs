@@ -1,5 +1,5 @@
-//! A stream goes on after the last event that its reader got: nothing is missed and nothing comes twice, whatever happened to
-//! host and gateway meanwhile. What is not kept any more is reported as a gap.
+//! A stream resumes after the subscriber's last event, without losses or duplicates, across failures of host and
+//! gateway. Events that are no longer retained are reported as a gap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 both!(
-    where_it_was,
-    an_id_of_the_class_serves_for_an_object,
+    resumes_after_the_last_event,
+    class_event_id_resumes_an_object_stream,
     gap_is_reported
 );
 
@@ -26,7 +26,7 @@ fn of_object(class: &Class, object: &str) -> String {
     format!("/classes/{}/objects/{object}/events", class.name)
 }
 
-async fn where_it_was(server: Server) {
+async fn resumes_after_the_last_event(server: Server) {
     // a grid of its own: an id holds the positions of all partitions, and other classes write there
     let class = Class::deploy(
         &server,
@@ -58,7 +58,7 @@ async fn where_it_was(server: Server) {
             ));
         }
         drop(events);
-        // from the place before the first, and from each one
+        // resume before the first event, and after each event
         for (at, id) in [&before]
             .into_iter()
             .chain(seen.iter().map(|(id, _)| id))
@@ -73,7 +73,7 @@ async fn where_it_was(server: Server) {
                 );
             }
             again.silent(Duration::from_millis(20)).await;
-            // as a parameter as well, for clients that cannot send a header
+            // the id also works as a query parameter, for clients that cannot set headers
             let mut again = Events::watch(&class.http, &format!("{path}?since={id}"), None).await;
             if let Some((_, version)) = seen.get(at) {
                 assert_eq!(again.event().await["version"].as_u64(), Some(*version));
@@ -82,7 +82,7 @@ async fn where_it_was(server: Server) {
     }
 }
 
-async fn an_id_of_the_class_serves_for_an_object(server: Server) {
+async fn class_event_id_resumes_an_object_stream(server: Server) {
     let class = Class::deploy(&server, "Resumed", guests::counter(), "").await;
     let all = Events::watch(&class.http, &of_class(&class), None).await;
     let last = all.last().to_owned();
@@ -91,7 +91,7 @@ async fn an_id_of_the_class_serves_for_an_object(server: Server) {
     }
     let mut one = Events::watch(&class.http, &of_object(&class, "c"), Some(&last)).await;
     assert_eq!(brief(&one.event().await).0, "c");
-    // the other way round the class's other partitions are not in the id
+    // conversely, the id of an object's stream has no positions for the other partitions of the class
     let mut all = Events::watch(&class.http, &of_class(&class), Some(one.last())).await;
     assert_eq!(all.named("gap").await["reason"], "unknown-id");
 }
@@ -141,7 +141,7 @@ async fn gap_is_reported(server: Server) {
             count += 1;
         }
         assert!((1..turns).contains(&count), "{count} of {turns} are left");
-        // and once it was told, it is not told again
+        // a gap is reported only once
         let mut again = Events::watch(&class.http, &path, Some(events.last())).await;
         again.silent(Duration::from_millis(50)).await;
     }
@@ -155,10 +155,10 @@ async fn gap_is_reported(server: Server) {
     assert_eq!(oldest.event().await["action"], "none");
 }
 
-/// SIGKILL under load, again and again: every version of every object is seen once and in order.
-async fn across_a_hosts_death(kind: Kind) {
+/// Under repeated SIGKILL and load, the subscriber sees every version of every object once and in order.
+async fn resumes_across_host_crashes(kind: Kind) {
     const OBJECTS: usize = 12;
-    let mut rng = seed::rng("across_a_hosts_death");
+    let mut rng = seed::rng("resumes_across_host_crashes");
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Resumed", guests::counter(), "").await;
@@ -169,7 +169,7 @@ async fn across_a_hosts_death(kind: Kind) {
         let stop = stop.clone();
         writers.spawn(async move {
             while !stop.load(Ordering::Relaxed) {
-                // whether it took effect is what the stream tells
+                // the stream shows whether the call took effect
                 if object
                     .method("increment")
                     .json(&json!({ "by": 1 }))
@@ -210,7 +210,7 @@ async fn across_a_hosts_death(kind: Kind) {
     }
 }
 
-/// Takes one event, which must be its object's next; goes on with a new stream when this one breaks.
+/// Reads one event, which must be the next one of its object. Resumes on a new stream if this one breaks.
 async fn follow(
     server: &Server,
     class: &Class,
@@ -237,9 +237,9 @@ async fn follow(
     }
 }
 
-/// Resuming does not depend on the gateway: another one goes on.
+/// A stream can resume at another gateway.
 #[test]
-fn through_another_gateway() {
+fn resumes_at_another_gateway() {
     run_on(Kind::Apart, |server| async move {
         let (_gateway, second) = crate::separate_processes::second_gateway(&server).await;
         let class = Class::deploy(&server, "Resumed", guests::counter(), "").await;
@@ -263,4 +263,4 @@ fn through_another_gateway() {
     });
 }
 
-both_kinds!(across_a_hosts_death);
+both_kinds!(resumes_across_host_crashes);

@@ -1,4 +1,4 @@
-//! The examples that are shown to newcomers do what their pages say.
+//! The examples behave as their documentation says.
 
 use oprc_tests::{Class, Server, both, eventually, guests};
 use oprc_types::error::Code;
@@ -66,8 +66,8 @@ async fn account(server: Server) {
     class.object("nobody").get().await.problem(Code::NotFound);
 }
 
-/// An order that is paid stays so, one that is not expires after a reminder, and what it had reserved is back in stock; the
-/// log has heard of all of it.
+/// A paid order stays paid. An unpaid order expires after a reminder, and its reserved items return to the stock. The
+/// audit object records all of it.
 async fn order_and_audit(server: Server) {
     let audit = Class::deploy(&server, "Audit", guests::audit(), "").await;
     let trigger = format!(
@@ -169,7 +169,7 @@ async fn order_and_audit(server: Server) {
     );
 }
 
-/// Whatever the order of many withdrawals, no more is taken than was there.
+/// Concurrent withdrawals never exceed the balance.
 async fn account_under_load(server: Server) {
     let class = Class::deploy(&server, "Account", guests::account(), "").await;
     let object = class.object("shared");
@@ -264,7 +264,7 @@ async fn kv(server: Server) {
     assert_eq!(map.version().await, 4);
 }
 
-/// A handler gets the body as it came, whatever its type.
+/// A generic handler gets the body unchanged, with any media type.
 async fn kv_raw(server: Server) {
     let class = Class::deploy(&server, "Kv", guests::kv(), "").await;
     let map = class.object("map");
@@ -280,7 +280,7 @@ async fn kv_raw(server: Server) {
     class.function("list").send().await.problem(Code::Invalid);
 }
 
-/// Bytes and text come back, through both forms.
+/// Bytes and text are echoed, as JSON and as raw bodies.
 async fn echo(server: Server) {
     let class = Class::deploy(&server, "Echo", guests::echo(), "").await;
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
@@ -306,9 +306,9 @@ async fn echo(server: Server) {
     class.function("nothing").send().await.expect(204);
 }
 
-/// Whatever is delivered twice counts once.
+/// A duplicate delivery counts once.
 async fn webhook(server: Server) {
-    // it calls its own objects by the class's name
+    // the guest calls its own objects by the name of the class
     let class = Class {
         http: server.http(),
         name: "Webhook".to_owned(),

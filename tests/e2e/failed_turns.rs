@@ -1,5 +1,5 @@
-//! A turn that fails leaves no trace: fields and version stay as they were, an object that was not there is still not
-//! there. The process stays up, and other objects keep answering meanwhile. Each way to fail has its own code.
+//! A failed turn has no effect: fields and version are unchanged, and no object is created. The process keeps running,
+//! and other objects keep responding. Each kind of failure has its own error code.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,8 +29,8 @@ both!(
     many_endless_loops
 );
 
-/// Small limits, so that passing them is quick. The wall limit is far away: on a busy machine little processor time takes
-/// long.
+/// Small limits, so that guests exceed them quickly. The wall time limit is generous, because a busy machine grants
+/// processor time slowly.
 const LIMITS: &str = "[class.limits]
 cpu_ms = 300
 wall_ms = 60000
@@ -64,7 +64,7 @@ async fn endless_loop(server: Server) {
     fails(&server, "spin", json!({}), Code::CpuLimit).await;
 }
 
-/// Less than the wall limit, more than the limit of processor time.
+/// The loop exceeds the limit of processor time, but not that of wall time.
 async fn long_loop(server: Server) {
     fails(&server, "burn", json!({ "ms": 30_000 }), Code::CpuLimit).await;
 }
@@ -135,7 +135,7 @@ async fn many_bytes(server: Server) {
     }
 }
 
-/// The value is past the limit of one field; the limits of the turn are far away.
+/// The value exceeds the limit of one field, but not the limits of the turn.
 async fn large_value(server: Server) {
     let limits = "[class.limits]\nwrite_kib = 8192";
     let arguments = json!({ "key": "large", "bytes": 1024 * 1024 + 1 });
@@ -158,7 +158,7 @@ async fn own_error(server: Server) {
     );
 }
 
-/// A field that is no number cannot be incremented.
+/// A field that is not a number cannot be incremented.
 async fn not_a_number(server: Server) {
     for (content, by) in [
         ("x", 1),
@@ -177,7 +177,7 @@ async fn not_a_number(server: Server) {
     }
 }
 
-/// More guests that loop than there are cores: all end by their limit, and others get their share meanwhile.
+/// More guests loop than there are cores. Each ends at its limit, and other calls get their share meanwhile.
 async fn many_endless_loops(server: Server) {
     let class = Class::deploy(
         &server,
@@ -208,8 +208,8 @@ async fn fails(server: &Server, method: &str, arguments: Value, code: Code) -> V
     fails_under(server, LIMITS, method, arguments, code).await
 }
 
-/// The invariant: the call fails with `code`; the object is as before; one that did not exist still does not; another
-/// object of the same class answers all the while.
+/// Checks that the call fails with `code`, leaves an existing object unchanged, and creates no new one. Another object
+/// of the class must respond throughout.
 async fn fails_under(
     server: &Server,
     limits: &str,
@@ -249,7 +249,7 @@ async fn fails_under(
     );
     assert_unchanged(&before, &object.get().await.expect(200));
     absent.get().await.problem(Code::NotFound);
-    // and it goes on from where it was
+    // the object continues with its previous state
     assert_eq!(
         object
             .invoke("add", json!({ "by": 1 }))
@@ -267,7 +267,7 @@ fn assert_unchanged(before: &Reply, after: &Reply) {
     assert_eq!(before.etag(), after.etag());
 }
 
-/// A client of an object that has nothing to do with the fault: every one of its calls must succeed.
+/// A client of an unaffected object. All its calls must succeed.
 struct Bystander {
     over: Arc<AtomicBool>,
     task: JoinHandle<u64>,

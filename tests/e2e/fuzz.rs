@@ -22,12 +22,12 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a stream that has begun is listened to before its client goes away.
+/// How long a client reads an open stream before it disconnects.
 const LISTEN: Duration = Duration::from_millis(50);
-/// What is open may differ by so much from what was: connections that idle, threads of pools.
+/// Tolerated growth of open files, for idle connections and thread pools.
 const FILES_MORE: usize = 32;
 const THREADS_MORE: usize = 64;
-/// Caches and allocators keep some; a leak of what was sent would be more.
+/// Tolerated growth of memory, for caches and allocators. A leak of the requests would be larger.
 const KIB_MORE: usize = 300 * 1024;
 
 fn noise(rng: &mut StdRng, bytes_max: usize) -> Vec<u8> {
@@ -36,7 +36,7 @@ fn noise(rng: &mut StdRng, bytes_max: usize) -> Vec<u8> {
     bytes
 }
 
-/// Some bytes of it are others; or it is cut, or doubled.
+/// Corrupts `bytes`: replaces some of them, truncates them, or duplicates them.
 fn spoilt(rng: &mut StdRng, mut bytes: Vec<u8>) -> Vec<u8> {
     for _ in 0..rng.random_range(0..4) {
         if let Some(at) = (!bytes.is_empty()).then(|| rng.random_range(0..bytes.len())) {
@@ -130,7 +130,7 @@ const METHODS: [&str; 18] = [
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
 ];
 
-/// A message in its frame, or something that is none.
+/// A gRPC frame with `message`, or an invalid frame.
 fn framed(rng: &mut StdRng, message: &[u8]) -> Vec<u8> {
     let length = match rng.random_range(0..6) {
         0 => rng.random(),
@@ -166,7 +166,7 @@ fn rpc_body(rng: &mut StdRng, class: &Class) -> Vec<u8> {
     }
 }
 
-/// Sends one request and listens for a while to what comes back.
+/// Sends one request, and reads the response for a short time.
 async fn rpc(
     sender: &mut http2::SendRequest<Full<Bytes>>,
     address: &str,
@@ -213,7 +213,7 @@ async fn by_grpc(server: &Server, class: &Class, rng: &mut StdRng, count: usize)
     }
 }
 
-/// A key below `oprc/api` that may mean something.
+/// A random key below `oprc/api`, which may be valid.
 fn query_key(rng: &mut StdRng, class: &Class) -> String {
     let parts = [
         class.name.as_str(),
@@ -267,14 +267,14 @@ async fn questions(client: &ZenohClient, class: &Class, rng: &mut StdRng, count:
             encoding: (*encoding).to_owned(),
             attachment,
         };
-        // what is no key is refused by the client's own library
+        // the client library rejects invalid key expressions
         if let Ok(heard) = client.stranger.query(&query_key(rng, class), query).await {
             assert!(heard.len() <= 1, "{heard:?}");
         }
     }
 }
 
-/// Publishes what only members should, on every key that they listen on.
+/// Publishes noise as a foreign client, on every key that mesh nodes subscribe to.
 async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, count: usize) {
     let keys = [
         format!("oprc/n/{node}/call"),
@@ -333,7 +333,7 @@ fn used(server: &Server) -> Vec<Option<Resources>> {
     server.pids().into_iter().map(Resources::of).collect()
 }
 
-/// As before, but for a little.
+/// Whether the resource use is back at its earlier level, within the tolerances.
 fn settled(before: &[Option<Resources>], now: &[Option<Resources>]) -> bool {
     before
         .iter()
@@ -349,8 +349,8 @@ fn settled(before: &[Option<Resources>], now: &[Option<Resources>]) -> bool {
         })
 }
 
-/// Each door does what it should.
-async fn all_is_well(server: &Server, class: &Class, client: &ZenohClient, object: &str) {
+/// Checks that every protocol still works.
+async fn assert_healthy(server: &Server, class: &Class, client: &ZenohClient, object: &str) {
     let rest = class.object(object);
     assert_eq!(
         rest.invoke("add", json!({ "by": 1 }))
@@ -396,11 +396,11 @@ async fn noise_does_no_harm(kind: Kind) {
         .expect(200)
         .json();
     let node = cluster["nodes"][0]["id"].as_str().unwrap().to_owned();
-    // what a little of it takes up for good is not a leak
+    // warm up, so that one-time allocations do not count as leaks
     by_rest(&server, &class, &mut rng, 100).await;
     by_grpc(&server, &class, &mut rng, 100).await;
     questions(&client, &class, &mut rng, 100).await;
-    all_is_well(&server, &class, &client, "before").await;
+    assert_healthy(&server, &class, &client, "before").await;
     let before = used(&server);
 
     let count = std::env::var("OPRC_FUZZ_REQUESTS");
@@ -416,7 +416,7 @@ async fn noise_does_no_harm(kind: Kind) {
     {
         publications(stranger, &node, &mut rng, 3 * count).await;
     }
-    all_is_well(&server, &class, &client, "after").await;
+    assert_healthy(&server, &class, &client, "after").await;
     assert_eq!(class.object("before").fields().await, json!({ "n": 3 }));
     eventually("files, threads and memory are as before", || async {
         let now = used(&server);
@@ -424,11 +424,11 @@ async fn noise_does_no_harm(kind: Kind) {
     })
     .await;
     println!("before: {before:?}, after: {:?}", used(&server));
-    ends_with_nothing_left(&server).await;
+    assert_clean_shutdown(&server).await;
 }
 
-/// A stop waits for every task that is under way, and says so when one is left.
-async fn ends_with_nothing_left(server: &Server) {
+/// Checks that no task is left at shutdown. The server waits for all tasks, and logs those that remain.
+async fn assert_clean_shutdown(server: &Server) {
     let status = server.stop().await;
     let log = server.host_log() + &server.gateway_log();
     assert!(status.success(), "{status}");

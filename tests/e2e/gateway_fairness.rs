@@ -1,4 +1,4 @@
-//! What one key or class may ask of a gateway is bounded, and none takes what is another's.
+//! A gateway limits the load of each key and each class, and none can use the share of another.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use tonic_types::StatusExt as _;
 use crate::authorization::closed;
 
 both!(
-    a_class_has_a_rate,
-    a_class_has_a_rate_over_grpc,
+    class_rate_limit,
+    class_rate_limit_over_grpc,
     calls_in_flight_of_a_class_are_limited
 );
 
-/// Sends calls until one is refused, and gives how many were not, and the refusal.
+/// Sends calls until one is rejected. Returns the number of accepted calls, and the rejection.
 async fn until_refused(class: &Class) -> (usize, Reply) {
     for done in 0..1_000 {
         let reply = class.object("o").invoke("value", json!({})).await;
@@ -31,7 +31,7 @@ async fn until_refused(class: &Class) -> (usize, Reply) {
     panic!("no call was refused");
 }
 
-/// How long a refusal says to wait, in whole seconds.
+/// The `Retry-After` of a rejection, in whole seconds.
 fn word(refusal: &Reply) -> Duration {
     let after = refusal
         .header("retry-after")
@@ -39,8 +39,8 @@ fn word(refusal: &Reply) -> Duration {
     Duration::from_secs(after.parse().expect("whole seconds"))
 }
 
-/// Waits as long as it was told, and is let in.
-async fn comes_back(class: &Class, refusal: &Reply) {
+/// Waits for the `Retry-After` of `refusal`, and checks that the next call is admitted.
+async fn assert_admitted_after_retry_after(class: &Class, refusal: &Reply) {
     tokio::time::sleep(word(refusal)).await;
     class
         .object("o")
@@ -49,7 +49,7 @@ async fn comes_back(class: &Class, refusal: &Reply) {
         .expect(200);
 }
 
-async fn a_class_has_a_rate(server: Server) {
+async fn class_rate_limit(server: Server) {
     let limits = "[class.limits]\ncalls_per_s = 1\nburst = 5";
     let class = Class::deploy(&server, "Rated", guests::prober(), limits).await;
     let other = Class::deploy(&server, "Free", guests::prober(), "").await;
@@ -68,8 +68,8 @@ async fn a_class_has_a_rate(server: Server) {
         .invoke("value", json!({}))
         .await
         .expect(200);
-    comes_back(&class, &refusal).await;
-    // what is written and read outright counts as well
+    assert_admitted_after_retry_after(&class, &refusal).await;
+    // direct reads and writes count too
     let writes = (0..20).map(|n| class.object(format!("w{n}")).put(&json!({ "n": 1 })).send());
     assert!(
         futures::future::join_all(writes)
@@ -77,7 +77,7 @@ async fn a_class_has_a_rate(server: Server) {
             .iter()
             .any(|reply| reply.status == 429)
     );
-    // and other limits hold from the next deployment on
+    // new limits apply from the next deployment
     class.redeploy(guests::prober(), "").await.expect(201);
     for _ in 0..20 {
         class
@@ -88,7 +88,7 @@ async fn a_class_has_a_rate(server: Server) {
     }
 }
 
-async fn a_class_has_a_rate_over_grpc(server: Server) {
+async fn class_rate_limit_over_grpc(server: Server) {
     let limits = "[class.limits]\ncalls_per_s = 1\nburst = 2";
     let class = Class::deploy(&server, "Rated", guests::prober(), limits).await;
     let grpc = Grpc::to(&server).await;
@@ -139,7 +139,7 @@ async fn calls_in_flight_of_a_class_are_limited(server: Server) {
     }
 }
 
-/// A call that sleeps, until it is aborted. It may find its place taken by those who look whether it is.
+/// Starts a call that sleeps until it is aborted. A probe of the test may occupy its slot at first.
 fn nap(class: &Class, object: &str, ms: u64) -> tokio::task::JoinHandle<u16> {
     let call = class
         .object(object)
@@ -171,7 +171,7 @@ async fn limited_key(root: &Http, limits: Value) -> (String, Http) {
     (name, root.with_key(made["token"].as_str().unwrap()))
 }
 
-async fn a_key_has_its_limits(kind: Kind) {
+async fn key_limits(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(
@@ -191,8 +191,8 @@ async fn a_key_has_its_limits(kind: Kind) {
         "{detail}"
     );
     assert_eq!(word(&refusal), Duration::from_secs(1));
-    comes_back(&class.through(&rated), &refusal).await;
-    // another key is not concerned, nor is the operator
+    assert_admitted_after_retry_after(&class.through(&rated), &refusal).await;
+    // other keys and the operator are not affected
     let (_, narrow) = limited_key(&root, json!({ "concurrency": 2, "payload_kib": 1 })).await;
     let narrow = class.through(&narrow);
     narrow
@@ -244,7 +244,7 @@ async fn a_key_has_its_limits(kind: Kind) {
 }
 
 #[test]
-fn a_key_is_made_with_limits_by_the_command_line() {
+fn cli_creates_a_key_with_limits() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
         let token = root
@@ -274,9 +274,9 @@ fn a_key_is_made_with_limits_by_the_command_line() {
     });
 }
 
-/// A class whose calls take all places does not keep another class out.
+/// A class that uses all call slots does not block another class.
 #[test]
-fn no_class_takes_all_places() {
+fn no_class_takes_all_call_slots() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         server.set_ingress_args(&["--max-concurrency", "32"]);
@@ -309,7 +309,7 @@ fn no_class_takes_all_places() {
                 .await
                 .expect(200);
         }
-        // and what operators need is there, too
+        // administrative requests still work
         server
             .http()
             .get("/api/v1/cluster")
@@ -327,9 +327,9 @@ fn no_class_takes_all_places() {
     });
 }
 
-/// Methods that take long by nature are no overload, however many of them there are beside quick ones.
+/// Inherently slow methods do not count as overload, however many run beside fast ones.
 #[test]
-fn slow_methods_are_no_overload() {
+fn slow_methods_are_not_overload() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         server.set_ingress_args(&["--min-concurrency", "8"]);
@@ -342,7 +342,7 @@ fn slow_methods_are_no_overload() {
             "[class.limits]\nwall_ms = 60000",
         )
         .await;
-        // the same method quick and slow: its quickest answer says nothing of the slow ones
+        // one method with fast and slow calls: its minimum latency is no baseline for the slow ones
         for n in 0..20 {
             class
                 .object(format!("quick-{n}"))
@@ -373,4 +373,4 @@ fn slow_methods_are_no_overload() {
     });
 }
 
-both_kinds!(a_key_has_its_limits);
+both_kinds!(key_limits);

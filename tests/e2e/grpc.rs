@@ -127,7 +127,7 @@ async fn replays(server: Server) {
     );
     let second = grpc.invoke(keyed(3)).await.unwrap();
     assert_eq!((json_of(&second), second.replayed), (json!(3), true));
-    // the same call by REST is the same call
+    // the same key over REST identifies the same call
     let rest = class
         .object("o")
         .method("increment")

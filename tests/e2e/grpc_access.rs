@@ -1,4 +1,4 @@
-//! gRPC asks for the same keys as REST, and lets as much be done with them.
+//! gRPC requires the same API keys as REST, and grants the same permissions.
 
 use oprc_tests::grpc::{Grpc, call, json_of, pb, problem_of};
 use oprc_tests::{Class, Kind, both_kinds, guests};
@@ -8,7 +8,7 @@ use tonic::{Code, Request, Status};
 
 use crate::authorization::{closed, key};
 
-/// One call of each kind, with what it needs in the class.
+/// One call of each kind, with the permission that it needs in the class.
 async fn each(
     grpc: &Grpc,
     class: &Class,
@@ -94,7 +94,7 @@ async fn each(
     ]
 }
 
-async fn keys_count(kind: Kind) {
+async fn keys_are_enforced(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Closed", guests::prober(), "").await;
@@ -164,4 +164,4 @@ async fn keys_count(kind: Kind) {
     assert_eq!(json_of(&result)["caller"], "key:root");
 }
 
-both_kinds!(keys_count);
+both_kinds!(keys_are_enforced);

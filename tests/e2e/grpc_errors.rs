@@ -1,5 +1,5 @@
-//! One table for every protocol: the same call fails with the same code by REST, by gRPC and by the command, each told in
-//! its own way, and with all that the function said.
+//! A failing call has the same error code over REST, gRPC and the CLI. Each reports it in its own format, with the
+//! function's complete error.
 
 use oprc_tests::grpc::{Grpc, call, problem_of};
 use oprc_tests::{Class, Server, both, guests};
@@ -7,9 +7,13 @@ use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tonic_types::StatusExt as _;
 
-both!(the_same_everywhere, of_objects, own_words);
+both!(
+    error_codes_match_across_protocols,
+    of_objects,
+    guest_errors_are_passed_on
+);
 
-/// Small, so that passing them is quick.
+/// Small limits, so that guests exceed them quickly.
 const LIMITS: &str = "[class.limits]
 cpu_ms = 300
 wall_ms = 5000
@@ -17,7 +21,7 @@ memory_mib = 16
 payload_kib = 64
 write_keys = 100";
 
-async fn the_same_everywhere(server: Server) {
+async fn error_codes_match_across_protocols(server: Server) {
     let class = Class::deploy(&server, "Table", guests::prober(), LIMITS).await;
     let nobody = Class {
         name: "Nobody".to_owned(),
@@ -179,8 +183,8 @@ async fn of_objects(server: Server) {
     assert_eq!(rest["detail"], problem_of(&status).detail.as_str());
 }
 
-/// A function's own error, and the backtrace of one that trapped, come whole as far as a header goes.
-async fn own_words(server: Server) {
+/// A function's own error and the backtrace of a trap are complete, up to the size limit of a header.
+async fn guest_errors_are_passed_on(server: Server) {
     let class = Class::deploy(&server, "Words", guests::prober(), "").await;
     let grpc = Grpc::to(&server).await;
     let trapped = grpc

@@ -1,5 +1,5 @@
-//! Streams of events by gRPC: the same events as by REST, with the same ids, so that a reader may change from one to the
-//! other and miss nothing. They end with a reason, also when the gateway stops.
+//! gRPC event streams have the same events and ids as REST, so a subscriber can switch protocols without a gap. Streams
+//! end with a reason, also when the gateway stops.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tonic::{Code, Status, Streaming};
 both!(
     of_an_object,
     values_of_changed_fields,
-    from_one_protocol_to_the_other,
+    stream_resumes_across_protocols,
     gaps_and_ends,
     refusals
 );
@@ -48,7 +48,7 @@ async fn watch(grpc: &Grpc, request: pb::WatchRequest) -> Streaming<pb::WatchRes
     stream
 }
 
-/// The next message that tells something.
+/// The next message with content.
 async fn next(stream: &mut Streaming<pb::WatchResponse>) -> Result<(String, Content), Status> {
     loop {
         let message = timeout(PATIENCE, stream.message())
@@ -158,7 +158,7 @@ async fn values_of_changed_fields(server: Server) {
     assert_eq!(event(&mut plain).await.1.values, None);
 }
 
-async fn from_one_protocol_to_the_other(server: Server) {
+async fn stream_resumes_across_protocols(server: Server) {
     let class = Class::deploy(&server, "Told", guests::counter(), "").await;
     let grpc = Grpc::to(&server).await;
     let object = class.object("o");
@@ -185,7 +185,7 @@ async fn from_one_protocol_to_the_other(server: Server) {
     )
     .await;
     assert_eq!(event(&mut again).await.1.version, 5);
-    // and both get the same id for the same event
+    // both protocols give the event the same id
     let (id, sixth) = event(&mut again).await;
     by_rest.event().await;
     let sixth_by_rest = by_rest.event().await;
@@ -213,7 +213,7 @@ async fn gaps_and_ends(server: Server) {
     let end = next(&mut stream).await.unwrap_err();
     assert_eq!(end.code(), Code::NotFound, "{end:?}");
     class.redeploy(guests::counter(), "").await.expect(201);
-    // it is another class: the id is of none of its events
+    // this is a new class, so the id belongs to none of its events
     let mut stream = watch(&grpc, request_for(&class, None, &last)).await;
     let (_, gap) = next(&mut stream).await.unwrap();
     assert_eq!(
@@ -254,7 +254,7 @@ async fn refusals(server: Server) {
     );
 }
 
-/// A gateway that stops ends streams of every kind, says so, and does not wait for their readers.
+/// A stopping gateway ends streams of every kind with a reason, and does not wait for their clients.
 #[test]
 fn a_gateway_that_stops_ends_its_streams() {
     use tonic_health::pb::HealthCheckRequest;
@@ -278,7 +278,7 @@ fn a_gateway_that_stops_ends_its_streams() {
             gateway.terminate();
             let end = next(&mut stream).await.unwrap_err();
             assert_eq!(end.code(), Code::Unavailable, "{end:?}");
-            // it may say that it does not serve any more before it ends
+            // the stream may report that the server no longer serves before it ends
             let end = timeout(PATIENCE, async {
                 loop {
                     match health.message().await {
@@ -288,7 +288,7 @@ fn a_gateway_that_stops_ends_its_streams() {
                 }
             });
             assert_eq!(end.await.expect("it ends").code(), Code::Unavailable);
-            // less than the drain takes when something is still under way
+            // less than the drain timeout, which a remaining request would use up
             assert!(gateway.ended(Duration::from_secs(12)).await.success());
         });
     }

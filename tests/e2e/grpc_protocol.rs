@@ -21,7 +21,7 @@ both!(deadlines, health, reflection, unknown, random_bytes);
 
 const INVOKE: &str = "/oprc.v1.InvocationService/Invoke";
 
-/// A framed message, as it goes over the wire.
+/// A message in its gRPC frame.
 fn framed(message: &impl prost::Message) -> Vec<u8> {
     let body = message.encode_to_vec();
     let mut frame = vec![0];
@@ -60,7 +60,7 @@ async fn deadlines(server: Server) {
     );
     let malformed = send("soon").await.expect(200);
     assert_eq!(malformed.header("grpc-status"), Some("3"), "{malformed:?}");
-    // its turn is over: nothing was written
+    // the turn has ended and wrote nothing
     class.object("o").get().await.expect(404);
 }
 
@@ -183,7 +183,7 @@ async fn unknown(server: Server) {
         .send()
         .await
         .expect(404);
-    // not over HTTP/1.1, which has no trailers
+    // gRPC is rejected over HTTP/1.1, because it needs trailers
     let old = server
         .http()
         .post(INVOKE)

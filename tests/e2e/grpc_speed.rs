@@ -1,5 +1,6 @@
-//! gRPC beside REST, for the same echo function on the same server. A measurement, not a proof: run it by name, with
-//! `--ignored --nocapture`. Clients share the processors with the server, and theirs is much of what is measured.
+//! Compares the throughput of gRPC and REST for the echo function. This is a measurement: run it by name, with
+//! `--ignored --nocapture`. The clients share the processors with the server, and account for much of the measured
+//! time.
 
 use std::future::Future;
 use std::time::{Duration, Instant};

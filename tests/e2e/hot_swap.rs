@@ -1,5 +1,5 @@
-//! Deploying a class again swaps its code under load: no call fails, state stays, and every call that begins after the
-//! deployment was acknowledged runs the new code.
+//! A new deployment replaces the code of a class under load. No call fails, and the state is kept. Every call that
+//! begins after the acknowledgement runs the new code.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -47,7 +47,7 @@ async fn under_load(server: Server) {
         });
     }
     for generation in 2..=SWAPS {
-        // let some calls through with each code
+        // let some calls run with each version
         let before: u64 = calls.iter().map(|calls| calls.load(Ordering::SeqCst)).sum();
         oprc_tests::eventually("calls answer", || async {
             assert!(clients.len() == CLIENTS, "a client failed");
@@ -80,7 +80,7 @@ async fn under_load(server: Server) {
     }
 }
 
-/// A component with other methods: the old ones are gone, the new ones are there, the fields stay.
+/// A component with other methods replaces the old methods, and keeps the fields.
 async fn methods_change(server: Server) {
     let class = Class::deploy(&server, "Swap", guests::counter(), "").await;
     let object = class.object("o");
@@ -140,7 +140,7 @@ async fn limits_change(server: Server) {
     write().await.expect(204);
 }
 
-/// A call that began with the old code may end with it or run again with the new one; its effect is there once.
+/// A call that began with the old code finishes with it, or runs again with the new code. It takes effect once.
 async fn while_a_call_runs(server: Server) {
     let class = Class::deploy(&server, "Swap", guests::prober_generation(1), "").await;
     let object = class.object("o");

@@ -1,4 +1,4 @@
-//! HTTP itself: methods, paths, HEAD, health, the invocation's id, broken requests.
+//! HTTP basics: methods, paths, HEAD, health, invocation ids and malformed requests.
 
 use std::time::Duration;
 
@@ -162,7 +162,7 @@ async fn invocation_ids(server: Server) {
         .await
         .expect(200);
     assert_eq!(named.header("oprc-invocation-id"), Some("order-4711"));
-    // a failed call has one too: it is what the log is searched for
+    // a failed call also has an id, for searches in the log
     let failed = object.method("explode").send().await;
     failed.problem(Code::Trap);
     assert!(failed.header("oprc-invocation-id").is_some(), "{failed:?}");
@@ -177,7 +177,7 @@ async fn invocation_ids(server: Server) {
     }
 }
 
-/// A parameter that is not known is refused, so that a typo does not pass for a default.
+/// An unknown query parameter is rejected, so that a typo does not silently select a default.
 async fn queries(server: Server) {
     let class = Class::deploy(&server, "Queries", guests::prober(), "").await;
     let object = class.object("o");
@@ -232,7 +232,7 @@ async fn broken_requests(server: Server) {
             "{head:?} -> {answer:?}"
         );
     }
-    // a client that goes away in the middle of its body leaves nothing behind
+    // a client that disconnects in the middle of its body has no effect
     let class = Class::deploy(&server, "Broken", guests::prober(), "").await;
     let path = format!("{}/fields/a", class.object("o").path());
     let cut = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\nabc");
@@ -241,7 +241,7 @@ async fn broken_requests(server: Server) {
     server.http().get("/healthz").send().await.expect(200);
 }
 
-/// One port speaks both versions.
+/// One port serves HTTP/1.1 and HTTP/2.
 async fn http2(server: Server) {
     let class = Class::deploy(&server, "H2", guests::counter(), "").await;
     let http = server.http().multiplexed().await;
@@ -266,7 +266,7 @@ async fn http2(server: Server) {
 }
 
 async fn cluster(server: Server) {
-    // others write meanwhile, and what is just being applied is behind for a moment
+    // other tests write concurrently, so a replica can lag briefly
     let cluster = eventually("no replica is behind", || async {
         let cluster = server
             .http()

@@ -1,5 +1,6 @@
-//! A call under a client's key takes effect once and gives the same answer each time: tried again at once, while it runs,
-//! after it failed, after the host died, and after the object went. The same key for anything else is refused.
+//! A call with an idempotency key takes effect once, and every retry gets the same result. This holds while it runs,
+//! after it failed, after a host crash, and after its object was deleted. Reuse of the key for another call is
+//! rejected.
 
 use std::time::Duration;
 
@@ -9,15 +10,15 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 both!(
-    the_same_answer,
-    another_call_under_the_key,
+    retry_gets_the_same_result,
+    key_reuse_is_rejected,
     a_retry_waits_for_the_first,
     failures,
     nothing_written,
     writes_of_fields,
-    of_an_object_each,
-    reads_are_not_kept,
-    keys_at_their_bounds,
+    keys_are_scoped_to_their_object,
+    reads_store_no_outcome,
+    key_limits,
     calls_of_a_purged_class,
 );
 
@@ -41,7 +42,7 @@ fn is_replay(reply: &Reply) -> bool {
         .is_some_and(|result| result == "true")
 }
 
-/// Sends the call twice; the second answer must be the first's, and say so.
+/// Sends the call twice. The second response must equal the first, and be marked as a replay.
 async fn twice(call: impl Fn() -> Call) -> Reply {
     let first = call().send().await;
     let again = call().send().await;
@@ -56,24 +57,24 @@ async fn twice(call: impl Fn() -> Call) -> Reply {
     first
 }
 
-async fn the_same_answer(server: Server) {
+async fn retry_gets_the_same_result(server: Server) {
     let object = fresh(&server).await;
     assert_eq!(twice(|| add(&object, 5, "a")).await.expect(200).json(), 5);
     assert_eq!(add(&object, 5, "b").send().await.expect(200).json(), 10);
-    // whatever came after it
+    // later calls do not change the stored result
     let again = add(&object, 5, "a").send().await.expect(200);
     assert_eq!((again.json(), again.version()), (json!(5), 1));
     object.delete().send().await.ok();
     assert_eq!(add(&object, 5, "a").send().await.expect(200).json(), 5);
     object.get().await.problem(Code::NotFound);
-    // also as the header's draft standard quotes it, and after a deploy
+    // also with a quoted key, as in the IETF draft, and after a deployment
     object
         .class
         .redeploy(guests::prober(), "")
         .await
         .expect(201);
     assert!(is_replay(&add(&object, 5, "\"a\"").send().await));
-    // without a key each is another call
+    // without a key, each request is a new call
     for sum in [1, 2] {
         assert_eq!(
             object
@@ -86,7 +87,7 @@ async fn the_same_answer(server: Server) {
     }
 }
 
-async fn another_call_under_the_key(server: Server) {
+async fn key_reuse_is_rejected(server: Server) {
     let object = fresh(&server).await;
     add(&object, 5, "a").send().await.expect(200);
     let others = [
@@ -130,7 +131,7 @@ async fn failures(server: Server) {
     let object = fresh(&server).await;
     let explode = twice(|| keyed(object.method("explode"), "trap")).await;
     explode.problem(Code::Trap);
-    // what did not run is no outcome: it may do better the next time
+    // a call that did not run stores no outcome, so a retry can succeed
     let wrong = || keyed(object.method("add").json(&json!({ "by": "x" })), "wrong");
     for _ in 0..2 {
         let reply = wrong().send().await;
@@ -143,7 +144,7 @@ async fn failures(server: Server) {
         .redeploy(guests::counter(), "")
         .await
         .expect(201);
-    // a class that does better now does not make it another outcome
+    // a fixed class does not change the stored outcome
     assert!(is_replay(
         &keyed(object.method("explode"), "trap").send().await
     ));
@@ -188,7 +189,7 @@ async fn writes_of_fields(server: Server) {
     assert_eq!(object.get().await.json()["version"], 4);
     twice(|| keyed(object.delete(), "delete")).await.expect(204);
     object.get().await.problem(Code::NotFound);
-    // a condition that held then need not hold again
+    // a retry does not evaluate the precondition again
     object.put(&json!({ "a": 1 })).send().await.expect(201);
     let etag = object.get().await.etag();
     twice(|| keyed(object.patch(&json!({ "a": 2 })), "cas").header("if-match", &etag))
@@ -197,17 +198,17 @@ async fn writes_of_fields(server: Server) {
 }
 
 #[test]
-fn through_a_crash_of_everything() {
-    run(through_a_crash(Kind::Embedded));
+fn outcome_survives_a_server_crash() {
+    run(outcome_survives_a_crash(Kind::Embedded));
 }
 
 #[test]
-fn through_a_crash_of_the_host() {
-    run(through_a_crash(Kind::Apart));
+fn outcome_survives_a_host_crash() {
+    run(outcome_survives_a_crash(Kind::Apart));
 }
 
-/// On a server of its own: others' calls would be lost with it.
-async fn through_a_crash(kind: Kind) {
+/// Uses its own server, because the crash would fail the calls of other tests.
+async fn outcome_survives_a_crash(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let object = fresh(&server).await;
@@ -244,7 +245,7 @@ async fn through_a_crash(kind: Kind) {
     assert_eq!(object.fields().await, json!({ "n": 96 }));
 }
 
-async fn of_an_object_each(server: Server) {
+async fn keys_are_scoped_to_their_object(server: Server) {
     let object = fresh(&server).await;
     for id in ["p", "q"] {
         let other = object.class.object(id);
@@ -254,7 +255,7 @@ async fn of_an_object_each(server: Server) {
     assert!(!is_replay(&add(&other, 1, "same").send().await.expect(200)));
 }
 
-async fn reads_are_not_kept(server: Server) {
+async fn reads_store_no_outcome(server: Server) {
     let object = fresh(&server).await;
     for by in [1, 2] {
         object.invoke("add", json!({ "by": by })).await.expect(200);
@@ -264,7 +265,7 @@ async fn reads_are_not_kept(server: Server) {
     }
 }
 
-async fn keys_at_their_bounds(server: Server) {
+async fn key_limits(server: Server) {
     let object = fresh(&server).await;
     let longest = "k".repeat(256);
     twice(|| add(&object, 1, &longest)).await.expect(200);

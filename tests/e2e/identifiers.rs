@@ -1,5 +1,5 @@
-//! Identifiers at and past each limit, and everything that no identifier may hold. What is refused is refused with what
-//! is allowed; nothing is normalised.
+//! Identifiers at and past each limit, and with forbidden characters. Errors say what is allowed. Identifiers are never
+//! normalised.
 
 use oprc_tests::{Class, Server, both, encode, guests, unique};
 use oprc_types::error::Code;
@@ -11,7 +11,7 @@ both!(
     field_keys,
     class_names,
     method_names,
-    keys_from_inside,
+    field_keys_of_guests,
     broken_escapes
 );
 
@@ -360,8 +360,8 @@ async fn method_names(server: Server) {
     class.object("o").get().await.expect(404);
 }
 
-/// A guest that uses a bad key ends its turn; it cannot go on as if nothing had been.
-async fn keys_from_inside(server: Server) {
+/// An invalid key ends the turn of a guest, which cannot ignore the error.
+async fn field_keys_of_guests(server: Server) {
     let class = Class::deploy(&server, "Inside", guests::prober(), "").await;
     let object = class.object("o");
     object.put(&json!({ "kept": 1 })).send().await.ok();
@@ -416,7 +416,7 @@ async fn broken_escapes(server: Server) {
             .await
             .problem(Code::Invalid);
     }
-    // a key whose escape is itself escaped is another key
+    // escapes are decoded only once
     class
         .object("o")
         .field("GET", "%61")

@@ -1,5 +1,5 @@
-//! Requests that a class serves by its own handler: it sees them as they came, but for what is between client and gateway,
-//! and its answer leaves as it is; what goes wrong is a problem like any other.
+//! Requests to the HTTP handler of a class. The handler gets them unchanged, except for headers meant for the gateway.
+//! Its response is passed on unchanged, and failures become problem documents.
 
 use oprc_tests::{Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, both_kinds, guests};
 use oprc_types::error::Code;
@@ -11,18 +11,18 @@ use serde_json::json;
 use crate::authorization::{closed, key};
 
 both!(
-    any_method_and_path_is_the_handlers,
-    bodies_come_and_go_as_they_are,
+    handler_gets_any_method_and_path,
+    bodies_are_unchanged,
     head_has_the_length_that_the_handler_states,
     slow_response_is_streamed,
     client_notices_that_a_stream_is_incomplete,
     sizes_are_bounded,
     headers_are_bounded,
-    a_status_is_the_handlers_own,
-    what_fails_is_a_problem,
+    handler_sets_the_status,
+    failures_are_problem_documents,
     a_class_without_a_handler_serves_nothing,
-    a_handler_reaches_objects_and_the_world,
-    what_it_serves_is_kept_by_a_careful_deployment,
+    handler_calls_objects_and_sends_requests,
+    removing_the_handler_is_a_breaking_change,
 );
 
 async fn web(server: &Server, manifest: &str) -> Class {
@@ -33,7 +33,7 @@ fn at(class: &Class, path: &str) -> String {
     format!("{}/http{path}", class.path())
 }
 
-async fn any_method_and_path_is_the_handlers(server: Server) {
+async fn handler_gets_any_method_and_path(server: Server) {
     let class = web(&server, "").await;
     let address = server.http().address().to_string();
     for (method, shown) in [
@@ -68,7 +68,7 @@ async fn any_method_and_path_is_the_handlers(server: Server) {
         (head.header("x-method"), head.body.len()),
         (Some("Method::Head"), 0)
     );
-    // its own root, with and without a slash
+    // the handler's root, with and without a slash
     for root in ["", "/", "?x=1", "/?x=1"] {
         let reply = class.http.get(at(&class, root)).send().await.expect(404);
         let seen = if root.is_empty() {
@@ -87,7 +87,7 @@ async fn any_method_and_path_is_the_handlers(server: Server) {
     );
 }
 
-async fn bodies_come_and_go_as_they_are(server: Server) {
+async fn bodies_are_unchanged(server: Server) {
     let class = web(&server, "").await;
     let bytes: Vec<u8> = (0..=255).cycle().take(300_000).collect();
     let reply = class
@@ -251,7 +251,7 @@ async fn headers_are_bounded(server: Server) {
         |count: usize| (0..count).fold(call.clone(), |call, n| call.header(&format!("a{n}"), ""));
     many(CLASS_HTTP_HEADERS_MAX).send().await.expect(200);
     many(CLASS_HTTP_HEADERS_MAX + 1).send().await.expect(431);
-    // and those of the answer
+    // the headers of the response have limits too
     let fields = |count: usize, bytes: usize| {
         class
             .http
@@ -270,7 +270,7 @@ async fn headers_are_bounded(server: Server) {
         .problem(Code::PayloadTooLarge);
 }
 
-async fn a_status_is_the_handlers_own(server: Server) {
+async fn handler_sets_the_status(server: Server) {
     let class = web(&server, "").await;
     let status = |status: u16| {
         class
@@ -291,7 +291,7 @@ async fn a_status_is_the_handlers_own(server: Server) {
     }
 }
 
-async fn what_fails_is_a_problem(server: Server) {
+async fn failures_are_problem_documents(server: Server) {
     let class = web(&server, "").await;
     let get = |path: &'static str| class.http.get(at(&class, path)).send();
     for (path, why) in [
@@ -309,7 +309,7 @@ async fn what_fails_is_a_problem(server: Server) {
         );
         assert_eq!(problem["subject"], format!("{}.http", class.name));
     }
-    // and the next one is served as if nothing had been
+    // the next request is served normally
     get("/echo").await.expect(200);
     let brief = web(&server, "[class.limits]\nwall_ms = 1000").await;
     brief
@@ -345,7 +345,7 @@ async fn a_class_without_a_handler_serves_nothing(server: Server) {
         .problem(Code::Invalid);
 }
 
-async fn a_handler_reaches_objects_and_the_world(server: Server) {
+async fn handler_calls_objects_and_sends_requests(server: Server) {
     let origin = HttpOrigin::new().await;
     let class = web(
         &server,
@@ -382,7 +382,7 @@ async fn a_handler_reaches_objects_and_the_world(server: Server) {
     assert_eq!(who.body, format!("None None http {id} x-tenant=t"));
 }
 
-async fn what_it_serves_is_kept_by_a_careful_deployment(server: Server) {
+async fn removing_the_handler_is_a_breaking_change(server: Server) {
     let class = web(&server, "").await;
     let refused = class.redeploy_carefully(guests::counter(), "").await;
     let refused = refused.problem(Code::Conflict);

@@ -1,5 +1,5 @@
-//! An object as JSON: what is read can be written back and gives the same bytes; forms that are reserved are refused
-//! rather than stored as something else.
+//! Objects as JSON documents: writing a document back stores the same bytes. Reserved forms are rejected, never
+//! reinterpreted.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 both!(
     shown,
     taken,
-    there_and_back,
+    round_trip,
     refused,
     merged,
     documents_of_another_object
@@ -68,7 +68,7 @@ async fn shown(server: Server) {
         let raw = object.field("GET", "k").send().await.expect(200);
         assert_eq!(raw.body, bytes, "the field alone is its bytes");
     }
-    // verbatim: not parsed and written anew
+    // JSON text is stored verbatim
     for text in [
         "1.50",
         "1e400",
@@ -120,10 +120,10 @@ async fn taken(server: Server) {
     }
 }
 
-/// Whatever bytes fields hold: the document that is read, written to another object, makes it equal.
-async fn there_and_back(server: Server) {
+/// For any field values, writing an object's document to another object makes both equal.
+async fn round_trip(server: Server) {
     let class = Class::deploy(&server, "Forms", guests::prober(), "").await;
-    let mut rng = seed::rng("there_and_back");
+    let mut rng = seed::rng("round_trip");
     let pieces: &[&[u8]] = &[
         b"{",
         b"}",

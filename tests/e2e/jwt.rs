@@ -1,4 +1,5 @@
-//! JWTs of an issuer count beside keys: for what their scopes say, as long as their time and their key last, and no others do.
+//! JWTs of the configured issuer are accepted besides API keys: within their scopes, until they expire or their key is
+//! withdrawn. All other tokens are rejected.
 
 use oprc_tests::grpc::{Grpc, call, json_of, pb};
 use oprc_tests::jwt_issuer::{AUDIENCE, ISSUER, JwtIssuer, KeyServer, claims, key_set};
@@ -13,7 +14,7 @@ use tonic::{Code as Status, Request};
 
 use crate::authorization::close;
 
-/// A server that takes what is signed by the keys at `jwks`, and a client of it that may do everything.
+/// Starts a server that accepts JWTs signed by the keys at `jwks`. Returns it with an administrator's client.
 async fn taking(kind: Kind, jwks: impl FnOnce(&Server) -> String) -> (Server, Http) {
     let server = Server::prepare(kind);
     let jwks = jwks(&server);
@@ -33,7 +34,7 @@ fn at(port: u16) -> String {
     format!("http://127.0.0.1:{port}/keys")
 }
 
-/// Whether a call with this token is let in; none as long as that cannot be told.
+/// Whether a call with this token is accepted. `None` while the gateway cannot verify tokens.
 async fn counts(class: &Class, token: &str) -> Option<bool> {
     let reply = class
         .through(&class.http.with_key(token))
@@ -58,7 +59,7 @@ fn with<T>(message: T, token: &str) -> Request<T> {
     request
 }
 
-async fn scopes_and_names_hold(kind: Kind) {
+async fn scopes_and_names_are_enforced(kind: Kind) {
     let mint = JwtIssuer::new("a");
     let port = free_port();
     let _keys = KeyServer::start(port, &[&mint]).await;
@@ -72,7 +73,7 @@ async fn scopes_and_names_hold(kind: Kind) {
         .expect(200);
     let scope = format!("openid read:{0} invoke:{0}", class.name);
     let alice = mint.token("alice smith", &scope);
-    keys_are_there(&class, &alice).await;
+    wait_for_keys(&class, &alice).await;
     let hers = class.through(&root.with_key(&alice));
     let result = hers
         .object("o")
@@ -84,7 +85,7 @@ async fn scopes_and_names_hold(kind: Kind) {
         result["caller"], "jwt:alice%20smith",
         "the guest is told who calls"
     );
-    // what is not hers, and what is not there, look the same
+    // a forbidden class and a missing class get the same response
     for name in ["Absent", "Other"] {
         let result = root
             .with_key(&alice)
@@ -187,15 +188,15 @@ async fn signed(root: &Http) -> Class {
     class
 }
 
-/// Waits until the gateway can tell of a token that counts.
-async fn keys_are_there(class: &Class, token: &str) -> bool {
+/// Waits until the gateway has the keys to verify `token`.
+async fn wait_for_keys(class: &Class, token: &str) -> bool {
     eventually("the issuer's keys are there", || async {
         counts(class, token).await
     })
     .await
 }
 
-async fn no_other_token_counts(kind: Kind) {
+async fn other_tokens_are_rejected(kind: Kind) {
     let [mint, stranger, other] = [
         JwtIssuer::new("a"),
         JwtIssuer::new("a"),
@@ -207,7 +208,7 @@ async fn no_other_token_counts(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let good = mint.token("alice", "admin");
-    keys_are_there(&class, &good).await;
+    wait_for_keys(&class, &good).await;
     assert_eq!(counts(&class, &good).await, Some(true));
     let but = |name: &str, value: Value| {
         let mut claims = claims("alice", "admin", 3_600);
@@ -251,9 +252,9 @@ async fn keys_are_replaced(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let [old, new] = [&first, &second].map(|mint| mint.token("alice", "admin"));
-    keys_are_there(&class, &old).await;
+    wait_for_keys(&class, &old).await;
     assert_eq!(counts(&class, &old).await, Some(true));
-    // a key that is new is asked for by the first token that names it
+    // the first token that names a new key triggers a refresh
     keys.publish(&[&second]);
     assert_eq!(counts(&class, &new).await, Some(true));
     assert_eq!(
@@ -261,7 +262,7 @@ async fn keys_are_replaced(kind: Kind) {
         Some(false),
         "the one that was taken back counts no more"
     );
-    // and those who make up names for keys do not have the issuer asked each time
+    // tokens with invented key ids do not trigger a refresh each
     let fetches = keys.request_count();
     for at in 0..40 {
         let made_up = JwtIssuer::new(&format!("made-up-{at}")).token("mallory", "admin");
@@ -272,7 +273,7 @@ async fn keys_are_replaced(kind: Kind) {
         "{} more than {fetches}",
         keys.request_count()
     );
-    // nor does it matter to those who are known that the issuer is down
+    // known keys keep working while the issuer is down
     drop(keys);
     assert_eq!(counts(&class, &new).await, Some(true));
 }
@@ -323,7 +324,7 @@ async fn the_issuer_is_down_at_first(kind: Kind) {
         "keys count, and of JWTs nothing can be told"
     );
     let keys = KeyServer::start(port, &[&mint]).await;
-    let let_in = keys_are_there(&class, &token).await;
+    let let_in = wait_for_keys(&class, &token).await;
     assert!(let_in && keys.request_count() > 0);
 }
 
@@ -335,10 +336,10 @@ async fn streams_end_with_their_token(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let long = mint.token("alice", "admin");
-    keys_are_there(&class, &long).await;
+    wait_for_keys(&class, &long).await;
     let path = format!("/classes/{}/events", class.name);
     let grpc = Grpc::to(&server).await;
-    // its time is over, but for what the clocks may be apart
+    // expired, but within the tolerated clock skew
     let token = mint.sign(&claims("alice", "admin", -10));
     let mut by_rest = Events::watch(&root.with_key(&token), &path, None).await;
     let watch = pb::WatchRequest {
@@ -376,9 +377,9 @@ async fn streams_end_with_their_token(kind: Kind) {
     );
 }
 
-/// What cannot be meant is refused before anything is started.
+/// Contradictory flags are rejected before the server starts.
 #[test]
-fn flags_that_do_not_go_together_are_refused() {
+fn conflicting_flags_are_refused() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let keys = server.scratch().join("keys.json");
@@ -420,7 +421,7 @@ fn flags_that_do_not_go_together_are_refused() {
             let said = Cli::run(&args, server.scratch(), &[], None).await.fails(2);
             assert!(said.contains(result), "{args:?}: {said}");
         }
-        // a file without keys is no slip that could be waited out
+        // a file without keys is a permanent error
         std::fs::write(server.scratch().join("keys.json"), r#"{"keys":[]}"#).unwrap();
         let args: Vec<_> = ["up", "--listen", "127.0.0.1:0", "--auth"]
             .into_iter()
@@ -432,8 +433,8 @@ fn flags_that_do_not_go_together_are_refused() {
 }
 
 both_kinds!(
-    scopes_and_names_hold,
-    no_other_token_counts,
+    scopes_and_names_are_enforced,
+    other_tokens_are_rejected,
     keys_are_replaced,
     a_file_is_replaced,
     the_issuer_is_down_at_first,

@@ -1,4 +1,4 @@
-//! Every limit holds exactly: what is at it passes, one more does not.
+//! Every limit is exact: a request at the limit passes, and one past it is rejected.
 
 use oprc_tests::{Class, Server, both, guests, tag};
 use oprc_types::error::Code;
@@ -41,7 +41,7 @@ async fn request_bytes(server: Server) {
             reply.problem(Code::PayloadTooLarge);
         }
     }
-    // a JSON body counts as it is sent
+    // the size of a JSON body is its size on the wire
     let body = |bytes: usize| format!("{{\"data\":\"\"{}}}", " ".repeat(bytes - 11));
     object
         .method("swallow")
@@ -79,7 +79,7 @@ async fn default_request_bytes(server: Server) {
         .problem(Code::PayloadTooLarge);
 }
 
-/// The most that any class may allow goes through every part of the house, both ways.
+/// Payloads of the largest size that a class may allow pass through all components, in both directions.
 async fn largest_payloads(server: Server) {
     let limits = format!(
         "[class.limits]\npayload_kib = {}\nmemory_mib = 256\ncpu_ms = 10000\nwall_ms = 30000",
@@ -146,7 +146,7 @@ async fn result_bytes(server: Server) {
         .send()
         .await
         .problem(Code::PayloadTooLarge);
-    // two bytes of quotes, none escaped
+    // two bytes for the quotes, and no escapes
     let letters = |bytes: usize| {
         class
             .object("o")
@@ -180,7 +180,7 @@ async fn write_keys(server: Server) {
             .await
             .problem(Code::WriteLimit);
     }
-    // a field written many times is one field
+    // a field that is written many times counts once
     let steps: Vec<_> = (0..101)
         .map(|n| json!({ "set": ["same", n.to_string()] }))
         .collect();
@@ -258,7 +258,7 @@ async fn memory_pages(server: Server) {
             .json(),
         256
     );
-    // WebAssembly lets a guest ask and hear no; it then has what it had. One that cannot go on is in `faults`.
+    // A failed `memory.grow` leaves the guest its memory. `failed_turns` covers guests that cannot continue.
     let reply = object.invoke("grow-to", json!({ "pages": 257 })).await;
     if reply.status == 200 {
         assert!(reply.json().as_u64() <= Some(256), "{reply:?}");
@@ -267,7 +267,7 @@ async fn memory_pages(server: Server) {
     }
 }
 
-/// What no class could allow is refused by its size, before it is read to the end.
+/// A body above the maximum of any class is rejected before it is read completely.
 async fn body_bytes(server: Server) {
     let class = Class::deploy(&server, "Limits", guests::prober(), "").await;
     let object = class.object("o");
@@ -283,11 +283,11 @@ async fn body_bytes(server: Server) {
     object.get().await.problem(Code::NotFound);
 }
 
-/// A manifest may set each limit up to its cap, and not past it.
+/// A manifest may set each limit up to its maximum, and not past it.
 async fn settings_up_to_their_caps(server: Server) {
     let class = Class::deploy(&server, "Limits", guests::prober(), "").await;
     for setting in LIMIT_SETTINGS {
-        // a burst stands beside a rate
+        // a burst requires a rate
         let beside = if setting.key == "burst" {
             "calls_per_s = 1000\n"
         } else {

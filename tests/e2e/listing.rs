@@ -22,7 +22,7 @@ both!(
     guest_lists_objects
 );
 
-/// All items of a listing, page by page; checks each page on the way.
+/// Reads all items of a listing, and checks each page.
 pub(crate) async fn all(http: &Http, path: &str, query: &str, limit: usize) -> Vec<Value> {
     let mut items = Vec::new();
     let mut cursor = String::new();
@@ -129,7 +129,7 @@ async fn objects_over_all_partitions(server: Server) {
     }
     let first = class.http.get(&path).send().await.expect(200).json();
     assert_eq!(first["items"].as_array().unwrap().len(), PAGE_ITEMS_DEFAULT);
-    // one that ends exactly with a page
+    // a listing that ends exactly at a page boundary
     let exact = all(&other.http, &format!("{}/objects", other.path()), "", 20).await;
     assert_eq!(exact.len(), 20);
 }

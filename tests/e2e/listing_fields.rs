@@ -28,7 +28,7 @@ async fn fields(server: Server) {
         object.patch(&json!(fields)).send().await.ok();
         expected.extend(fields);
     }
-    // a neighbour whose id begins alike, and the same keys elsewhere
+    // another object whose id has this id as a prefix, and the same keys in other objects
     class
         .object("o2")
         .put(&json!({ "a/x": 1 }))
@@ -94,7 +94,7 @@ async fn fields(server: Server) {
         .problem(Code::NotFound);
 }
 
-/// A page of large values ends early, but never without an item.
+/// A page of large values ends early, but has at least one item.
 async fn large_fields(server: Server) {
     let object = Class::deploy(&server, "Fields", guests::prober(), "")
         .await

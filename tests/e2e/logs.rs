@@ -1,4 +1,4 @@
-//! What a guest prints, and how it dies, stands in the host's log with the class, object, method and invocation id.
+//! The host's log has the output and the traps of guests, with class, object, method and invocation id.
 
 use oprc_tests::{Class, Server, both, guests, unique};
 use oprc_types::error::Code;
@@ -52,7 +52,7 @@ async fn panics(server: Server) {
         .await;
 }
 
-/// A guest cannot write lines of its own making into the log, nor flood it with one endless line.
+/// A guest can neither forge log lines, nor flood the log with one endless line.
 async fn odd_output(server: Server) {
     let class = Class::deploy(&server, "Logs", guests::prober(), "").await;
     let object = class.object("alice");
@@ -82,7 +82,7 @@ async fn odd_output(server: Server) {
         );
     }
     let long = "x".repeat(900_000);
-    // others log meanwhile, too
+    // other tests write to the log too
     let logged = || {
         server
             .host_log()

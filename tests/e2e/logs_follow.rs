@@ -1,4 +1,4 @@
-//! What guests print can be read, and followed, by those who may: the newest of each class, whatever comes.
+//! Authorized clients can read and follow the output of guests. The newest lines of each class are kept.
 
 use oprc_tests::{Class, Events, Kind, Object, Server, both, eventually, guests, unique};
 use oprc_types::error::Code;
@@ -10,7 +10,7 @@ use crate::authorization::{closed, key};
 both!(
     the_newest_lines_are_read,
     lines_are_followed_as_they_come,
-    a_flood_leaves_the_newest,
+    newest_lines_survive_a_flood,
     invalid_requests_are_rejected,
     from_the_command_line,
 );
@@ -86,7 +86,7 @@ async fn the_newest_lines_are_read(server: Server) {
         .map(|line| line["time_us"].as_u64().unwrap())
         .collect();
     assert!(times.is_sorted(), "{times:?}");
-    // a run that was cut short says so, after what it printed
+    // a run that traps logs the trap after its output
     alice.method("explode").send().await.problem(Code::Trap);
     let died = lines(&class, "?object=alice").await;
     let last = died.last().unwrap();
@@ -100,7 +100,7 @@ async fn the_newest_lines_are_read(server: Server) {
             .any(|line| line.contains("the prober exploded")),
         "{died:?}"
     );
-    // a later class of another name has none of it
+    // a new class with another name has none of these lines
     assert!(lines(&deploy(&server).await, "").await.is_empty());
 }
 
@@ -122,7 +122,7 @@ async fn lines_are_followed_as_they_come(server: Server) {
     let bob = one.object("bob");
     say(&alice, "before", "").await;
     let mut whole = follow(&one, "").await;
-    // once it has given a line, it misses none
+    // after its first line, the stream misses no line
     say(&other.object("o"), "long before", "").await;
     say(&other.object("o"), "just before", "").await;
     let mut fresh = follow(&other, "?tail=1").await;
@@ -154,8 +154,8 @@ async fn lines_are_followed_as_they_come(server: Server) {
     assert_eq!(next(&mut fresh).await, "still");
 }
 
-/// A hundred megabytes of output: the calls all succeed, and the newest lines are there.
-async fn a_flood_leaves_the_newest(server: Server) {
+/// After 100 MB of output, all calls have succeeded and the newest lines are available.
+async fn newest_lines_survive_a_flood(server: Server) {
     let class = deploy(&server).await;
     let mut follower = follow(&class, "?tail=0").await; // reads nothing meanwhile
     let flood = "x".repeat(1_000_000);
@@ -293,8 +293,8 @@ async fn from_the_command_line(server: Server) {
     );
 }
 
-/// What a guest prints is for those who may replace it.
-async fn only_those_who_may_deploy_read(kind: Kind) {
+/// Reading the logs of a class requires the permission to deploy it.
+async fn logs_require_deploy_permission(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Said", guests::prober(), "").await;
@@ -327,7 +327,7 @@ async fn only_those_who_may_deploy_read(kind: Kind) {
     let (name, may) = key(&root, &[format!("deploy:{}", class.name)]).await;
     let read = may.get(&path).send().await.expect(200).json();
     assert_eq!(read["items"][0]["line"], "a secret");
-    // a stream ends with its reader's key
+    // a stream ends when its key is revoked
     let mut events = follow(&class.through(&may), "").await;
     assert_eq!(next(&mut events).await, "a secret");
     root.delete(format!("/api/v1/keys/{name}"))
@@ -338,11 +338,11 @@ async fn only_those_who_may_deploy_read(kind: Kind) {
 }
 
 #[test]
-fn only_those_who_may_deploy_read_embedded() {
-    oprc_tests::run(only_those_who_may_deploy_read(Kind::Embedded));
+fn logs_require_deploy_permission_embedded() {
+    oprc_tests::run(logs_require_deploy_permission(Kind::Embedded));
 }
 
 #[test]
-fn only_those_who_may_deploy_read_apart() {
-    oprc_tests::run(only_those_who_may_deploy_read(Kind::Apart));
+fn logs_require_deploy_permission_apart() {
+    oprc_tests::run(logs_require_deploy_permission(Kind::Apart));
 }

@@ -1,5 +1,5 @@
-//! Everything that drives the product from outside, one invariant per module. What a module promises stands at its
-//! head. `make test` builds the binary and runs this; `cargo test --test e2e NAME` runs a part.
+//! End-to-end tests of the real binary. Each module tests one invariant, which its first comment states. `make test`
+//! builds the binary and runs all of them; `cargo test --test e2e NAME` runs a part.
 
 #![allow(
     clippy::unwrap_used,

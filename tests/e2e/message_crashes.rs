@@ -1,4 +1,5 @@
-//! The host dies between any two steps of a message's way, comes back, and each message has taken effect exactly once.
+//! The host crashes at each step of a message's delivery. After the restart, each message has taken effect exactly
+//! once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use oprc_tests::{Class, Kind, Object, Process, Server, eventually, guests, run};
 use serde_json::{Value, json};
 
-/// Every step of the way; each is met several times with what the test sends.
+/// The failpoints of a delivery. The test's messages reach each of them several times.
 const STEPS: [&str; 12] = [
     "before-deliver",
     "before-take",
@@ -21,7 +22,7 @@ const STEPS: [&str; 12] = [
     "before-settle",
     "after-settle",
 ];
-/// Messages from each sender to each receiver, at once and by a timer.
+/// The number of messages from each sender to each receiver, both immediate and by a timer.
 const MESSAGES: u32 = 3;
 const OBJECTS: usize = 6;
 
@@ -47,14 +48,14 @@ fn the_host_dies_at_each_step() {
                 assert!(!ended.success(), "{step}:{times} was met: {ended}");
                 drop(host);
                 server.launch().await;
-                // what the crash kept from being sent is sent now; what was sent is not sent again
+                // after the restart, pending messages are delivered, and delivered ones are not repeated
                 check(&class, &expected, &format!("{step}:{times}")).await;
             }
         }
     });
 }
 
-/// Waits until the host is ready; false when it dies before: what was left over has met the step.
+/// Waits until the host is ready. Returns false if it crashes first, because a pending message reached the failpoint.
 pub(crate) async fn ready(server: &Server, host: &mut Process) -> bool {
     let http = server.http();
     loop {
@@ -77,7 +78,7 @@ fn object(class: &Class, n: usize) -> Object {
     class.object(format!("o{n}"))
 }
 
-/// Each object sends to the others. A call that failed may have been committed: then its field `sent` tells.
+/// Each object sends to the others. A failed call may have committed; the sender's field `sent` shows that.
 async fn send(class: &Class, first: u32, expected: &mut BTreeMap<(usize, usize), Vec<u64>>) {
     for from in 0..OBJECTS {
         let to = (from + 1) % OBJECTS;
@@ -107,14 +108,14 @@ async fn send(class: &Class, first: u32, expected: &mut BTreeMap<(usize, usize),
                 Ok(reply) if reply.status == 204 => {
                     sent.extend(numbers.iter().map(|n| u64::from(*n)));
                 }
-                // it is looked up after the restart whether it was
+                // the test checks after the restart whether the call committed
                 _ => return,
             }
         }
     }
 }
 
-/// What was acknowledged has come, once and in order; what was not may have.
+/// Checks that acknowledged messages have arrived once and in order. Unacknowledged ones may have arrived.
 async fn check(class: &Class, expected: &BTreeMap<(usize, usize), Vec<u64>>, step: &str) {
     for to in 0..OBJECTS {
         let from = (to + OBJECTS - 1) % OBJECTS;

@@ -1,4 +1,5 @@
-//! Durable messages: sent with the turn or not at all, run once and in order per pair, timers, failures, dead letters.
+//! Durable messages are sent atomically with their turn, and run once, in order for each pair of sender and receiver.
+//! Also timers, failures and dead letters.
 
 use std::time::{Duration, Instant};
 
@@ -10,22 +11,22 @@ use serde_json::{Value, json};
 
 both!(
     messages_arrive_in_order_and_once,
-    a_turn_that_fails_sends_nothing,
+    failed_turn_sends_nothing,
     timers_are_replaced_and_cancelled,
     timers_are_shown_and_end_with_their_object,
     a_timer_may_set_the_next,
-    a_message_that_fails_blocks_its_pair_only_and_is_tried_again,
+    failing_message_is_retried_and_blocks_only_its_pair,
     page_of_dead_letters_ends_at_its_size,
     functions_may_be_called,
     sends_are_limited,
-    only_a_method_that_may_write_sends
+    only_writing_methods_can_send
 );
 
 pub(crate) async fn deploy(server: &Server, manifest: &str) -> Class {
     Class::deploy(server, "Mail", guests::mailer(), manifest).await
 }
 
-/// The field `count` of an object that may not be there.
+/// The field `count` of an object that may not exist.
 async fn count(object: &Object) -> u64 {
     let reply = object.get().await;
     if reply.status == 404 {
@@ -52,7 +53,7 @@ pub(crate) async fn counts_to(object: &Object, expected: u64) {
     .await;
 }
 
-/// The numbers that an object has noted, in the order in which they came.
+/// The numbers that an object has recorded, in order of arrival.
 pub(crate) async fn notes(object: &Object) -> Vec<u64> {
     let fields = object.fields().await;
     let notes = fields
@@ -85,7 +86,7 @@ async fn messages_arrive_in_order_and_once(server: Server) {
     for receiver in &receivers {
         counts_to(receiver, 80).await;
         let notes = notes(receiver).await;
-        // of each sender in order: every number comes twice, and nothing comes before what was sent before it
+        // every number arrives once from each of the two senders, in the order of its sender
         let mut next = [0_u64; 2];
         for n in &notes {
             let of = next.iter().position(|next| next == n);
@@ -102,7 +103,7 @@ async fn messages_arrive_in_order_and_once(server: Server) {
     );
 }
 
-async fn a_turn_that_fails_sends_nothing(server: Server) {
+async fn failed_turn_sends_nothing(server: Server) {
     let class = deploy(&server, "").await;
     let arguments = json!({ "class": class.name, "id": "r" });
     class
@@ -110,7 +111,7 @@ async fn a_turn_that_fails_sends_nothing(server: Server) {
         .invoke("send-and-fail", arguments)
         .await
         .problem(Code::FunctionError);
-    // what is sent afterwards by the same sender comes after it
+    // a later message of the same sender arrives after it
     let receiver = class.object("r");
     class
         .object("s")
@@ -177,7 +178,7 @@ async fn timers_are_replaced_and_cancelled(server: Server) {
         false,
         "it has gone off"
     );
-    // a time that has passed is now
+    // a time in the past is due at once
     let payload = json!({ "n": 5 }).to_string();
     let past = json!({
         "class": class.name, "id": "r", "method": "note", "payload": payload, "at": now_ms() - 5_000, "key": null,
@@ -251,7 +252,7 @@ async fn a_timer_may_set_the_next(server: Server) {
     assert_eq!(object.version().await, 31);
 }
 
-async fn a_message_that_fails_blocks_its_pair_only_and_is_tried_again(server: Server) {
+async fn failing_message_is_retried_and_blocks_only_its_pair(server: Server) {
     let class = deploy(&server, "").await;
     let receiver = class.object("r");
     let stubborn = json!({
@@ -360,7 +361,7 @@ async fn sends_are_limited(server: Server) {
     call.send().await.expect(204);
 }
 
-async fn only_a_method_that_may_write_sends(server: Server) {
+async fn only_writing_methods_can_send(server: Server) {
     let class = deploy(&server, "readonly = [\"post\", \"cancel\"]").await;
     let receiver = class.object("r");
     let sent = class

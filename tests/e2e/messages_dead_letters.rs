@@ -8,7 +8,7 @@ use crate::messages::{counts_to, deploy, note, notes};
 
 both!(
     dead_letters_are_listed_retried_and_purged,
-    messages_to_a_class_that_is_not_there
+    messages_to_a_missing_class
 );
 
 async fn letters(class: &Class) -> Vec<Value> {
@@ -72,7 +72,7 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
         ),
         (2, dead[2]["id"].clone())
     );
-    // the command line: one is forgotten, one is tried again and fails again, then all succeed
+    // with the CLI: one is deleted, one is retried and fails again, then all succeed
     let id = |n: usize| dead[n]["id"].as_str().unwrap().to_owned();
     let shown = server.cli(&["dead-letters", "ls", &class.name]).await;
     let shown = shown.ok();
@@ -114,8 +114,8 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
     bad.problem(Code::Invalid);
 }
 
-/// They wait for it a little, and then they are dead letters, which can be tried again once it is there.
-async fn messages_to_a_class_that_is_not_there(server: Server) {
+/// Messages to a missing class wait briefly and then become dead letters. They can be retried once the class exists.
+async fn messages_to_a_missing_class(server: Server) {
     let class = deploy(&server, "").await;
     let late = Class {
         http: class.http.clone(),

@@ -1,5 +1,5 @@
-//! What `/metrics` says is what happened: each call is counted once, by what it came to; what callers make up adds no
-//! series; what left the catalog has no series; and where keys are asked for, the page needs one.
+//! `/metrics` counts each call once, by its outcome. Names that callers invent add no series, and removed classes have
+//! none. With authentication, the page requires a key.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ both!(
     calls_are_counted_once_by_outcome,
     storage_is_counted,
     messages_are_counted,
-    a_removed_class_takes_its_series_along,
+    removed_class_has_no_series,
 );
 
 async fn calls_are_counted_once_by_outcome(server: Server) {
@@ -83,7 +83,7 @@ async fn calls_are_counted_once_by_outcome(server: Server) {
         );
     }
     assert_eq!(host.sum("oprc_host_turns_total", &[("class", name)]), 22);
-    // what was refused before anything ran had no memory
+    // a call that was rejected before it ran used no memory
     assert_eq!(
         host.sum(
             "oprc_host_guest_memory_peak_bytes_count",
@@ -247,7 +247,7 @@ async fn messages_are_counted(server: Server) {
         .send()
         .await
         .expect(200);
-    // what an asynchronous call came to is its outcome, also when that is a failure
+    // an asynchronous call is counted by its outcome, also if it fails
     let callee = Class::deploy(&server, "Asked", guests::prober(), "").await;
     let reply = later(callee.object("o").method("refuse").json(&json!(["no", 1])))
         .send()
@@ -269,7 +269,7 @@ async fn messages_are_counted(server: Server) {
     .await;
 }
 
-async fn a_removed_class_takes_its_series_along(server: Server) {
+async fn removed_class_has_no_series(server: Server) {
     let class = Class::deploy(&server, "Passing", guests::counter(), "").await;
     class
         .object("o")
@@ -293,7 +293,7 @@ async fn a_removed_class_takes_its_series_along(server: Server) {
     .await;
 }
 
-async fn names_that_are_made_up(kind: Kind) {
+async fn invented_names_add_no_series(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let http = server.http();
@@ -394,12 +394,12 @@ async fn a_page_needs_a_key(kind: Kind) {
         assert!(Metrics::of(client).await.mentions(&class.name));
     }
     if kind == Kind::Apart {
-        of_the_hosts_own_port(&server.health(), &root, &class).await;
+        check_host_port_requires_a_key(&server.health(), &root, &class).await;
     }
 }
 
-/// Once the cluster has keys, the host's own port asks for one as well.
-async fn of_the_hosts_own_port(health: &Http, root: &Http, class: &Class) {
+/// Once the cluster has API keys, the health port of a host requires one too.
+async fn check_host_port_requires_a_key(health: &Http, root: &Http, class: &Class) {
     let token = |http: &Http| {
         http.authorization()
             .unwrap()
@@ -426,4 +426,4 @@ async fn of_the_hosts_own_port(health: &Http, root: &Http, class: &Class) {
     health.get("/healthz").send().await.expect(200);
 }
 
-both_kinds!(names_that_are_made_up, a_page_needs_a_key);
+both_kinds!(invented_names_add_no_series, a_page_needs_a_key);

@@ -1,4 +1,4 @@
-//! The guide's table, the dashboard and the alerts name what a server tells, all of it and nothing else.
+//! The guide's table lists exactly the metrics that a server exports. The dashboard and the alerts use only these.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,11 +9,11 @@ use oprc_tests::{Class, Server, both, guests, root};
 use serde_json::{Value, json};
 
 both!(
-    the_table_tells_of_every_metric,
-    the_dashboard_and_the_alerts_name_what_there_is
+    guide_lists_every_metric,
+    dashboard_and_alerts_use_existing_metrics
 );
 
-/// All families of all processes, after some calls.
+/// The metric families of all processes, after some calls.
 async fn all_metrics(server: &Server) -> Metrics {
     let class = Class::deploy(server, "Told", guests::counter(), "").await;
     class
@@ -32,7 +32,7 @@ async fn all_metrics(server: &Server) -> Metrics {
     all
 }
 
-/// What Prometheus calls a family's samples.
+/// The names of a family's samples in Prometheus.
 fn sample_names(family: &str, kind: &str) -> Vec<String> {
     let suffixes: &[&str] = match kind {
         "counter" => &["_total"],
@@ -72,7 +72,7 @@ fn table() -> Vec<(String, String, BTreeSet<String>)> {
         .collect()
 }
 
-async fn the_table_tells_of_every_metric(server: Server) {
+async fn guide_lists_every_metric(server: Server) {
     let metrics = all_metrics(&server).await;
     let mut documented = BTreeMap::new();
     for (name, kind, labels) in table() {
@@ -121,7 +121,7 @@ fn names(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Everything that stands under a key `expr`.
+/// Collects the values of all keys named `expr`.
 fn expressions(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
@@ -137,7 +137,7 @@ fn expressions(value: &Value, found: &mut Vec<String>) {
     }
 }
 
-async fn the_dashboard_and_the_alerts_name_what_there_is(server: Server) {
+async fn dashboard_and_alerts_use_existing_metrics(server: Server) {
     let metrics = all_metrics(&server).await;
     let known: BTreeSet<String> = metrics
         .families

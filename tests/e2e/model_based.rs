@@ -1,5 +1,5 @@
-//! Random operations of every kind on a few objects, one after the other, against a model in memory: after each, status,
-//! version, incarnation and fields are what the model says.
+//! Runs a random sequence of operations on a few objects and on a model in memory. After each operation, status,
+//! version, incarnation and fields must match the model.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 
 both!(operations, steps_within_turns);
 
-/// What an object should be.
+/// The expected state of an object.
 #[derive(Default)]
 struct Model {
-    /// Version and fields; none for no object.
+    /// Version and fields, or `None` if the object does not exist.
     now: Option<(u64, BTreeMap<String, String>)>,
-    /// The incarnation, once seen.
+    /// The incarnation, once a response has shown it.
     incarnation: Option<u64>,
-    /// The last incarnation of its predecessors.
+    /// The last incarnation of earlier objects with this id.
     before: u64,
 }
 
@@ -42,7 +42,7 @@ async fn operations(server: Server) {
     }
 }
 
-/// One operation on the object and on its model.
+/// Applies one random operation to the object and to its model.
 async fn operate(object: &Object, model: &mut Model, rng: &mut StdRng) {
     let key = KEYS[rng.random_range(0..KEYS.len())];
     let value = rng.random_range(-9..100i64);
@@ -139,7 +139,7 @@ fn number(text: &str) -> Value {
 }
 
 impl Model {
-    /// A write that must have succeeded.
+    /// Checks that a write succeeded, and applies it to the model.
     fn commit(&mut self, reply: &Reply, change: impl FnOnce(&mut BTreeMap<String, String>)) {
         assert!((200..300).contains(&reply.status), "{reply:?}");
         let (version, fields) = self.now.get_or_insert_default();
@@ -147,13 +147,13 @@ impl Model {
         change(fields);
     }
 
-    /// Whether there was something to delete.
+    /// Deletes the object in the model. Returns whether it existed.
     fn delete(&mut self) -> bool {
         self.before = self.incarnation.take().unwrap_or(self.before);
         self.now.take().is_some()
     }
 
-    /// Compares with a read of the object.
+    /// Compares the model with a read of the object.
     fn check(&mut self, reply: &Reply) {
         let Some((version, fields)) = &self.now else {
             reply.problem(Code::NotFound);
@@ -183,8 +183,8 @@ impl Model {
     }
 }
 
-/// Random steps inside one turn against the same steps on a map: reads see the turn's own writes over what is committed,
-/// and the commit leaves exactly what the turn saw at its end.
+/// Runs random steps within one turn and on a map. Reads see the turn's own writes above the committed state, and the
+/// commit stores exactly the turn's final view.
 async fn steps_within_turns(server: Server) {
     let class = Class::deploy(&server, "Steps", guests::prober(), "").await;
     let mut rng = seed::rng("steps_within_turns");
@@ -221,7 +221,7 @@ fn joined<'a>(fields: impl Iterator<Item = (&'a String, &'a String)>) -> String 
         .join(",")
 }
 
-/// A step, done on the model, and the line that it must give.
+/// Applies a random step to the model. Returns the step and its expected output.
 fn random_step(fields: &mut BTreeMap<String, String>, rng: &mut StdRng) -> (Value, String) {
     let key = ["a", "ab", "abc", "b", "é", "n1", "n2"][rng.random_range(0..7)].to_owned();
     let number = rng.random_range(-50..50i64);

@@ -7,17 +7,17 @@ use oprc_tests::{Class, Kind, Object, Server, both_kinds, eventually, guests, ru
 use oprc_types::error::Code;
 use serde_json::json;
 
-/// Between the callee's commit and the caller's.
+/// The failpoint between the commits of the callee and the caller.
 const CRASH: &str = "after-call:1";
 
-/// A server, whose host has not crashed yet, with a class of callers.
+/// Starts a server without failpoints, and deploys the class that makes nested calls.
 async fn prepared(kind: Kind) -> (Server, Class) {
     let server = Server::start(kind).await;
     let class = Class::deploy(&server, "Call", guests::caller(), "").await;
     (server, class)
 }
 
-/// Starts the host anew so that it dies at `place`, makes a call that leads there, and starts the host as usual.
+/// Restarts the host with the failpoint `place`, triggers it by `call`, and restarts the host normally.
 pub(crate) async fn dies_at(server: &Server, place: &str, call: impl AsyncFnOnce()) {
     stops_at(server, place, call).await;
     server.launch().await;
@@ -46,7 +46,7 @@ fn add(from: &Object, to: &Object, by: i64) -> oprc_tests::Call {
         .header("x-request-timeout-ms", 5_000)
 }
 
-async fn the_call_is_made_once(kind: Kind) {
+async fn nested_call_takes_effect_once(kind: Kind) {
     let (server, class) = prepared(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let a = class.object("a");
@@ -124,7 +124,7 @@ fn rerun_reads_the_same_clock() {
 }
 
 #[test]
-fn a_messages_turn_calls_once() {
+fn nested_call_of_a_message_takes_effect_once() {
     run(async {
         let (server, class) = prepared(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -154,4 +154,4 @@ fn a_messages_turn_calls_once() {
     });
 }
 
-both_kinds!(the_call_is_made_once);
+both_kinds!(nested_call_takes_effect_once);

@@ -1,4 +1,4 @@
-//! A turn that calls other objects: what it is given, what it may call, and where a chain of calls ends.
+//! Nested calls: the results that a turn gets, what it may call, and the limits of a chain of calls.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,13 @@ use tokio::task::JoinSet;
 
 both!(
     a_transfer_moves_money_or_does_nothing,
-    results_and_failures_come_back,
+    results_and_failures_are_returned,
     functions_are_called_and_call,
-    a_turn_that_fails_leaves_what_it_called,
-    no_object_is_entered_twice,
-    a_chain_is_as_deep_as_it_may_be,
-    two_chains_that_wait_for_each_other_end,
-    only_what_reads_is_called_by_what_reads,
+    failed_turn_keeps_its_nested_effects,
+    reentrancy_is_rejected,
+    call_depth_is_limited,
+    crossing_chains_do_not_deadlock,
+    readonly_method_calls_only_readonly_methods,
     slow_read_only_method_is_not_awaited,
     a_misuse_ends_the_turn,
 );
@@ -75,7 +75,7 @@ async fn a_transfer_moves_money_or_does_nothing(server: Server) {
         short["error"],
         json!({ "overdraft": { "balance": 7, "wanted": 8 } })
     );
-    // what bob refuses is taken back here
+    // if bob's object rejects the credit, the debit is undone
     bob.put(&json!({ "balance": i64::MAX })).send().await.ok();
     let refused = alice.invoke("transfer", transfer("bob", 1)).await;
     assert_eq!(
@@ -94,7 +94,7 @@ async fn a_transfer_moves_money_or_does_nothing(server: Server) {
     assert_eq!(alice.fields().await["balance"], 7);
 }
 
-async fn results_and_failures_come_back(server: Server) {
+async fn results_and_failures_are_returned(server: Server) {
     let class = deploy(&server, "").await;
     let a = class.object("a");
     let b = class.object("b");
@@ -125,7 +125,7 @@ async fn results_and_failures_come_back(server: Server) {
         8,
         "each was answered, and a went on"
     );
-    // of another class, in the catch-all style
+    // an object of another class, with a generic handler
     let kv = Class::deploy(&server, "Kv", guests::kv(), "")
         .await
         .object("k");
@@ -162,7 +162,7 @@ async fn functions_are_called_and_call(server: Server) {
             .json(),
         "4"
     );
-    // through a function an object is not entered twice either
+    // reentrancy is also rejected through a function
     let back = calling(&a, "add", &json!({ "by": 2 }));
     let function = json!({ "class": class.name, "function": "relay", "payload": back.to_string() });
     assert_eq!(
@@ -173,7 +173,7 @@ async fn functions_are_called_and_call(server: Server) {
         (&a.fields().await["calls"], &b.fields().await["n"]),
         (&json!(2), &json!(4))
     );
-    // run again under its key a function does again what it does itself, but what it called is done once
+    // a retry with the same key runs the function again, but its nested calls take effect once
     for _ in 0..2 {
         let again = class
             .function("relay")
@@ -194,7 +194,7 @@ async fn functions_are_called_and_call(server: Server) {
     assert_eq!(b.fields().await["n"], 6);
 }
 
-async fn a_turn_that_fails_leaves_what_it_called(server: Server) {
+async fn failed_turn_keeps_its_nested_effects(server: Server) {
     let class = deploy(&server, "").await;
     let a = class.object("a");
     let b = class.object("b");
@@ -211,7 +211,7 @@ async fn a_turn_that_fails_leaves_what_it_called(server: Server) {
     }
     assert_eq!(b.fields().await["n"], 4);
     a.get().await.problem(Code::NotFound);
-    // a call that writes nothing but called is kept too
+    // the outcome of a turn that only makes calls is stored too
     let only = || {
         a.method("ask-only")
             .json(&calling(&b, "add", &json!({ "by": 4 })))
@@ -223,7 +223,7 @@ async fn a_turn_that_fails_leaves_what_it_called(server: Server) {
     assert_eq!(b.fields().await["n"], 8);
 }
 
-async fn no_object_is_entered_twice(server: Server) {
+async fn reentrancy_is_rejected(server: Server) {
     let class = deploy(&server, "[class.limits]\nwall_ms = 60000").await;
     let a = class.object("a");
     let b = class.object("b");
@@ -243,7 +243,7 @@ async fn no_object_is_entered_twice(server: Server) {
         begun.elapsed() < Duration::from_secs(9),
         "nobody waited for a deadline"
     );
-    // the same object one after the other is no chain, and all of them are free again
+    // consecutive calls of one object are not a chain, and all objects are free afterwards
     assert_eq!(
         a.invoke("walk", json!({ "class": class.name, "path": ["b", "c"] }))
             .await
@@ -253,7 +253,7 @@ async fn no_object_is_entered_twice(server: Server) {
     assert_eq!(a.fields().await["calls"], 4);
 }
 
-async fn a_chain_is_as_deep_as_it_may_be(server: Server) {
+async fn call_depth_is_limited(server: Server) {
     for (limits, depth) in [("", 16), ("[class.limits]\ncall_depth = 3", 3)] {
         let class = deploy(&server, limits).await;
         let walk = async |steps: usize| {
@@ -271,7 +271,7 @@ async fn a_chain_is_as_deep_as_it_may_be(server: Server) {
     }
 }
 
-async fn two_chains_that_wait_for_each_other_end(server: Server) {
+async fn crossing_chains_do_not_deadlock(server: Server) {
     let class = deploy(&server, "[class.limits]\nwall_ms = 4000").await;
     let a = class.object("a");
     let b = class.object("b");
@@ -303,7 +303,7 @@ async fn two_chains_that_wait_for_each_other_end(server: Server) {
     assert_eq!(sum as usize, 2 + replies.len() - withdrawn, "{replies:?}");
 }
 
-async fn only_what_reads_is_called_by_what_reads(server: Server) {
+async fn readonly_method_calls_only_readonly_methods(server: Server) {
     let class = deploy(&server, "").await;
     let a = class.object("a");
     let b = class.object("b");
@@ -324,7 +324,7 @@ async fn only_what_reads_is_called_by_what_reads(server: Server) {
     a.invoke("peek-function", function)
         .await
         .problem(Code::Invalid);
-    // a method that reads, called by one that writes, may not write through others either
+    // a read-only method cannot write through nested calls, even if a writing method called it
     let through = calling(&b, "add", &json!({ "by": 1 }));
     assert_eq!(
         ask(&a, &class.object("c"), "peek", through).await,

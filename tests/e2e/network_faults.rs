@@ -1,5 +1,5 @@
-//! The network between gateway and host fails, and the host stops and goes on, under load: calls fail meanwhile, with an
-//! outcome that is true; afterwards everything answers again by itself. What is compared, and how, stands in `Ledger`.
+//! Under load, the network between gateway and host fails, and the host is paused. Calls may fail meanwhile, but report
+//! a correct outcome. Afterwards the server recovers without an operator. `Ledger` describes the comparison.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 
 const CLIENTS: usize = 12;
 
-/// Connections break; peers connect again.
+/// Connections break, and the peers reconnect.
 #[test]
 fn cuts() {
     run(async {
@@ -25,7 +25,7 @@ fn cuts() {
             tokio::time::sleep(Duration::from_millis(rng.random_range(0..100))).await;
             proxy.cut();
         }
-        // gone for longer than anybody waits
+        // down for longer than any timeout
         proxy.close();
         tokio::time::sleep(LINK_LEASE).await;
         proxy.heal();
@@ -36,7 +36,7 @@ fn cuts() {
     });
 }
 
-/// Bytes stop flowing while connections stay open; then everything that was held back arrives late.
+/// Connections stay open but stall. Then all delayed bytes arrive.
 #[test]
 fn stalls() {
     run(async {
@@ -64,7 +64,7 @@ fn stalls() {
     });
 }
 
-/// The host stops for a while and goes on where it was, with all that came in meanwhile waiting for it.
+/// The host is paused. When it resumes, the requests of that time are waiting in its sockets.
 #[test]
 fn pauses() {
     run(async {
@@ -89,9 +89,9 @@ fn pauses() {
     });
 }
 
-/// The same for everything in one process.
+/// Like `pauses`, with host and gateway in one process.
 #[test]
-fn pauses_of_everything() {
+fn pauses_of_an_embedded_server() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -109,10 +109,10 @@ fn pauses_of_everything() {
     });
 }
 
-/// A turn that stood still with its process has used no processor time meanwhile. It runs for 6 s by the wall and stands
-/// still for 4.5 s of them: by the wall alone it would be past its limit, by what it used it stays far below.
+/// A pause of the process does not count as processor time of a turn. The turn takes 6 s of wall time, including a
+/// pause of 4.5 s. Its wall time exceeds the limit, but its processor time stays far below it.
 #[test]
-fn a_pause_is_no_processor_time() {
+fn pause_does_not_count_as_processor_time() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();

@@ -1,4 +1,4 @@
-//! `oprc new`: from an empty folder to a called method, by the commands that it tells itself.
+//! `oprc new`: the commands that it prints lead from an empty folder to a called method.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use oprc_tests::guests::Project;
 use oprc_tests::{Cli, Kind, Server, run};
 
-/// Always the same place, wiped each time, so that Cargo's folder for guests does not grow by a project for each run.
+/// A fixed folder that is emptied for each run, so that Cargo's target folder does not gain a project each time.
 fn empty_folder() -> &'static Path {
     let folder = Path::new(concat!(env!("CARGO_TARGET_TMPDIR"), "/new-project"));
     if folder.exists() {
@@ -28,7 +28,7 @@ fn add_configured_start(source: &Path) {
 }
 
 #[test]
-fn a_new_project_tests_builds_and_deploys_as_it_is() {
+fn new_project_tests_builds_and_deploys() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let folder = empty_folder();
@@ -62,7 +62,7 @@ fn a_new_project_tests_builds_and_deploys_as_it_is() {
                 add_configured_start(&place.join("src/lib.rs"));
                 let output = project.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
                 assert!(!output.contains("warning"), "{output}");
-                // what was locked is what was built
+                // the build matches the lock file
                 project.cargo(&[
                     "build",
                     "--target",
@@ -112,7 +112,7 @@ fn a_new_project_tests_builds_and_deploys_as_it_is() {
 }
 
 #[test]
-fn what_is_there_stays_as_it_is() {
+fn existing_files_are_not_overwritten() {
     run(async {
         let scratch = tempfile::tempdir().unwrap();
         let made = Cli::run(&["new", "a", "--output", "json"], scratch.path(), &[], None)
@@ -144,7 +144,7 @@ fn what_is_there_stays_as_it_is() {
 }
 
 #[test]
-fn names_that_are_not_allowed_say_what_is() {
+fn invalid_names_are_explained() {
     run(async {
         let scratch = tempfile::tempdir().unwrap();
         for (name, output) in [

@@ -1,5 +1,5 @@
-//! A deleted object is gone, and one made anew under its id shares nothing with it: no field shines through, its `ETag`
-//! is another, and conditions on the old one fail.
+//! An object that is created with the id of a deleted one shares nothing with it. It has no old fields and another
+//! `ETag`, and preconditions on the old object fail.
 
 use oprc_tests::{Class, Object, Server, both, guests, tag};
 use oprc_types::error::Code;
@@ -51,7 +51,7 @@ async fn deleted_and_recreated(server: Server) {
         .expect(200)
         .json();
     assert_eq!(listed, json!({ "items": [], "next": null }));
-    // a method may look at it; looking does not make it
+    // a method may read the object, which does not create it
     let seen = object
         .invoke("run", json!([[{ "get": "old" }, { "scan": ["", "", 10] }]]))
         .await
@@ -97,7 +97,7 @@ async fn deleted_and_recreated(server: Server) {
     assert_eq!(object.get().await.etag(), new.etag());
 }
 
-/// The same through a guest's `clear`.
+/// The same holds for a guest's `clear`.
 async fn by_a_method(server: Server) {
     let object = fresh(&server).await;
     object.put(&json!({ "old": 1 })).send().await.ok();
@@ -115,7 +115,7 @@ async fn by_a_method(server: Server) {
     assert_eq!(new.json()["version"], 1);
 }
 
-/// Cleared and written in one turn: within it, too, nothing old is there.
+/// A turn that clears the object and writes to it sees no old fields.
 async fn within_one_turn(server: Server) {
     let object = fresh(&server).await;
     object.put(&json!({ "old": 1, "n": 5 })).send().await.ok();
@@ -143,13 +143,13 @@ async fn within_one_turn(server: Server) {
         "it is another object: {old} then {}",
         new.etag()
     );
-    // written and cleared: the turn's own writes go, too
+    // clearing also drops the turn's own earlier writes
     object
         .invoke("run", json!([[{ "set": ["z", "1"] }, { "clear": true }]]))
         .await
         .expect(200);
     object.get().await.problem(Code::NotFound);
-    // clearing what is not there is nothing
+    // clearing a missing object has no effect
     let nothing = object
         .invoke("run", json!([[{ "clear": true }]]))
         .await
@@ -176,7 +176,7 @@ async fn absent_things(server: Server) {
     assert_eq!(object.version().await, 1, "deleting nothing is no commit");
     object.delete().send().await.ok();
     object.delete().send().await.problem(Code::NotFound);
-    // a turn that deletes what is not there makes no object
+    // deleting a missing field creates no object
     object
         .invoke("run", json!([[{ "delete": "a" }]]))
         .await

@@ -1,4 +1,4 @@
-//! An object is read whole up to a number of fields and of bytes; past either it is listed instead.
+//! An object can be read as a whole up to a limit of fields and of bytes. Larger objects must be listed.
 
 use oprc_tests::{Class, Server, both, guests};
 use oprc_types::error::Code;
@@ -27,7 +27,7 @@ async fn fields(server: Server) {
         problem["hint"].as_str().unwrap().contains("fields"),
         "it says what to do: {problem}"
     );
-    // its parts are still there
+    // its fields can still be listed
     let page = object
         .class
         .http
@@ -46,7 +46,7 @@ async fn bytes(server: Server) {
     let object = Class::deploy(&server, "Size", guests::prober(), "")
         .await
         .object("o");
-    // keys count: two of one byte each
+    // keys count too: two of one byte each
     let half = OBJECT_READ_BYTES_MAX / 2;
     object
         .field("PUT", "a")
@@ -75,7 +75,7 @@ async fn bytes(server: Server) {
     );
 }
 
-/// Replacing an object with many fields leaves none of them.
+/// Replacing an object removes all of its many fields.
 async fn many_fields_replaced(server: Server) {
     let object = Class::deploy(&server, "Size", guests::prober(), "")
         .await

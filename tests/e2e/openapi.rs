@@ -103,7 +103,7 @@ async fn replies_are_as_documented(server: Server) {
     {
         document.expect(reply);
     }
-    // streams do not end: their replies are for the tests of events
+    // streams do not end, so the tests of events check their responses
     assert_eq!(
         document.unseen(),
         ["watchClass", "watchQuery", "watchObject"],

@@ -14,7 +14,7 @@ both!(
     document_follows_the_newest_revision
 );
 
-/// Values tried for each method.
+/// The number of valid values that are tried for each method.
 const GOOD: usize = 12;
 const BAD: usize = 12;
 
@@ -172,7 +172,7 @@ async fn document_of_a_generic_handler_covers_any_method(server: Server) {
     }
 }
 
-/// The document is of the class as it is deployed now.
+/// The document describes the currently deployed version of the class.
 async fn document_follows_the_newest_revision(server: Server) {
     let http = server.http();
     let class = Class::deploy(&server, "Changing", guests::counter(), "").await;

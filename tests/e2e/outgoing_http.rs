@@ -22,7 +22,7 @@ both!(
     invalid_origin_is_rejected
 );
 
-/// A class that may send to these origins; `more` goes into its manifest before that.
+/// Deploys a class that may send requests to `origins`. Its manifest has `more` before the origins.
 pub(crate) async fn deploy(server: &Server, more: &str, origins: &[String]) -> Class {
     let manifest = format!("readonly = [\"peek\"]\n{more}\n[class.allow]\nhttp = {origins:?}");
     Class::deploy(server, "Web", guests::web(), &manifest).await

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::nested_call_crashes::dies_at;
 
-/// Between the answer and the commit.
+/// The failpoint between the response and the commit.
 const CRASH: &str = "after-request:1";
 
 struct Scene {
@@ -37,7 +37,7 @@ impl Scene {
         json!({ "wish": { "method": "POST", "url": url, "headers": [], "body": "" } })
     }
 
-    /// The keys under which it was asked so far.
+    /// The idempotency keys of the requests that the origin has received.
     fn keys(&self) -> Vec<String> {
         let key = |request: &ReceivedRequest| {
             request.headers["idempotency-key"]
@@ -49,7 +49,7 @@ impl Scene {
     }
 }
 
-async fn under_a_key(kind: Kind) {
+async fn call_with_an_idempotency_key(kind: Kind) {
     let scene = Scene::set(kind).await;
     let _logs_on_panic = scene.server.show_logs_on_panic();
     let object = scene.class.object("o");
@@ -79,7 +79,7 @@ async fn under_a_key(kind: Kind) {
 }
 
 #[test]
-fn in_a_messages_turn() {
+fn turn_of_a_message() {
     run(async {
         let scene = Scene::set(Kind::Embedded).await;
         let _logs_on_panic = scene.server.show_logs_on_panic();
@@ -107,4 +107,4 @@ fn in_a_messages_turn() {
     });
 }
 
-both_kinds!(under_a_key);
+both_kinds!(call_with_an_idempotency_key);

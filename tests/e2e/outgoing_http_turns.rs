@@ -29,7 +29,7 @@ async fn guest_gets_the_failure_of_a_server(server: Server) {
     let class = deploy(&server, "", &[origin.url(), closed.clone()]).await;
     assert_eq!(fetch(&class, "GET", closed).await, "ConnectionRefused");
     let result = fetch(&class, "GET", origin.url() + "/breaks").await;
-    // the head may be lost with the rest
+    // the head may be lost together with the body
     assert!(
         result.starts_with("200 broken: ") || result == "HttpResponseIncomplete",
         "{result}"
@@ -51,7 +51,7 @@ async fn request_to_a_silent_server_ends_with_the_turn(server: Server) {
         reply.problem(Code::CallTimeout);
     }
     object.get().await.expect(404);
-    // a guest that waits less gets its answer
+    // a guest that waits for a shorter time gets its response
     let object = deploy(&server, "", &[origin.url()]).await.object("o");
     let mut arguments = request("GET", origin.url() + "/slow");
     arguments["wish"]["timeout-ms"] = json!(10);

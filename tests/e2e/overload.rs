@@ -1,4 +1,4 @@
-//! Too much is refused at once and says when to come back; what was taken in is answered.
+//! Excess calls are rejected at once with `Retry-After`. Admitted calls get their responses.
 
 use oprc_tests::{Class, Http, Kind, Server, eventually, guests, run};
 use oprc_types::error::Code;
@@ -6,13 +6,13 @@ use oprc_types::limits::MAILBOX_CALLS_MAX;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// How many calls a gateway takes at once.
+/// The concurrency limit of a gateway.
 const GATEWAY_CALLS_MAX: usize = 1024;
-/// Calls on one HTTP/2 connection; servers allow some more.
+/// Concurrent calls on one HTTP/2 connection. Servers allow somewhat more.
 const PER_CONNECTION: usize = 100;
 
-/// Sends `count` calls of `method` at once, through as many connections as needed; gives how many succeeded and how
-/// many were refused as overloaded. Anything else fails the test.
+/// Sends `count` concurrent calls of `method`, over as many connections as needed. Returns how many succeeded, and how
+/// many were rejected as overloaded. Any other response fails the test.
 pub(crate) async fn flood(
     gateways: &[Http],
     class: &Class,
@@ -71,9 +71,9 @@ pub(crate) async fn asleep(server: &Server, class: &Class) -> tokio::task::JoinH
     nap
 }
 
-/// One call under way and exactly as many behind it as the gateway has places for; the rest is refused.
+/// One call runs, and waiting calls fill the gateway's remaining slots. Further calls are rejected.
 #[test]
-fn of_a_gateway() {
+fn gateway_concurrency_is_limited() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -87,14 +87,14 @@ fn of_a_gateway() {
             done,
             "each that was taken ran, each that was refused did not"
         );
-        // and it is over with the cause
+        // the rejections end with the overload
         assert_eq!(flood(&[server.http()], &class, "add", 300).await, (300, 0));
     });
 }
 
-/// Health can be asked of a gateway that takes no more calls.
+/// Health checks work while the gateway rejects calls.
 #[test]
-fn health_answers_meanwhile() {
+fn health_checks_work_under_overload() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -121,10 +121,10 @@ fn health_answers_meanwhile() {
     });
 }
 
-/// The object's own bound, reached through two gateways: one turn runs, the mailbox is full, and one more is rejected. Another
-/// object is not concerned.
+/// The mailbox limit of an object, reached through two gateways: one turn runs, the mailbox is full, and a further call
+/// is rejected. Other objects are not affected.
 #[test]
-fn of_an_object() {
+fn mailbox_is_limited() {
     run(async {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -162,9 +162,9 @@ fn of_an_object() {
     });
 }
 
-/// Hundreds of turns at the same time, on as many objects: each runs, or is refused in time.
+/// Hundreds of concurrent turns on different objects: each runs, or is rejected in time.
 #[test]
-fn of_the_runtime() {
+fn concurrent_turns_are_limited() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();

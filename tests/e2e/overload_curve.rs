@@ -1,8 +1,8 @@
-//! Offered more than can be done, a gateway does what it can as quickly as ever and refuses the rest at once.
+//! An overloaded gateway keeps the latency of admitted calls low, and rejects the excess at once.
 //!
-//! Each call is a durable turn that keeps a core busy for 4 ms. Load is offered by the clock (`open_loop`); what is
-//! sustainable is what a few clients get that call again as soon as they are answered. Client and server share the
-//! machine, so that offering more takes away from what can be done.
+//! Each call is a durable turn that uses a core for 4 ms. The load is open-loop (`open_loop`). The sustainable rate is
+//! the throughput of a few closed-loop clients. Client and server share the machine, so a higher offered load reduces
+//! the server's capacity.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -19,10 +19,10 @@ use oprc_tests::svg_chart::{Chart, svg};
 use oprc_tests::{Class, Kind, Server, guests, root, run};
 use serde_json::json;
 
-/// Clients that keep the machine busy and no queue full.
+/// Enough clients to keep the machine busy without filling a queue.
 const CLIENTS: usize = 8;
 const OBJECTS: usize = 500;
-/// What is let go of and taken again moves so much.
+/// Tolerated growth of memory, for the variation of the allocator.
 const GROWTH_KIB_MAX: u64 = 96 * 1024;
 
 async fn prepared() -> (Server, Class, OfferedLoad, f64) {
@@ -39,8 +39,8 @@ async fn prepared() -> (Server, Class, OfferedLoad, f64) {
     (server, class, offer, sustainable)
 }
 
-/// What holds whatever the machine: all is answered, what is refused says when to come back, memory stays, and afterwards
-/// everything is as before.
+/// Checks what holds on any machine: every request gets a response, rejections have `Retry-After`, memory stays
+/// bounded, and the server recovers afterwards.
 async fn check(server: &Server, class: &Class, tally: &LoadResult, before_kib: u64) {
     assert_eq!(tally.failed, 0, "{:?}", tally.complaint);
     assert_eq!(tally.admitted_us.len() + tally.refused, tally.offered);
@@ -74,7 +74,7 @@ fn twice_the_load() {
                 .await;
             println!("{} of {} were refused", tally.refused, tally.offered);
             check(&server, &class, &tally, before_kib).await;
-            // what a busy machine sustains may be half of what it does afterwards
+            // a busy machine may have measured only half of its later capacity
             if tally.refused > 0 {
                 return;
             }
@@ -83,7 +83,7 @@ fn twice_the_load() {
     });
 }
 
-/// The table and the figure of the guide.
+/// Produces the table and the figure of the guide.
 #[test]
 #[ignore = "a measurement of five minutes; run by name with --ignored --nocapture"]
 fn overload_60s() {
@@ -107,7 +107,7 @@ fn overload_60s() {
                 .find(|row| row.load == load)
                 .map_or(0.0, |row| row.p99_ms)
         };
-        // a disk that stalls once would make it look long
+        // take the lower one, because a single disk stall inflates the percentile
         let unloaded = p99(0.25).min(p99(0.5));
         println!(
             "p99 at twice the load is {:.2} of the unloaded one",
@@ -117,7 +117,7 @@ fn overload_60s() {
         std::fs::create_dir_all(&folder).unwrap();
         std::fs::write(folder.join("overload.csv"), csv(&rows)).unwrap();
         std::fs::write(folder.join("overload.svg"), figure(&rows)).unwrap();
-        // nothing of it lasts: the bound is the promise
+        // admitted calls must stay within the promised latency bound
         assert!(p99(2.0) < 3.0 * unloaded, "what was let in waited");
     });
 }

@@ -1,4 +1,4 @@
-//! `If-Match` and `If-None-Match`: compare-and-set that holds under any number of clients, and conditional reads.
+//! `If-Match` and `If-None-Match`: compare-and-set with any number of clients, and conditional reads.
 
 use oprc_tests::{Class, Object, Server, both, guests, tag};
 use oprc_types::error::Code;
@@ -11,7 +11,7 @@ both!(
     present_or_not,
     conditional_reads,
     no_tags,
-    tags_of_writes
+    writes_return_the_etag
 );
 
 async fn fresh(server: &Server) -> Object {
@@ -46,7 +46,7 @@ async fn compare_and_set(server: Server) {
     }
     assert_eq!(object.get().await.etag(), second);
     assert_eq!(object.fields().await, json!({ "a": 2 }));
-    // any of several will do
+    // any tag of a list may match
     let list = format!("{first}, {second}");
     object
         .field("PUT", "a")
@@ -79,7 +79,7 @@ async fn compare_and_set(server: Server) {
     object.get().await.problem(Code::NotFound);
 }
 
-/// Many clients read, add one and write back on condition: each success is one more, so none was overwritten.
+/// Many clients read, increment and write back conditionally. Each success adds one, so no update was lost.
 async fn each_version_is_won_once(server: Server) {
     let object = fresh(&server).await;
     object.put(&json!({ "n": 0 })).send().await.ok();
@@ -209,7 +209,7 @@ async fn no_tags(server: Server) {
             .await
             .problem(Code::Invalid);
     }
-    // a tag in the form of one that no object has, and a weak one, match nothing
+    // an unknown tag and a weak tag do not match
     for none in [
         "\"\"",
         "\"1\"",
@@ -228,8 +228,8 @@ async fn no_tags(server: Server) {
     assert_eq!(object.get().await.etag(), etag);
 }
 
-/// Every write tells where it left the object; the next conditional write can go on from there without a read.
-async fn tags_of_writes(server: Server) {
+/// Every write returns the new `ETag`, so the next conditional write needs no read.
+async fn writes_return_the_etag(server: Server) {
     let object = fresh(&server).await;
     let mut etag = object
         .put(&json!({ "a": 1 }))

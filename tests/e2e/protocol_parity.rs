@@ -7,7 +7,7 @@ use oprc_tests::{Class, Http, Kind, Server, both_kinds, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-/// Small, so that passing them is quick.
+/// Small limits, so that guests exceed them quickly.
 const LIMITS: &str = "[class.limits]
 cpu_ms = 300
 wall_ms = 60000
@@ -15,7 +15,7 @@ memory_mib = 16
 payload_kib = 64
 write_keys = 100";
 
-/// Why no case is here for these.
+/// Error codes without a case, each with the reason.
 const REASONS: [(Code, &str); 12] = [
     (
         Code::Internal,
@@ -84,7 +84,7 @@ struct Case {
     value: Value,
 }
 
-/// A call of the prober's method, without anything before it.
+/// A call of a method of the prober, without preparation.
 fn of(code: impl Into<Option<Code>>, method: &'static str, arguments: Value) -> Case {
     Case {
         code: code.into(),
@@ -263,7 +263,7 @@ fn relayed(class: Class, object: String) -> BoxFuture<'static, ()> {
     })
 }
 
-/// The classes that cases name.
+/// Deploys the classes that the cases use.
 async fn deploy(http: &Http) {
     let class = |name: &str| Class {
         http: http.clone(),
@@ -397,7 +397,7 @@ fn compare(case: &Case, number: usize, observed: &[(Protocol, Outcome)]) {
     }
 }
 
-/// A code that is added to the table is added here.
+/// A new error code needs a case here, or a reason why it has none.
 #[test]
 fn every_code_has_its_case_or_a_reason() {
     let cases: Vec<_> = cases().iter().filter_map(|case| case.code).collect();

@@ -7,13 +7,18 @@ use oprc_tests::{Class, Server, both, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(beside_a_turn, one_state, no_writes, with_get);
+both!(
+    reads_run_beside_a_turn,
+    reads_see_one_snapshot,
+    writes_are_rejected,
+    with_get
+);
 
 const MANIFEST: &str =
     "readonly = [\"value\", \"run\", \"peek-twice\"]\n[class.limits]\nwall_ms = 60000";
 
-/// A read answers while a turn of the same object is under way; it sees the state before it.
-async fn beside_a_turn(server: Server) {
+/// A read-only method responds while a turn of the same object runs, and sees the state before that turn.
+async fn reads_run_beside_a_turn(server: Server) {
     let class = Class::deploy(&server, "Readonly", guests::prober(), MANIFEST).await;
     let object = class.object("o");
     object.put(&json!({ "n": 7 })).send().await.ok();
@@ -48,8 +53,8 @@ async fn beside_a_turn(server: Server) {
     );
 }
 
-/// All reads of one call are of one moment, whatever is committed meanwhile.
-async fn one_state(server: Server) {
+/// All reads of one call see the same snapshot, despite concurrent commits.
+async fn reads_see_one_snapshot(server: Server) {
     let class = Class::deploy(&server, "Readonly", guests::prober(), MANIFEST).await;
     let object = class.object("o");
     let write = |n: u64| json!({ "a": n, "b": n, "z": n });
@@ -158,7 +163,7 @@ async fn with_get(server: Server) {
     assert_eq!(refused.header("allow"), Some("POST"));
 }
 
-async fn no_writes(server: Server) {
+async fn writes_are_rejected(server: Server) {
     let class = Class::deploy(&server, "Readonly", guests::prober(), MANIFEST).await;
     let object = class.object("o");
     object.put(&json!({ "n": 1 })).send().await.ok();
@@ -188,7 +193,7 @@ async fn no_writes(server: Server) {
     }
     assert_eq!(object.get().await.etag(), before);
     class.object("absent").get().await.problem(Code::NotFound);
-    // the listing shows which they are
+    // the description marks the read-only methods
     let described = class.http.get(class.path()).send().await.expect(200).json();
     let readonly: Vec<&Value> = described["methods"]
         .as_array()
@@ -198,7 +203,7 @@ async fn no_writes(server: Server) {
         .map(|method| &method["name"])
         .collect();
     assert_eq!(readonly, ["peek-twice", "run", "value"]);
-    // redeployed without the list, they are ordinary
+    // after a deployment without the list, they are ordinary methods
     class.redeploy(guests::prober(), "").await.expect(201);
     eventually("the deployment shows", || async {
         let reply = object.invoke("run", json!([[{ "set": ["a", "1"] }]])).await;

@@ -1,4 +1,4 @@
-//! Stopping and starting the parts on their own: order does not matter, and each finds the others again.
+//! Host and gateway can be stopped and started in any order, and reconnect to each other.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use oprc_types::error::Code;
 use serde_json::json;
 
 #[test]
-fn the_gateway_may_come_first() {
+fn gateway_can_start_first() {
     run(async {
         let server = Server::prepare(Kind::Apart);
         let _logs_on_panic = server.show_logs_on_panic();
@@ -50,7 +50,7 @@ fn the_gateway_may_come_first() {
 }
 
 #[test]
-fn the_host_restarts_under_its_gateway() {
+fn gateway_survives_a_host_restart() {
     run(async {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -69,7 +69,7 @@ fn the_host_restarts_under_its_gateway() {
                 .send()
                 .await;
             assert!([503, 504].contains(&lost.status), "{lost:?}");
-            // the gateway notices, and says so
+            // the gateway detects and reports the missing host
             let http = server.http();
             eventually("/readyz answers 503", || async {
                 (http.get("/readyz").send().await.status == 503).then_some(())
@@ -80,7 +80,7 @@ fn the_host_restarts_under_its_gateway() {
             assert_eq!(refused.problem(Code::Unavailable)["outcome"], "not-run");
             server.start_host();
             server.ready().await;
-            // ready means ready: the first call succeeds
+            // once the gateway is ready, the first call succeeds
             let reply = class
                 .object("o")
                 .invoke("increment", json!({ "by": 1 }))
@@ -92,7 +92,7 @@ fn the_host_restarts_under_its_gateway() {
 }
 
 #[test]
-fn the_gateway_restarts_over_its_host() {
+fn host_survives_a_gateway_restart() {
     run(async {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -112,9 +112,9 @@ fn the_gateway_restarts_over_its_host() {
     });
 }
 
-/// A stopped server comes back with all that it had; the node is the same node.
+/// A restarted server has all its data and the same node id.
 #[test]
-fn an_orderly_restart_keeps_all() {
+fn graceful_restart_keeps_all_data() {
     for kind in [Kind::Embedded, Kind::Apart] {
         run(async {
             let server = Server::start(kind).await;
@@ -172,7 +172,8 @@ fn an_orderly_restart_keeps_all() {
     }
 }
 
-/// Compiled code is only a cache: damaged or gone, it is made anew. A damaged component is noticed and never run.
+/// Compiled code is only a cache: if it is damaged or missing, the host compiles again. A damaged component is detected
+/// and never run.
 #[test]
 fn damaged_files() {
     run(async {
@@ -235,7 +236,7 @@ fn damaged_files() {
             4,
             "the object is there"
         );
-        // sent again, it is whole again
+        // uploading the component again repairs it
         class.redeploy(guests::counter(), "").await.ok();
         assert_eq!(
             class

@@ -1,4 +1,4 @@
-//! Nothing leaks: not from one turn into the next, and not from the machine into a guest.
+//! No data leaks from one turn to the next, or from the machine to a guest.
 
 use oprc_tests::{Class, Server, both, guests};
 use serde_json::json;
@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 both!(
     a_fresh_instance_each_time,
-    nothing_but_what_is_given,
+    guest_has_no_ambient_access,
     after_faults
 );
 
@@ -28,7 +28,7 @@ async fn a_fresh_instance_each_time(server: Server) {
     calls.join_all().await;
 }
 
-async fn nothing_but_what_is_given(server: Server) {
+async fn guest_has_no_ambient_access(server: Server) {
     let class = Class::deploy(&server, "Alone", guests::prober(), "").await;
     let seen = class
         .object("o")
@@ -45,7 +45,7 @@ async fn nothing_but_what_is_given(server: Server) {
     );
 }
 
-/// Memory that a failed turn has filled is not the next one's.
+/// The next turn does not see the memory that a failed turn has written.
 async fn after_faults(server: Server) {
     let class = Class::deploy(
         &server,

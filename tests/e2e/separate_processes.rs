@@ -1,5 +1,4 @@
-//! What only a gateway and a host apart can show: several gateways over one host, and a host that dies with calls under
-//! way.
+//! Gateways and a host in separate processes: several gateways for one host, and a host that dies with calls in flight.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +6,7 @@ use oprc_tests::{Class, Http, Kind, Process, Server, eventually, free_port, gues
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// Another gateway over the server's host.
+/// Starts another gateway for the server's host.
 pub(crate) async fn second_gateway(server: &Server) -> (Process, Http) {
     gateway_joining(server, &server.mesh_endpoint()).await
 }
@@ -30,7 +29,8 @@ pub(crate) async fn gateway_joining(server: &Server, endpoint: &str) -> (Process
     (gateway, http)
 }
 
-/// Clients of two gateways count on one object; what is deployed through one can be called through the other.
+/// Clients of two gateways increment one object. A class that is deployed through one gateway can be called through the
+/// other.
 #[test]
 fn two_gateways() {
     run(async {
@@ -72,7 +72,7 @@ fn two_gateways() {
             );
             assert_eq!(class.object("o").version().await, 640);
         }
-        // a new version through one is at once the truth through both: the host decides
+        // a new version applies through both gateways at once, because the host selects it
         class
             .redeploy(guests::prober_generation(7), "")
             .await
@@ -85,7 +85,7 @@ fn two_gateways() {
     });
 }
 
-/// A router that joins the server's host, and where it listens.
+/// Starts a router that joins the server's host. Returns it with its endpoint.
 pub(crate) fn router_joining(server: &Server) -> (Process, String) {
     let endpoint = format!("tcp/127.0.0.1:{}", free_port());
     let args = [
@@ -130,7 +130,7 @@ fn a_gateway_behind_a_router() {
     });
 }
 
-/// Calls under way fail soon after their host is gone, and say that their outcome is unknown.
+/// Calls in flight fail soon after their host dies, and report an unknown outcome.
 #[test]
 fn host_dies_with_calls_in_flight() {
     run(async {

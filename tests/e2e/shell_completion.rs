@@ -97,7 +97,7 @@ fn bash_completes_the_classes_of_the_server() {
     });
 }
 
-/// Whether `shell` is here and takes the script; true when it is not here.
+/// Whether `shell` accepts the script. Also true if the shell is not installed.
 fn parses(shell: &str, flag: &str, script: &Path) -> bool {
     let Ok(done) = Command::new(shell).arg(flag).arg(script).output() else {
         println!("{shell} is not here: only the script's content is looked at");
@@ -107,7 +107,7 @@ fn parses(shell: &str, flag: &str, script: &Path) -> bool {
 }
 
 #[test]
-fn zsh_and_fish_take_their_scripts() {
+fn zsh_and_fish_accept_their_scripts() {
     run(async {
         let scratch = tempfile::tempdir().unwrap();
         for (shell, flag, mark) in [

@@ -1,4 +1,4 @@
-//! SIGTERM: calls under way finish, new ones are turned away, the process exits with 0.
+//! On SIGTERM, calls in flight finish, new ones are rejected, and the process exits with 0.
 
 use oprc_tests::{Class, Kind, STOP_PATIENCE, Server, guests, run};
 use serde_json::json;
@@ -41,9 +41,9 @@ fn calls_in_flight_finish() {
     }
 }
 
-/// The same for a host that goes while its gateway stays: the gateway gets the answers out.
+/// The same holds if only the host stops: the gateway delivers the responses.
 #[test]
-fn a_host_under_its_gateway() {
+fn host_drains_behind_its_gateway() {
     run(async {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -73,7 +73,8 @@ fn a_host_under_its_gateway() {
     });
 }
 
-/// Under load, each call that was not acknowledged by the end had no answer at all or a clear one; what was, is there.
+/// During a shutdown under load, each unacknowledged call gets a clear error or no response. Acknowledged writes are
+/// stored.
 #[test]
 fn under_load() {
     run(async {
@@ -124,9 +125,9 @@ fn under_load() {
     });
 }
 
-/// An idle server goes at once, also while idle clients are connected.
+/// An idle server stops at once, also with idle connections.
 #[test]
-fn idle_connections_do_not_hold_it() {
+fn idle_connections_do_not_delay_shutdown() {
     for kind in [Kind::Embedded, Kind::Apart] {
         run(async {
             let server = Server::start(kind).await;
@@ -146,7 +147,7 @@ fn idle_connections_do_not_hold_it() {
     }
 }
 
-/// A second SIGTERM, or one during the start, leaves a directory that opens again.
+/// After a second SIGTERM, or one during the start, the data directory can be opened again.
 #[test]
 fn during_the_start() {
     run(async {
@@ -157,7 +158,7 @@ fn during_the_start() {
             tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
             let mut process = server.take_host();
             process.terminate();
-            // before it takes signals it may die of this one; afterwards it exits in order
+            // the signal may kill the process before it has installed its handler; afterwards it exits gracefully
             process.ended(STOP_PATIENCE).await;
         }
         server.launch().await;

@@ -1,5 +1,5 @@
-//! SIGKILL under load, again and again: after each restart every acknowledged write is there, and none is there twice.
-//! What is compared, and how, stands in `Ledger`.
+//! Repeated SIGKILL under load: after each restart, every acknowledged write is stored exactly once. `Ledger` describes
+//! the comparison.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use rand::Rng as _;
 const CLIENTS: usize = 12;
 
 #[test]
-fn everything_in_one_process() {
+fn embedded_server_is_killed() {
     run(rounds(Kind::Embedded, 24));
 }
 
-/// The host dies, the gateway stays.
+/// The host is killed, and the gateway keeps running.
 #[test]
-fn the_host_alone() {
+fn host_is_killed() {
     run(rounds(Kind::Apart, 8));
 }
 
@@ -38,7 +38,7 @@ async fn rounds(kind: Kind, rounds: usize) {
         load.stop().await;
         deployed.extend(deployment.await.unwrap());
         if rng.random_bool(0.3) {
-            // die once more while the log is replayed
+            // kill again while the log is replayed
             server.start_host();
             tokio::time::sleep(Duration::from_millis(rng.random_range(5..400))).await;
             server.kill_host();
@@ -62,13 +62,13 @@ async fn rounds(kind: Kind, rounds: usize) {
         ledger.acknowledged() > rounds * CLIENTS,
         "too little was acknowledged: the rounds proved nothing"
     );
-    // and once more in order
+    // and finally a graceful stop
     assert!(server.stop().await.success());
     server.launch().await;
     ledger.check().await;
 }
 
-/// Deploys classes until the server is gone; gives those that were acknowledged.
+/// Deploys classes until the server dies. Returns those whose deployment was acknowledged.
 fn deploy(server: &Server) -> tokio::task::JoinHandle<Vec<String>> {
     let http = server.http();
     tokio::spawn(async move {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// Longer than any bound here.
+/// Longer than any timeout in these tests.
 const QUIET: Duration = Duration::from_mins(1);
 
 async fn server(kind: Kind, args: &[&str]) -> Server {
@@ -19,7 +19,7 @@ async fn server(kind: Kind, args: &[&str]) -> Server {
     server
 }
 
-/// How many connections a test may open, for server and client each hold one end in processes of their own.
+/// How many of the `wanted` connections a test may open. Server and client each hold one end, in separate processes.
 fn affordable(wanted: usize) -> usize {
     let limit = std::process::Command::new("sh")
         .args(["-c", "ulimit -n"])
@@ -34,8 +34,8 @@ fn affordable(wanted: usize) -> usize {
     count
 }
 
-/// A third each sends its head a byte at a time, its body a byte at a time, or nothing at all. Everybody else is served,
-/// and in the end the slow ones are gone.
+/// One third of the connections sends its head byte by byte, one third its body, and one third nothing. Other clients
+/// are served, and the slow connections are closed in the end.
 async fn a_thousand_slow_connections_do_not_matter(kind: Kind) {
     let server = server(kind, &["--header-timeout", "8s"]).await;
     let _logs_on_panic = server.show_logs_on_panic();
@@ -95,8 +95,8 @@ async fn a_thousand_slow_connections_do_not_matter(kind: Kind) {
     assert_eq!(ran["items"], json!([]), "none of the slow calls ran");
 }
 
-/// Waits until the server has had enough of a client that says nothing. Where more connect at once than the system queues,
-/// the last step of a handshake may be lost, and the server has not heard of the client yet: a byte makes up for it.
+/// Waits until the server closes a silent connection. If the accept queue overflows, the last packet of the TCP
+/// handshake can be lost. Sending a byte then makes the connection known to the server.
 async fn is_closed(mut stream: TcpStream) {
     if tokio::time::timeout(QUIET, stream.read(&mut [0]))
         .await
@@ -111,7 +111,7 @@ async fn is_closed(mut stream: TcpStream) {
     }
 }
 
-/// Sends a byte now and then until the server has had enough.
+/// Sends single bytes with pauses until the server closes the connection.
 async fn dribble(mut stream: TcpStream, bytes: &[u8]) {
     let mut answer = [0; 512];
     for byte in bytes.chunks(1) {
@@ -126,16 +126,16 @@ async fn dribble(mut stream: TcpStream, bytes: &[u8]) {
     panic!("nobody minded");
 }
 
-/// Who does not take its answer is cut off; who takes it slowly but fast enough is not.
+/// A client that stops reading is disconnected. A slow client above the minimum data rate is not.
 #[test]
-fn a_reader_that_stops_is_cut_off() {
+fn stalled_reader_is_disconnected() {
     run(async {
         let server = server(Kind::Embedded, &["--log", "info,oprc_gateway=debug"]).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let limits = "[class.limits]\npayload_kib = 16384\nmemory_mib = 256\ncpu_ms = 10000\nwall_ms = 30000";
         let class = Class::deploy(&server, "Slow", guests::prober(), limits).await;
-        let mut stopped = asks_much(&server, &class).await;
-        let mut slow = asks_much(&server, &class).await;
+        let mut stopped = request_large_result(&server, &class).await;
+        let mut slow = request_large_result(&server, &class).await;
         let mut taken = 0;
         let mut chunk = vec![0; 16 * 1024];
         let begun = Instant::now();
@@ -154,7 +154,7 @@ fn a_reader_that_stops_is_cut_off() {
             rest.len()
         );
         server.logged(&["connection aborted", "too slowly"]).await;
-        // what lies in the sockets between is still had, and then it ends early
+        // the client gets the bytes in the socket buffers, and then the body ends early
         let mut rest = Vec::new();
         let _ = tokio::time::timeout(QUIET, stopped.read_to_end(&mut rest))
             .await
@@ -163,8 +163,8 @@ fn a_reader_that_stops_is_cut_off() {
     });
 }
 
-/// A call with a large result, on a connection of its own that is closed afterwards.
-async fn asks_much(server: &Server, class: &Class) -> TcpStream {
+/// Sends a call with a large result on a new connection, which closes after the response.
+async fn request_large_result(server: &Server, class: &Class) -> TcpStream {
     let body = format!("{{\"bytes\":{}}}", 12 * 1024 * 1024);
     let head = format!(
         "POST {}/invoke/blob HTTP/1.1\r\nhost: localhost\r\naccept: application/octet-stream\r\nconnection: close\r\n\
@@ -182,9 +182,9 @@ async fn asks_much(server: &Server, class: &Class) -> TcpStream {
     stream
 }
 
-/// A body has its time in all, and must not come too slowly on the way.
+/// A request body has a total timeout and a minimum data rate.
 #[test]
-fn a_slow_body_is_given_up() {
+fn slow_body_times_out() {
     run(async {
         let server = server(Kind::Embedded, &["--body-timeout", "2s"]).await;
         let class = Class::deploy(&server, "Slow", guests::prober(), "").await;
@@ -204,7 +204,7 @@ fn a_slow_body_is_given_up() {
 }
 
 #[test]
-fn heads_have_a_size_and_paths_a_length() {
+fn heads_and_paths_are_limited() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;
         let http = server.http();
@@ -242,9 +242,9 @@ fn heads_have_a_size_and_paths_a_length() {
     });
 }
 
-/// With as many connections as there may be, the one that has idled for the longest makes room.
+/// At the connection limit, the server closes the connection that has been idle the longest.
 #[test]
-fn the_longest_idle_makes_room() {
+fn longest_idle_connection_is_evicted() {
     run(async {
         let server = server(
             Kind::Embedded,
@@ -299,13 +299,13 @@ fn resets(count: u32) -> (Vec<u8>, u32) {
     (bytes, 2 * count + 1)
 }
 
-/// Whether the last stream is answered; otherwise the connection ended.
+/// Whether the last stream gets a response before the connection ends.
 async fn is_answered(server: &Server, count: u32) -> bool {
     let (bytes, last) = resets(count);
     heard(server, &bytes, last).await
 }
 
-/// Whether a stream is answered on a connection that begins so; otherwise it ended.
+/// Sends `bytes` on a new connection. Returns whether stream `last` gets a response before the connection ends.
 async fn heard(server: &Server, bytes: &[u8], last: u32) -> bool {
     let mut stream = TcpStream::connect(server.http().address())
         .await
@@ -333,11 +333,11 @@ async fn heard(server: &Server, bytes: &[u8], last: u32) -> bool {
 
 /// Health requests need no key, so their timeout is short: here the message never comes.
 #[test]
-fn a_question_for_the_health_that_does_not_come_is_given_up() {
+fn unfinished_health_request_times_out() {
     run(async {
         let server = server(Kind::Embedded, &["--body-timeout", "2s"]).await;
         for method in ["Check", "Watch"] {
-            // POST http, then names and values as they are
+            // `:method POST` and `:scheme http` from the static table, then literal names and values
             let path = format!("/grpc.health.v1.Health/{method}");
             let mut head = vec![0x83, 0x86, 0x41, 9];
             head.extend(b"localhost");
@@ -359,14 +359,14 @@ fn a_question_for_the_health_that_does_not_come_is_given_up() {
     });
 }
 
-/// The n-th name of HPACK's static table, for a value that is not to be kept (RFC 7541, section 6.2.2).
+/// HPACK's prefix for a literal without indexing, with the n-th name of the static table (RFC 7541, section 6.2.2).
 fn indexed(n: u8) -> Vec<u8> {
     if n < 15 { vec![n] } else { vec![15, n - 15] }
 }
 
-/// The parts of an upload are held to the least speed as well.
+/// The minimum data rate also applies to the parts of an upload.
 #[test]
-fn a_slow_upload_is_given_up() {
+fn slow_upload_times_out() {
     run(async {
         let server = server(Kind::Embedded, &["--min-data-rate", "1000"]).await;
         let mut stream = TcpStream::connect(server.http().address())
@@ -392,7 +392,7 @@ fn a_slow_upload_is_given_up() {
     });
 }
 
-/// Streams that are begun only to be reset cost the server more than the client: a few are nothing, many end the connection.
+/// Rapid resets cost the server more than the client. A few are tolerated, and many close the connection.
 #[test]
 fn rapid_resets_end_their_connection() {
     run(async {

@@ -1,4 +1,4 @@
-//! Answers that their readers do not take: HTTP/2 lets a client keep its window shut for as long as it likes.
+//! Responses that clients do not read. HTTP/2 lets a client keep its flow control window closed indefinitely.
 
 use std::time::{Duration, Instant};
 
@@ -20,13 +20,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::authorization::{close, key};
 
-/// Longer than any bound here.
+/// Longer than any timeout in these tests.
 const QUIET: Duration = Duration::from_mins(1);
 
 const LARGE_LIMITS: &str =
     "[class.limits]\npayload_kib = 16384\nmemory_mib = 256\ncpu_ms = 10000\nwall_ms = 30000";
 
-/// A server that sets 16 MiB aside for what waits, and a class with large answers.
+/// Starts a server with 16 MiB for unsent responses, and deploys a class with large results.
 async fn server() -> (Server, Class) {
     let server = Server::prepare(Kind::Embedded);
     server.set_ingress_args(&[
@@ -49,7 +49,7 @@ fn blob(server: &Server, class: &Class, bytes: usize) -> Request<Bytes> {
     blob_of(server, class, "o", bytes)
 }
 
-/// The same of a certain object: those of one take turns.
+/// A request for a large result of the given object. The calls of one object run one at a time.
 fn blob_of(server: &Server, class: &Class, object: &str, bytes: usize) -> Request<Bytes> {
     let uri = format!(
         "{}{}/invoke/blob",
@@ -73,7 +73,7 @@ fn text(server: &Server, class: &Class, bytes: usize) -> Request<Bytes> {
         .expect("the request is valid")
 }
 
-/// The same by gRPC.
+/// A gRPC request for a large result.
 fn blob_by_grpc(server: &Server, class: &Class, bytes: usize) -> Request<Bytes> {
     // a text, because a list of bytes in JSON takes long to encode
     let call = call(class, Some("o"), "letters", &json!({ "bytes": bytes }));
@@ -91,7 +91,7 @@ fn blob_by_grpc(server: &Server, class: &Class, bytes: usize) -> Request<Bytes> 
         .expect("it is one")
 }
 
-/// A request whose answer is only a head, which no window keeps back.
+/// A request whose response has only a head, so flow control cannot block it.
 fn head(server: &Server) -> Request<Bytes> {
     let request = Request::builder()
         .method(Method::HEAD)
@@ -112,13 +112,13 @@ async fn given_up(server: &Server, reason: &str) -> u64 {
     )
 }
 
-async fn nothing_waits(server: &Server) {
-    // but for the answer that tells it
+async fn wait_until_no_response_is_buffered(server: &Server) {
+    // except for the response with the metrics
     let nothing = || async { (waiting_bytes(server).await < MIB as u64).then_some(()) };
     eventually("nothing waits", nothing).await;
 }
 
-/// A refusal by gRPC is a head alone (Trailers-Only): clients look for the status nowhere else.
+/// A gRPC rejection is a Trailers-Only response, so it needs no window. Clients look for the status only there.
 #[test]
 fn a_refusal_needs_no_window() {
     run(async {
@@ -137,8 +137,13 @@ fn a_refusal_needs_no_window() {
     });
 }
 
-/// Asks what is given up for its reader does not take it, and tells whether the reader's connection goes on.
-async fn goes_on(server: &Server, window_bytes: u32, request: Request<Bytes>) -> bool {
+/// Sends a request and does not read the response until the server aborts it. Returns whether the connection stays
+/// open.
+async fn connection_survives_abort(
+    server: &Server,
+    window_bytes: u32,
+    request: Request<Bytes>,
+) -> bool {
     let mut miser = miser(server, window_bytes).await;
     let mut answer = miser
         .head_of(request)
@@ -146,23 +151,25 @@ async fn goes_on(server: &Server, window_bytes: u32, request: Request<Bytes>) ->
         .expect("it is answered")
         .into_body();
     let ends = async {
-        let mut goes_on = true;
+        let mut connection_survives_abort = true;
         loop {
             match timeout(Duration::from_secs(1), answer.data()).await {
                 Ok(Some(Ok(_))) => {}
-                Ok(Some(Err(_))) => return goes_on && miser.head_of(head(server)).await.is_ok(),
+                Ok(Some(Err(_))) => {
+                    return connection_survives_abort && miser.head_of(head(server)).await.is_ok();
+                }
                 Ok(None) => panic!("it came to its end"),
-                // whatever else the connection does
-                Err(_) => goes_on = miser.head_of(head(server)).await.is_ok(),
+                // other traffic on the connection does not matter
+                Err(_) => connection_survives_abort = miser.head_of(head(server)).await.is_ok(),
             }
         }
     };
-    // what took something before is looked at once more
+    // a response that made some progress is checked a second time
     timeout(2 * QUIET, ends).await.expect("it is given up")
 }
 
 #[test]
-fn what_is_not_taken_is_given_up() {
+fn unread_responses_are_aborted() {
     run(async {
         let (server, class) = server().await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -173,24 +180,29 @@ fn what_is_not_taken_is_given_up() {
             (0, blob(&server, &class, 100)),
             (0, blob_by_grpc(&server, &class, 100)),
             (0, events),
-            // one for almost all
+            // a window for all but one byte
             (65_535, blob(&server, &class, 65_536)),
             (65_535, blob_by_grpc(&server, &class, 100_000)),
         ];
-        let streams = join_all(tries.map(|(window, request)| goes_on(&server, window, request)));
-        // what is small has left its stream behind: it ends with its connection
+        let streams = join_all(
+            tries.map(|(window, request)| connection_survives_abort(&server, window, request)),
+        );
+        // a small response has already left its stream, so the server closes the connection
         let connections =
-            join_all((1..3).map(|window| goes_on(&server, window, blob(&server, &class, 100))));
+            join_all((1..3).map(|window| {
+                connection_survives_abort(&server, window, blob(&server, &class, 100))
+            }));
         let (streams, connections) = futures::join!(streams, connections);
         assert_eq!((streams, connections), (vec![true; 5], vec![false; 2]));
         assert_eq!(given_up(&server, "stuck").await, 7);
-        nothing_waits(&server).await;
+        wait_until_no_response_is_buffered(&server).await;
     });
 }
 
-/// What is taken slowly, but as fast as it must be, is had to the end, though its connection would have idled for too long.
+/// A response that is read slowly, but at the minimum data rate, is delivered completely. The idle timeout does not
+/// apply meanwhile.
 #[test]
-fn who_takes_slowly_is_not_idle() {
+fn slow_reader_is_not_idle() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         server.set_ingress_args(&["--idle-timeout", "1s"]);
@@ -207,7 +219,8 @@ fn who_takes_slowly_is_not_idle() {
     });
 }
 
-/// Fills the memory that is set aside with answers for readers of their own, and gives these once a call is refused for it.
+/// Fills the response memory with unread responses, each on its own connection. Returns the clients once a call is
+/// rejected.
 async fn fill(server: &Server, class: &Class) -> Vec<(StalledH2Client, Response<RecvStream>)> {
     let end = Instant::now() + PATIENCE;
     while Instant::now() < end {
@@ -241,10 +254,10 @@ async fn there_is_room(class: &Class) {
     eventually("there is room again", room).await;
 }
 
-/// With as much waiting as may, calls are refused until what is slow is given up. What is taken goes on, and so does what
-/// operators need.
+/// While the response memory is full, calls are rejected until slow responses are aborted. Responses that are being
+/// read continue, and administrative requests work.
 #[test]
-fn the_slowest_readers_make_room() {
+fn slowest_readers_are_evicted() {
     run(async {
         let (server, class) = server().await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -270,13 +283,13 @@ fn the_slowest_readers_make_room() {
             16 * MIB as u64
         );
         assert!(metrics.sum("oprc_gateway_shed_total", &[("reason", "responses")]) > 0);
-        nothing_waits(&server).await;
+        wait_until_no_response_is_buffered(&server).await;
     });
 }
 
-/// A connection that takes nothing off the wire cannot be told that a stream is given up: it goes as a whole.
+/// A connection whose socket is not read cannot receive a stream reset, so the server closes it.
 #[test]
-fn who_stalls_makes_room_as_well() {
+fn stalled_connection_is_evicted() {
     run(async {
         let (server, class) = server().await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -285,14 +298,15 @@ fn who_stalls_makes_room_as_well() {
             miser.stall();
         }
         there_is_room(&class).await;
-        nothing_waits(&server).await;
+        wait_until_no_response_is_buffered(&server).await;
         drop(all);
     });
 }
 
-/// Answers that were let in before the bound was reached come as well, up to a ceiling: what does not fit breaks off.
+/// Responses of calls that were admitted below the limit are buffered up to a hard ceiling. Responses beyond it are
+/// aborted.
 #[test]
-fn there_is_a_ceiling() {
+fn response_memory_has_a_ceiling() {
     run(async {
         let (server, class) = server().await;
         let _logs_on_panic = server.show_logs_on_panic();

@@ -51,7 +51,7 @@ pub(crate) fn of_reply(reply: &Reply) -> (String, String) {
     ((*trace).to_owned(), (*span).to_owned())
 }
 
-/// The one span of that name.
+/// The only span with this name.
 #[track_caller]
 pub(crate) fn one<'s>(spans: &'s [Span], name: &str) -> &'s Span {
     let found: Vec<&Span> = spans.iter().filter(|span| span.name == name).collect();

@@ -142,7 +142,7 @@ async fn call_without_a_parent_begins_a_trace(server: &Server, collector: &Colle
         ]
     ]);
     assert_eq!(reply.json()["headers"], expected);
-    // a malformed header counts as none
+    // a malformed header is ignored
     let bad = object
         .method("value")
         .header("traceparent", "00-x")
@@ -229,7 +229,7 @@ async fn messages_belong_to_the_trace_of_their_sender(server: &Server, collector
     );
     assert_eq!(one(&spans, &noted).kind, 5);
     has(one(&spans, &noted), &[("oprc.attempt", "1")]);
-    // a timer's turn begins a trace of its own, which points at the sender's
+    // the turn of a timer begins its own trace, with a link to the sender's
     let reply = class
         .object("t")
         .invoke("post", post(100))
@@ -390,7 +390,7 @@ async fn zenoh_queries_are_traced_alike(server: &Server, collector: &Collector) 
         .await
         .unwrap();
     assert!(answer.about["traceparent"].is_null());
-    // without a context it begins one, and fails as its call does
+    // without a context the call begins a trace, whose span fails with the call
     client
         .ask(&key("explode"), None, json!({}))
         .await

@@ -40,7 +40,7 @@ async fn only_sampled_calls_begin_a_trace(kind: Kind) {
     assert!(collector.all().iter().all(|span| span.trace == trace));
 }
 
-/// Enough calls for more spans than may wait.
+/// Enough calls to overflow the queue of spans.
 const MANY: u64 = 4_000;
 
 async fn calls_succeed_without_a_working_collector(kind: Kind, endpoint: &str, hangs: bool) {
@@ -118,7 +118,7 @@ fn without_a_collector_there_are_no_spans() {
     });
 }
 
-/// The log says the same as the trace does, for programs too.
+/// The JSON log has the same ids as the trace.
 #[test]
 fn requests_and_lines_are_logged_with_their_trace() {
     run(async {

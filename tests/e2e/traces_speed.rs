@@ -1,6 +1,6 @@
-//! What traces cost: durable increments without a collector, with one call in a hundred traced, and with every one. A
-//! measurement, not a proof: run it by name, with `--ignored --nocapture`. Clients and the collector share the processors with
-//! the server.
+//! Measures the cost of tracing for durable increments: without a collector, with 1 % of the calls sampled, and with
+//! all. This is a measurement: run it by name, with `--ignored --nocapture`. Clients and the collector share the
+//! processors with the server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,7 +35,7 @@ async fn increments(server: &Server) -> f64 {
 
 #[test]
 #[ignore = "a measurement, not a proof"]
-fn of_increments() {
+fn tracing_cost_of_increments() {
     run(async {
         for kind in [Kind::Embedded, Kind::Apart] {
             let collector = Collector::forgetful().await;

@@ -11,14 +11,14 @@ both!(
     trigger_can_call_a_function,
     loops_are_cut,
     triggers_are_checked_at_deploy,
-    what_would_tell_too_much_is_refused,
+    triggers_count_towards_the_message_limit,
 );
 
 fn trigger(on: &str, subject: &str, to: &str) -> String {
     format!("[[class.trigger]]\non = [{on}]\n{subject}\nvalues = true\ncall = {{ {to} }}\n")
 }
 
-/// A class to be told, and what makes another tell it.
+/// Deploys the class that receives triggers. Also returns its log object, and the trigger target for a manifest.
 async fn audit(server: &Server) -> (Class, Object, String) {
     let class = Class::deploy(server, "Audit", guests::mailer(), "").await;
     let to = format!(
@@ -29,7 +29,7 @@ async fn audit(server: &Server) -> (Class, Object, String) {
     (class, log, to)
 }
 
-/// What the log holds, once it holds so much.
+/// Waits until the log has `count` entries, and returns them.
 async fn wait_for_notes(log: &Object, count: usize) -> Vec<String> {
     eventually(&format!("{count} events are told"), || async {
         let reply = log.get().await;
@@ -139,7 +139,7 @@ async fn methods_fire_triggers(server: Server) {
         .await
         .expect(204);
     object.invoke("bump", json!({})).await.expect(204);
-    // a call that could not be one is no failure of the method
+    // a call that is rejected does not count as a failure of the method
     object
         .invoke("stubborn", json!({ "m": 1 }))
         .await
@@ -152,7 +152,7 @@ async fn methods_fire_triggers(server: Server) {
             "o complete stubborn v2 - - -"
         ]
     );
-    // a method that writes nothing has an event, and its object no new version
+    // a method that writes nothing has an event, but does not change the object's version
     let on_cancel = trigger("\"complete\"", "method = \"cancel\"", &to);
     class.redeploy(guests::mailer(), &on_cancel).await.ok();
     let version = object.version().await;
@@ -199,7 +199,7 @@ async fn trigger_can_call_a_function(server: Server) {
     );
 }
 
-/// A change that causes itself would go on for ever.
+/// A change that triggers itself would loop forever without a limit.
 async fn loops_are_cut(server: Server) {
     let class = Class::deploy(&server, "Loop", guests::mailer(), "").await;
     let to = format!(
@@ -280,7 +280,7 @@ async fn triggers_are_checked_at_deploy(server: Server) {
     }
 }
 
-async fn what_would_tell_too_much_is_refused(server: Server) {
+async fn triggers_count_towards_the_message_limit(server: Server) {
     let (_audit, log, to) = audit(&server).await;
     let manifest = format!(
         "[class.limits]\nmessages_max = 3\n{}",

@@ -11,13 +11,13 @@ both!(
     one_commit_per_turn,
     a_turn_without_writes,
     one_at_a_time,
-    other_objects_meanwhile,
+    waiting_turn_blocks_only_its_object,
     functions,
     numbers,
     circumstances
 );
 
-/// However much a turn writes, it is one commit; all of it is there, or nothing.
+/// All writes of a turn are one atomic commit.
 async fn one_commit_per_turn(server: Server) {
     let object = Class::deploy(&server, "Turns", guests::prober(), "")
         .await
@@ -44,7 +44,7 @@ async fn one_commit_per_turn(server: Server) {
     assert_eq!(object.field("GET", "a").send().await.expect(200).body, "3");
 }
 
-/// A turn that only reads is no commit, and makes no object.
+/// A turn that only reads commits nothing, and creates no object.
 async fn a_turn_without_writes(server: Server) {
     let class = Class::deploy(&server, "Turns", guests::prober(), "").await;
     let object = class.object("o");
@@ -72,7 +72,7 @@ async fn a_turn_without_writes(server: Server) {
         .await
         .expect(200);
     assert_eq!(object.get().await.etag(), before);
-    // writing what is there already is a write
+    // writing the same value again is still a write
     object.invoke("add", json!({ "by": 0 })).await.expect(200);
     assert_eq!(object.version().await, 2);
 }
@@ -96,8 +96,8 @@ async fn one_at_a_time(server: Server) {
     assert_eq!(versions, (1..=12).collect::<Vec<u64>>());
 }
 
-/// A turn that waits holds up its own object only.
-async fn other_objects_meanwhile(server: Server) {
+/// A waiting turn blocks only its own object.
+async fn waiting_turn_blocks_only_its_object(server: Server) {
     let class = Class::deploy(
         &server,
         "Turns",
@@ -130,7 +130,7 @@ async fn other_objects_meanwhile(server: Server) {
     assert!(done > 10, "only {done} calls answered while others slept");
 }
 
-/// Without an object there are no fields to use, and saying so ends the call.
+/// A function has no fields. An attempt to use them fails the call.
 async fn functions(server: Server) {
     let class = Class::deploy(&server, "Turns", guests::prober(), "").await;
     let reply = class.function("generation").send().await.expect(200);
@@ -176,7 +176,7 @@ async fn functions(server: Server) {
     assert_eq!(objects["items"], json!([]));
 }
 
-/// `increment` keeps decimal text, through its whole range and not past it.
+/// `increment` stores decimal text, over its whole range and not past it.
 async fn numbers(server: Server) {
     let object = Class::deploy(&server, "Turns", guests::prober(), "")
         .await
@@ -196,7 +196,7 @@ async fn numbers(server: Server) {
     );
     add(-1).await.problem(Code::Invalid);
     assert_eq!(object.version().await, 3);
-    // what REST wrote as a number is one
+    // a number that was written over REST can be incremented
     object.patch(&json!({ "n": 41 })).send().await.ok();
     assert_eq!(add(1).await.expect(200).json(), 42);
 }
@@ -254,7 +254,7 @@ async fn circumstances(server: Server) {
             .contains(&json!(["traceparent", trace])),
         "{reply:?}"
     );
-    // what could be a secret is not passed on
+    // headers that could be secret are not passed to the guest
     let call = object
         .method("circumstances-of-call")
         .header("authorization", "Bearer s3cret")
@@ -268,7 +268,7 @@ async fn circumstances(server: Server) {
             .to_string()
             .contains("s3cret")
     );
-    // the deadline is a number that comes true
+    // the deadline that the guest sees is enforced
     let nap = object
         .method("nap")
         .json(&json!({ "ms": 60_000 }))

@@ -1,4 +1,4 @@
-//! Uploads: plain and multipart, large and broken, and the same one twice.
+//! Uploads: plain and multipart, large, aborted, and repeated.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ both!(
     too_large,
     as_large_as_allowed,
     plain_and_multipart,
-    same_again,
+    identical_upload_creates_no_version,
     bad_forms,
     bad_manifests,
-    broken_off
+    aborted_upload_deploys_nothing
 );
 
 fn fresh(server: &Server) -> Class {
@@ -109,7 +109,7 @@ async fn plain_and_multipart(server: Server) {
         "{document}"
     );
 
-    // the manifest may come first, and its name may be left out
+    // the manifest may come first, and may omit the name
     for manifest in [
         format!("[class]\nname = \"{}\"", plain.name),
         "[class]\nreadonly = [\"value\"]".to_owned(),
@@ -138,7 +138,7 @@ async fn plain_and_multipart(server: Server) {
     .await
     .expect(201);
 
-    // the manifest as a query
+    // the manifest in query parameters
     let query = fresh(&server);
     let manifest =
         oprc_tests::encode("[class]\nreadonly = [\"value\"]\n[class.limits]\npayload_kib = 1\n");
@@ -158,8 +158,8 @@ async fn plain_and_multipart(server: Server) {
         .problem(Code::PayloadTooLarge);
 }
 
-/// The same component with the same manifest is no new version; either of them changed is one.
-async fn same_again(server: Server) {
+/// The same component with the same manifest creates no version. A change of either does.
+async fn identical_upload_creates_no_version(server: Server) {
     let class = fresh(&server);
     let readonly = "readonly = [\"value\"]";
     let first = class
@@ -196,7 +196,7 @@ async fn same_again(server: Server) {
     let third = class.redeploy(guests::kv(), "").await.expect(201).json();
     assert_eq!(third["version"], 3);
     assert_ne!(third["digest"], first["digest"]);
-    // back to what it was is a new version too
+    // returning to the earlier content creates a version too
     assert_eq!(
         class
             .redeploy(guests::counter(), "")
@@ -302,8 +302,8 @@ async fn bad_manifests(server: Server) {
         .problem(Code::NotFound);
 }
 
-/// An upload that breaks off, or whose time is up, deploys nothing, and does not stand in the way of the next.
-async fn broken_off(server: Server) {
+/// An aborted or timed out upload deploys nothing, and does not block the next one.
+async fn aborted_upload_deploys_nothing(server: Server) {
     let class = fresh(&server);
     let port: u16 = server.url().rsplit(':').next().unwrap().parse().unwrap();
     let component = guests::counter();

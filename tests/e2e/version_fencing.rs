@@ -1,5 +1,5 @@
-//! Older code never writes after newer code has: on each object, in the order of its versions, the generation that wrote
-//! never goes back, however often the class is deployed meanwhile.
+//! Older code never writes after newer code. In the order of an object's versions, the generation of the writing code
+//! never decreases, however often the class is deployed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

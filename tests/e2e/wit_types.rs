@@ -1,21 +1,20 @@
-//! Every WIT type goes in and comes out as JSON, in functions and in methods, from the world and from an exported
-//! interface.
+//! Every WIT type round-trips as JSON: in functions and methods, exported by the world or by an interface.
 
 use oprc_tests::{Class, Server, both, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 both!(
-    both_ways,
-    given_otherwise,
-    numbers_to_the_last_bit,
+    round_trip,
+    alternative_input_forms,
+    numbers_keep_their_precision,
     several_parameters,
     results,
     unwritable_results,
     signatures
 );
 
-async fn both_ways(server: Server) {
+async fn round_trip(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     for (method, values) in scalar_cases().into_iter().chain(compound_cases()) {
         for value in values {
@@ -40,7 +39,7 @@ async fn both_ways(server: Server) {
             );
         }
     }
-    // a nested result comes in a tuple, so that it does not decide the call
+    // the result is wrapped in a tuple, so that an error does not fail the call
     for value in [json!({ "ok": 1 }), json!({ "err": "x" })] {
         let reply = class
             .function("echo-result")
@@ -169,8 +168,8 @@ fn compound_cases() -> Vec<(&'static str, Vec<Value>)> {
     ]
 }
 
-/// Values that have more than one way in.
-async fn given_otherwise(server: Server) {
+/// Values with alternative JSON forms.
+async fn alternative_input_forms(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     let cases = [
         ("echo-u64", "\"18446744073709551615\"", json!(u64::MAX)),
@@ -203,8 +202,8 @@ async fn given_otherwise(server: Server) {
     }
 }
 
-/// The shortest text that means the same number comes back, whatever text went in.
-async fn numbers_to_the_last_bit(server: Server) {
+/// A number is returned as the shortest text with the same value.
+async fn numbers_keep_their_precision(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     for text in [
         "1",
@@ -287,7 +286,7 @@ async fn several_parameters(server: Server) {
     }
 }
 
-/// A result at the top decides the call: ok is the value alone, an error is the problem `function-error` with it.
+/// A top-level result decides the outcome: `ok` returns its value, and an error becomes the problem `function-error`.
 async fn results(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     let call = |method: &'static str, body: Value| class.function(method).json(&body).send();
@@ -359,7 +358,7 @@ async fn results(server: Server) {
     );
 }
 
-/// NaN and infinities have no JSON form: the caller hears so, and nothing is put in their place.
+/// NaN and infinities have no JSON form. The caller gets an error instead of a substitute.
 async fn unwritable_results(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     for method in ["infinity", "not-a-number"] {
@@ -373,7 +372,7 @@ async fn unwritable_results(server: Server) {
     }
 }
 
-/// The class's description shows each signature as WIT writes it.
+/// The description of the class shows each signature in WIT syntax.
 async fn signatures(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     let described = server

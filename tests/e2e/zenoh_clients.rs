@@ -21,7 +21,7 @@ async fn calls_and_reads(kind: Kind) {
     let (server, client) = server_with_client(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Asked", guests::prober(), "readonly = [\"value\"]").await;
-    // whatever an id may hold stands in the key as it is
+    // all characters of an id appear in the key unescaped
     let id = "a.b:c@d~e+f=g-h_1";
     let at = |rest: &str| format!("oprc/api/{}/objects/{id}{rest}", class.name);
     let add = at("/invokes/add");
@@ -75,7 +75,7 @@ async fn calls_and_reads(kind: Kind) {
         (&b"7"[..], true)
     );
 
-    // fields hold what keys of Zenoh may not
+    // field keys may contain characters that Zenoh keys may not
     class
         .object(id)
         .field("PUT", "*/$?#@")
@@ -142,7 +142,7 @@ async fn check_payload_forms(client: &ZenohClient, class: &Class, id: &str) {
     );
 }
 
-async fn what_is_not_meant_is_refused(kind: Kind) {
+async fn invalid_queries_are_refused(kind: Kind) {
     let (server, client) = server_with_client(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Asked", guests::prober(), "").await;
@@ -242,11 +242,11 @@ async fn what_is_not_meant_is_refused(kind: Kind) {
     );
 }
 
-async fn events_are_heard(kind: Kind) {
+async fn events_are_received(kind: Kind) {
     let (server, mut client) = server_with_client(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Asked", guests::prober(), "").await;
-    // a client has its one link, and hosts publish on theirs
+    // a client has a single link, and hosts publish on their own links
     let endpoint = if kind == Kind::Apart {
         server.mesh_endpoint()
     } else {
@@ -280,7 +280,7 @@ async fn events_are_heard(kind: Kind) {
 }
 
 /// A client without the secret gets no link, at any port of the mesh; a client with it still needs a key.
-async fn nothing_without_secret_and_key(kind: Kind) {
+async fn secret_and_key_are_required(kind: Kind) {
     let server = Server::prepare(kind);
     let root = close(&server, &["--mesh-listen", &server.query_endpoint()]).await;
     let _logs_on_panic = server.show_logs_on_panic();
@@ -304,7 +304,7 @@ async fn nothing_without_secret_and_key(kind: Kind) {
         }
     }
     class.object("o").get().await.expect(404);
-    // with both it is served as far as the key goes
+    // with the secret and a key, the client gets what the key's scopes allow
     let (_, reader) = key(&root, &[format!("read:{}", class.name)]).await;
     let reader = server
         .zenoh_client(Some(&reader.authorization().unwrap()["Bearer ".len()..]))
@@ -345,7 +345,7 @@ async fn nothing_without_secret_and_key(kind: Kind) {
         }
         assert_eq!(outsider.try_next(), None, "it hears of nothing");
     }
-    // nor does anybody hear of it; it hears itself
+    // no member receives the publications of an outsider; only the outsider itself does
     member.stranger.subscribe("oprc/n/**").await.unwrap();
     for outsider in &mut outsiders {
         outsider
@@ -379,7 +379,7 @@ async fn connect_without_secret(server: &Server, kind: Kind) -> Vec<ForeignClien
                 ForeignClient::connect(endpoint, &client).await.is_err(),
                 "{endpoint} {shown:?}"
             );
-            // a peer goes on trying
+            // a peer keeps retrying
             let peer = ForeignClient::connect(
                 endpoint,
                 &LinkOptions {
@@ -398,12 +398,12 @@ async fn connect_without_secret(server: &Server, kind: Kind) -> Vec<ForeignClien
 
 both_kinds!(
     calls_and_reads,
-    what_is_not_meant_is_refused,
-    events_are_heard,
-    nothing_without_secret_and_key
+    invalid_queries_are_refused,
+    events_are_received,
+    secret_and_key_are_required
 );
 
-/// A client of a router is answered by one of the gateways behind it, and hears the hosts behind it.
+/// A client of a router gets replies from a gateway behind it, and events from the hosts behind it.
 #[test]
 fn behind_a_router() {
     run(async {
@@ -445,7 +445,7 @@ fn behind_a_router() {
 
 /// A process that would accept every link starts only with an explicit flag.
 #[test]
-fn an_open_mesh_is_meant() {
+fn open_mesh_must_be_explicit() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let place = server.scratch();

@@ -1,4 +1,4 @@
-//! Classes and objects by their paths.
+//! Handles of classes and objects, which build the paths of their requests.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -18,15 +18,15 @@ pub fn unique(stem: &str) -> String {
 /// A deployed class.
 #[derive(Clone)]
 pub struct Class {
-    /// The client through which it is used.
+    /// The client for requests to the class.
     pub http: Http,
     /// Its name.
     pub name: String,
 }
 
 impl Class {
-    /// Deploys `component` under a name of its own beginning with `stem`. `limits` and the rest of `manifest` is TOML
-    /// below the line `name = ...` of the table `[class]`; it may be empty.
+    /// Deploys `component` under a unique name that begins with `stem`. `manifest` is the TOML below the line `name =
+    /// ...` of the table `[class]`, and may be empty.
     pub async fn deploy(at: &impl Ingress, stem: &str, component: Bytes, manifest: &str) -> Self {
         let class = Self {
             http: at.http(),
@@ -99,7 +99,7 @@ impl Class {
             .await
     }
 
-    /// The same, unless callers would break.
+    /// Deploys a canary without force, so that breaking changes are rejected.
     #[must_use]
     pub async fn canary_carefully(&self, component: Bytes, manifest: &str, share: u32) -> Reply {
         let path = format!("{}?canary={share}", self.path());
@@ -120,7 +120,7 @@ impl Class {
     /// Whether a canary of `share` percent serves the object.
     ///
     /// # Panics
-    /// If that is no id.
+    /// If `id` is not a valid object id.
     pub fn is_canary(&self, id: &str, share: u32) -> bool {
         let stable = catalog::Class {
             name: self.name.clone(),
@@ -147,7 +147,7 @@ impl Class {
         format!("[class]\nname = \"{}\"\n{rest}\n", self.name)
     }
 
-    /// A deployment with the manifest as given, or a plain body without one.
+    /// A deployment request: multipart with a manifest, or a plain body without one.
     pub fn upload(&self, component: Bytes, manifest: Option<&str>) -> Call {
         self.put(&self.path(), component, manifest)
     }
@@ -168,7 +168,7 @@ impl Class {
         format!("/api/v1/classes/{}", self.name)
     }
 
-    /// An object of it.
+    /// The object with this id.
     pub fn object(&self, id: impl Into<String>) -> Object {
         Object {
             class: self.clone(),
@@ -182,7 +182,7 @@ impl Class {
             .post(format!("{}/functions/{function}", self.path()))
     }
 
-    /// The same class seen through another client.
+    /// The same class with another client.
     #[must_use]
     pub fn through(&self, http: &Http) -> Self {
         Self {
@@ -225,7 +225,7 @@ impl Object {
         format!("{}/objects/{}", self.class.path(), self.id)
     }
 
-    /// A call of `method`, without arguments so far.
+    /// A call of `method`, to which arguments can be added.
     pub fn method(&self, method: &str) -> Call {
         self.class
             .http
@@ -244,18 +244,18 @@ impl Object {
         self.class.http.get(self.path()).send().await
     }
 
-    /// The fields of an object that must be there.
+    /// The fields of the object.
     ///
     /// # Panics
-    /// If it is not.
+    /// If the object does not exist.
     pub async fn fields(&self) -> Value {
         self.get().await.expect(200).json()["fields"].take()
     }
 
-    /// The version of an object that must be there.
+    /// The version of the object.
     ///
     /// # Panics
-    /// If it is not.
+    /// If the object does not exist.
     pub async fn version(&self) -> u64 {
         self.get().await.expect(200).json()["version"]
             .as_u64()
@@ -283,7 +283,7 @@ impl Object {
         self.class.http.delete(self.path())
     }
 
-    /// Any request for one field; `key` is encoded.
+    /// A request for one field. Percent-encodes `key`.
     pub fn field(&self, method: &str, key: &str) -> Call {
         self.class
             .http

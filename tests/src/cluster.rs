@@ -31,7 +31,7 @@ impl Plan {
     }
 }
 
-/// A running cluster. A clone is the same one; the last one dropped kills its processes and removes their data.
+/// A running cluster. Clones share it. Dropping the last one kills its processes and removes their data.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -68,7 +68,7 @@ impl Processes {
 }
 
 impl Cluster {
-    /// `hosts` hosts and a gateway, with a router or without, running and settled.
+    /// Starts `hosts` hosts, a gateway and optionally a router, and waits until the cluster has settled.
     pub async fn start(hosts: usize, router: bool) -> Self {
         let plan = Plan::of(hosts);
         if router {
@@ -225,7 +225,7 @@ impl Cluster {
         number
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL, and waits until the process has exited.
     pub fn kill(&self, party: Party) {
         // dropping kills and waits
         *self.processes().slot(party) = None;
@@ -252,10 +252,10 @@ impl Cluster {
         self.processes().slot(party).as_mut().map(action)
     }
 
-    /// SIGTERM, and waits for its end.
+    /// Sends SIGTERM, and waits until the process has exited.
     ///
     /// # Panics
-    /// If it does not run, or does not end.
+    /// If the process does not run, or does not exit.
     pub async fn terminate(&self, party: Party) -> ExitStatus {
         let process = self.processes().slot(party).take();
         let mut process = process.unwrap_or_else(|| panic!("{party:?} runs"));
@@ -320,7 +320,7 @@ impl Cluster {
         (0..self.processes().hosts.len().max(self.0.plan.hosts)).collect()
     }
 
-    /// The hosts whose processes run, stopped or not.
+    /// The hosts whose processes exist, including paused ones.
     pub fn running(&self) -> Vec<usize> {
         let processes = self.processes();
         (0..processes.hosts.len())
@@ -412,7 +412,7 @@ impl Cluster {
         std::fs::read_to_string(self.log_path(party)).unwrap_or_default()
     }
 
-    /// Prints the ends of all logs when the test panics while the guard lives.
+    /// Returns a guard that prints the tails of all logs if the test panics.
     pub fn show_logs_on_panic(&self) -> impl Drop + use<> {
         let cluster = self.clone();
         ShowOnPanic(move || {

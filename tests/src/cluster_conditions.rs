@@ -8,7 +8,7 @@ use crate::http::Ingress as _;
 use crate::runtime::ShowOnPanic;
 use crate::{ClusterStatus, PATIENCE, within};
 
-/// How long a cluster may take to settle: elections, catching up, moving replicas, a few groups at a time.
+/// How long a cluster may take to settle. It elects leaders, catches up and moves replicas for a few groups at a time.
 const SETTLE_PATIENCE: Duration = Duration::from_mins(3);
 
 impl Cluster {
@@ -18,8 +18,7 @@ impl Cluster {
         (reply.status == 200).then(|| ClusterStatus::read(&reply.json()))
     }
 
-    /// Waits until `hosts` hosts are alive and every partition has all the replicas that this number of hosts allows, up to
-    /// date, and a leader.
+    /// Waits until `hosts` hosts are alive, and every partition has a leader and all possible replicas up to date.
     pub async fn settled(&self, hosts: usize) -> ClusterStatus {
         let replicas = replicas_on(hosts);
         self.wait_for_status(

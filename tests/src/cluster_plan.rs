@@ -55,7 +55,7 @@ impl Plan {
         }
     }
 
-    /// With links that can be cut.
+    /// Makes the links cuttable.
     pub fn cuttable(self) -> Self {
         Self {
             cuttable: true,
@@ -84,7 +84,7 @@ impl Plan {
         }
     }
 
-    /// With more arguments for every host.
+    /// Adds arguments for every host.
     pub fn host_args(self, args: &[&str]) -> Self {
         Self {
             host_args: args.iter().map(|&arg| arg.to_owned()).collect(),
@@ -92,7 +92,7 @@ impl Plan {
         }
     }
 
-    /// With more arguments for every gateway.
+    /// Adds arguments for every gateway.
     pub fn gateway_args(self, args: &[&str]) -> Self {
         Self {
             gateway_args: args.iter().map(|&arg| arg.to_owned()).collect(),

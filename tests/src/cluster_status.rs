@@ -6,7 +6,7 @@ use oprc_types::id::{ClassName, ObjectId, slot};
 use oprc_types::limits::SLOTS;
 use serde_json::Value;
 
-/// Entries that a replica may lack and still count as up to date: under load it always lacks some.
+/// The lag in entries up to which a replica counts as up to date. Under load, it always lags a little.
 const LAG_MAX: u64 = 50;
 
 /// Hosts, partitions, replicas and leaders.
@@ -34,10 +34,10 @@ pub struct PartitionStatus {
 }
 
 impl ClusterStatus {
-    /// Reads the document.
+    /// Parses the document.
     ///
     /// # Panics
-    /// If a member is missing or of another type.
+    /// If a member is missing or has another type.
     pub fn read(document: &Value) -> Self {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let items = |value: &Value| {
@@ -106,13 +106,12 @@ impl ClusterStatus {
             .collect()
     }
 
-    /// Whether every partition has `replicas` replicas, all of them as good as up to date and on hosts that are alive, and
-    /// a leader among them.
+    /// Whether every partition has a leader and `replicas` replicas, all on live hosts and nearly up to date.
     pub fn is_settled(&self, replicas: usize) -> bool {
         self.is_settled_but(LAG_MAX, replicas)
     }
 
-    /// The same without a lag: nothing is written any more, and every replica holds all of it.
+    /// Like [`Self::is_settled`], but without any lag. This requires that writes have stopped.
     pub fn is_caught_up(&self, replicas: usize) -> bool {
         self.is_settled_but(0, replicas)
     }
@@ -132,7 +131,7 @@ impl ClusterStatus {
             })
     }
 
-    /// How many replicas each host that is alive holds, and how many of those it leads.
+    /// For each live host, the number of its replicas and of those that it leads.
     pub fn shares(&self) -> BTreeMap<&str, (usize, usize)> {
         let count = |node: &str| {
             let holds = self
@@ -153,7 +152,7 @@ impl ClusterStatus {
             .collect()
     }
 
-    /// Whether no host holds more than one replica more than another, and none leads more than `slack` more.
+    /// Whether the numbers of replicas of the hosts differ by at most one, and their leaderships by at most `slack`.
     pub fn is_balanced(&self, slack: usize) -> bool {
         let shares = self.shares();
         let spread = |of: fn(&(usize, usize)) -> usize| {
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_settled_when_all_are_there_and_up_to_date() {
+    fn settled_needs_all_replicas_up_to_date() {
         assert!(status_with(&json!(LAG_MAX), "b").is_settled(3));
         assert!(!status_with(&json!(0), "b").is_settled(5));
         assert!(!status_with(&json!(LAG_MAX + 1), "b").is_settled(3));
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_balanced_when_shares_are_equal() {
+    fn balanced_needs_equal_shares() {
         let balanced = status_with(&json!(0), "b");
         assert_eq!(balanced.shares()["a"], (2, 1));
         assert!(balanced.is_balanced(1));

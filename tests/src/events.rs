@@ -1,4 +1,4 @@
-//! Streams of events as a client reads them, block by block.
+//! A client of Server-Sent Events, which reads a stream block by block.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct Block {
     pub name: String,
     /// The position after it; empty if the block does not change the position.
     pub id: String,
-    /// Its document; null when there is none.
+    /// The JSON data, or null if there is none.
     pub data: Value,
 }
 
@@ -46,10 +46,10 @@ impl Drop for Events {
 }
 
 impl Events {
-    /// Begins to watch `path` (below `/api/v1`), after the event `last` if one is given. Returns once nothing can be missed.
+    /// Subscribes to `path` (below `/api/v1`), after the event `last` if given. No event is missed after it returns.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If the request is rejected.
     pub async fn watch(http: &Http, path: &str, last: Option<&str>) -> Self {
         let tried = timeout(PATIENCE, Self::try_watch(http, path, last)).await;
         tried
@@ -57,10 +57,10 @@ impl Events {
             .unwrap_or_else(|why| panic!("GET {path}: {why}"))
     }
 
-    /// The same.
+    /// Like [`Self::watch`], without the panic.
     ///
     /// # Errors
-    /// Why there is no stream.
+    /// The reason why the stream was not opened.
     pub async fn try_watch(http: &Http, path: &str, last: Option<&str>) -> Result<Self, String> {
         let mut events = Self::open(http, path, last).await?;
         let opening = events.any().await.ok_or("the stream ended at once")?;
@@ -72,19 +72,19 @@ impl Events {
         Ok(events)
     }
 
-    /// Begins to follow the output of a class's guests.
+    /// Follows the guest logs of a class.
     ///
     /// # Errors
-    /// Why there is no stream.
+    /// The reason why the stream was not opened.
     pub async fn follow(http: &Http, path: &str) -> Result<Self, String> {
         let begun = timeout(PATIENCE, Self::open(http, path, None)).await;
         begun.map_err(|_| "no answer in time".to_owned())?
     }
 
-    /// The document of the next block, which must be a line.
+    /// The data of the next block, which must be a log line.
     ///
     /// # Panics
-    /// If it does not come, or is something else.
+    /// If no block arrives, or one of another kind.
     pub async fn line(&mut self) -> Value {
         self.named("").await
     }
@@ -154,10 +154,10 @@ impl Events {
         }
     }
 
-    /// The document of the next block, which must be an event.
+    /// The data of the next block, which must be an event.
     ///
     /// # Panics
-    /// If it does not come, or is something else.
+    /// If no block arrives, or one of another kind.
     pub async fn event(&mut self) -> Value {
         let next = timeout(PATIENCE, self.next()).await;
         let block = next.unwrap_or_else(|_| panic!("{}: no event came", self.what));
@@ -167,10 +167,10 @@ impl Events {
         block.data
     }
 
-    /// The next block, which must have this name.
+    /// The data of the next block, which must have this name.
     ///
     /// # Panics
-    /// If it does not come, or is something else.
+    /// If no block arrives, or one with another name.
     pub async fn named(&mut self, name: &str) -> Value {
         let next = timeout(PATIENCE, self.next()).await;
         let block = next.unwrap_or_else(|_| panic!("{}: no {name} came", self.what));
@@ -230,7 +230,7 @@ fn parse(text: &str) -> Block {
     block
 }
 
-/// An event in short: object, version, action, and `key:action` of each change.
+/// A summary of an event: object, version, action, and `key:action` of each change.
 pub fn brief(event: &Value) -> (String, u64, String, Vec<String>) {
     let text = |value: &Value| value.as_str().expect("a text").to_owned();
     let change = |change: &Value| format!("{}:{}", text(&change["key"]), text(&change["action"]));

@@ -32,7 +32,7 @@ pub enum ServedFile {
     Redirect(String),
 }
 
-/// See the module. Dropping it closes it.
+/// A running file server. Dropping it stops it.
 pub struct FileServer {
     port: u16,
     shared: Arc<Mutex<Shared>>,

@@ -1,4 +1,4 @@
-//! Clients of the gRPC services, made from the `.proto` files as any project makes its own.
+//! Clients of the gRPC services, generated from the `.proto` files as in a user's project.
 
 use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
@@ -39,10 +39,10 @@ pub struct Grpc {
 }
 
 impl Grpc {
-    /// Connects, on the port that REST has.
+    /// Connects to the port of the REST interface.
     ///
     /// # Panics
-    /// If there is no connection.
+    /// If the connection fails.
     pub async fn to(server: &impl Ingress) -> Self {
         let url = format!("http://{}", server.http().address());
         let endpoint = Endpoint::from_shared(url).expect("an address makes a URL");

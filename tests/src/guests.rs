@@ -1,4 +1,4 @@
-//! The components under test, built from source once per run into a folder of their own that outlives the clone.
+//! The components under test. They are built once per run, in a target folder that outlives the clone.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -12,22 +12,22 @@ use bytes::Bytes;
 
 use crate::binary::{oprc, root};
 
-/// Of `guest-examples`: typed, `increment` and `value`.
+/// From `guest-examples`: the typed methods `increment` and `value`.
 pub fn counter() -> Bytes {
     built("guest-examples/counter", "counter")
 }
 
-/// Of `guest-examples`: typed, with `result<_, error>`.
+/// From `guest-examples`: typed methods that return `result<_, error>`.
 pub fn account() -> Bytes {
     built("guest-examples/account", "account")
 }
 
-/// Of `guest-examples`: the generic handler.
+/// From `guest-examples`: a generic handler.
 pub fn kv() -> Bytes {
     built("guest-examples/kv", "kv")
 }
 
-/// Of `guest-examples`: a timer, and a trigger that its manifest has.
+/// From `guest-examples`: uses a timer, and a trigger in its manifest.
 pub fn order() -> Bytes {
     built("guest-examples/order", "order")
 }
@@ -37,7 +37,7 @@ pub fn audit() -> Bytes {
     built("guest-examples/audit", "audit")
 }
 
-/// Of `guest-examples`: functions without an object.
+/// From `guest-examples`: functions without an object.
 pub fn echo() -> Bytes {
     built("guest-examples/echo", "echo")
 }
@@ -47,7 +47,7 @@ pub fn prober() -> Bytes {
     built("tests/guests/prober", "prober")
 }
 
-/// Of `tests/guests`: calls other objects.
+/// From `tests/guests`: calls other objects.
 pub fn caller() -> Bytes {
     built("tests/guests/caller", "caller")
 }
@@ -57,12 +57,12 @@ pub fn keeper() -> Bytes {
     built("tests/guests/keeper", "keeper")
 }
 
-/// Of `tests/guests`: sends messages and notes those that it gets.
+/// From `tests/guests`: sends messages, and records those that it receives.
 pub fn mailer() -> Bytes {
     built("tests/guests/mailer", "mailer")
 }
 
-/// Of `tests/guests`: sends requests over HTTP, and serves them.
+/// From `tests/guests`: sends and serves HTTP requests.
 pub fn web() -> Bytes {
     built("tests/guests/web", "web")
 }
@@ -77,10 +77,10 @@ pub fn types() -> Bytes {
     built("tests/guests/types", "types")
 }
 
-/// Other code of the prober: its `generation` ends in this number.
+/// A variant of the prober whose `generation` ends in `number`.
 ///
 /// # Panics
-/// If the mark is not in the prober exactly once.
+/// If the prober does not contain the marker exactly once.
 pub fn prober_generation(number: u32) -> Bytes {
     const MARK: &[u8] = b"test-generation-000000";
     let mut component = prober().to_vec();
@@ -171,8 +171,8 @@ impl<'f> Project<'f> {
     }
 }
 
-/// The folder that all guests are built in, and the lock that keeps other builds out: another clone may build its own
-/// counter.wasm into the same place. Held from build to read, as scripts/guests does.
+/// The target folder of all guests, and a lock on it: another clone may build its own counter.wasm at the same path.
+/// The caller holds the lock from the build until the read, as scripts/guests does.
 fn locked_target() -> (PathBuf, File) {
     let home = std::env::var_os("HOME").expect("HOME is set");
     let target = Path::new(&home).join(".cache/oprc/guests");
@@ -203,11 +203,11 @@ pub fn copy_target(to: &Path) {
     );
 }
 
-/// Runs `cargo` with `command` in `folder`, and reads `file` of what it built.
+/// Runs `cargo` with `command` in `folder`, and reads the built `file`.
 fn build(command: &[&str], folder: &str, file: &str) -> Bytes {
     let (target, _lock) = locked_target();
-    // Cargo takes equal projects of several clones in one target folder for the same, and would give this one what another
-    // clone has built from other source since this one was last changed.
+    // Cargo does not distinguish the equal projects of several clones in one target folder. It would reuse what another
+    // clone has built from other sources after this clone's last change.
     let source = File::options()
         .append(true)
         .open(root().join(folder).join("src/lib.rs"));

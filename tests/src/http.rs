@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 use crate::Reply;
 
-/// No answer came. Whether the request took effect is unknown.
+/// No response arrived. The request may or may not have taken effect.
 #[derive(Debug)]
 pub struct ConnectionLost(pub String);
 
@@ -34,7 +34,7 @@ struct Inner {
 
 /// Anything that accepts requests: a server, a cluster, a gateway's address.
 pub trait Ingress {
-    /// A client of it.
+    /// An HTTP client of this server or cluster.
     fn http(&self) -> Http;
 }
 
@@ -107,7 +107,7 @@ impl Http {
         self.0.address
     }
 
-    /// A request with any method; `path` goes out as it is.
+    /// A request with any method. `path` is sent unchanged.
     ///
     /// # Panics
     /// If `method` is not a valid method.
@@ -166,7 +166,7 @@ impl Http {
         let (request, mut sender) = match idle {
             Some(mut sender) => match sender.try_send_request(request).await {
                 Ok(response) => return self.finish(response, sender, what).await,
-                // the server closed the idle connection before anything went out: certainly not sent
+                // the server closed the idle connection before the request was sent
                 Err(mut error) => match error.take_message() {
                     Some(request) => (request, self.connect().await?),
                     None => return Err(lost(error.error())),
@@ -259,7 +259,7 @@ impl Call {
         self
     }
 
-    /// Sets a body of some type.
+    /// Sets a body with its media type.
     pub fn body(mut self, content_type: &str, body: impl Into<Bytes>) -> Self {
         self.body = body.into();
         self.header(CONTENT_TYPE.as_str(), content_type)
@@ -270,7 +270,7 @@ impl Call {
         self.body("application/json", body.to_string())
     }
 
-    /// Sets a JSON body from text, which may be no JSON at all.
+    /// Sets a body that is labelled as JSON, and may be invalid.
     pub fn json_text(self, body: &str) -> Self {
         self.body("application/json", body.to_owned())
     }
@@ -290,7 +290,7 @@ impl Call {
     pub async fn try_send(self) -> Result<Reply, ConnectionLost> {
         let what = format!("{} {}", self.method, self.path);
         let uri = match self.http.0.shared {
-            // HTTP/2 has scheme and authority in the request line's place
+            // HTTP/2 needs scheme and authority in the URI
             Some(_) => format!("http://{}{}", self.host, self.path),
             None => self.path.clone(),
         };

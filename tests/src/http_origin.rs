@@ -30,7 +30,7 @@ pub struct ReceivedRequest {
     pub bytes: usize,
 }
 
-/// See the module. Dropping it closes it.
+/// A running origin server. Dropping it stops it.
 pub struct HttpOrigin {
     address: SocketAddr,
     received: Arc<Mutex<Vec<ReceivedRequest>>>,
@@ -41,7 +41,7 @@ impl HttpOrigin {
     /// Listens on a port of this machine.
     ///
     /// # Panics
-    /// If it cannot.
+    /// If it cannot bind a port.
     pub async fn new() -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0))
             .await
@@ -69,7 +69,7 @@ impl HttpOrigin {
         self.address.port()
     }
 
-    /// Its origin, by its address.
+    /// The URL of the origin, with its IP address.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
@@ -99,7 +99,7 @@ enum Answer {
         announced: bool,
     },
     Whole(Option<Bytes>),
-    /// A piece, and then nothing more, for ever.
+    /// Sends one piece, and then stalls forever.
     Stalls(bool),
     /// A part of the announced length, and then the connection breaks.
     Breaks(bool),

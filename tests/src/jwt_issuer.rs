@@ -16,17 +16,17 @@ pub const ISSUER: &str = "https://issuer.example";
 /// The claim `aud` of its tokens.
 pub const AUDIENCE: &str = "oprc-tests";
 
-/// One key of it, with which it signs.
+/// One signing key of the issuer.
 pub struct JwtIssuer {
     kid: String,
     secret: EncodingKey,
 }
 
 impl JwtIssuer {
-    /// A new key of this name.
+    /// Generates a key with the id `kid`.
     ///
     /// # Panics
-    /// If none can be made.
+    /// If the generation fails.
     pub fn new(kid: &str) -> Self {
         let pair = rcgen::KeyPair::generate().expect("a key can be made");
         Self {
@@ -35,7 +35,7 @@ impl JwtIssuer {
         }
     }
 
-    /// A token of `sub` with these scopes, for the next hour.
+    /// A token for `sub` with these scopes, valid for one hour.
     pub fn token(&self, sub: &str, scope: &str) -> String {
         self.sign(&claims(sub, scope, 3_600))
     }
@@ -61,10 +61,10 @@ pub fn claims(sub: &str, scope: &str, seconds: i64) -> Value {
     json!({ "iss": ISSUER, "aud": AUDIENCE, "sub": sub, "scope": scope, "exp": now.saturating_add_signed(seconds) })
 }
 
-/// The public parts of keys, as they are published.
+/// The JWKS with the public parts of these keys.
 ///
 /// # Panics
-/// If one has none.
+/// If a key has no public part.
 pub fn key_set(mints: &[&JwtIssuer]) -> Value {
     let public = |mint: &&JwtIssuer| {
         let jwk = Jwk::from_encoding_key(&mint.secret, Algorithm::ES256)
@@ -76,7 +76,7 @@ pub fn key_set(mints: &[&JwtIssuer]) -> Value {
     json!({ "keys": mints.iter().map(public).collect::<Vec<_>>() })
 }
 
-/// A server of keys on this machine. Dropping it takes it down.
+/// A JWKS server on this machine. Dropping it stops it.
 pub struct KeyServer {
     state: Arc<State>,
     task: JoinHandle<()>,
@@ -110,7 +110,7 @@ impl KeyServer {
         Self { state, task }
     }
 
-    /// Publishes these keys instead.
+    /// Replaces the published keys.
     pub fn publish(&self, mints: &[&JwtIssuer]) {
         *self
             .state

@@ -1,12 +1,13 @@
-//! The harness of the cross-crate tests: it runs the real `oprc` binary, talks to it as a user would, and never looks
-//! inside it.
+//! The harness of the end-to-end tests. It runs the real `oprc` binary, and uses only its public interfaces.
 //!
-//! A test's way through it: [`both!`] makes one test per [`Kind`] of server, [`Server`] runs the processes and shows
-//! their logs when the test fails, [`guests`] builds the components, [`Http`] sends requests and [`Reply`] checks
-//! the responses, [`Class`] and [`Object`] shorten the paths. [`Cluster`] runs many hosts, whose links can be cut; a
-//! [`Ledger`] finds writes that were lost or doubled, [`Registers`] check that all was linearizable, and a [`Bank`] checks
-//! calls between objects. Tests wait for conditions ([`eventually`]), never for a time, and take their randomness from
-//! [`seed::rng`], which prints the seed.
+//! - [`both!`] generates one test for each [`Kind`] of server.
+//! - [`Server`] runs the processes, and prints their logs if the test fails. [`guests`] builds the components.
+//! - [`Http`] sends requests, and [`Reply`] checks responses. [`Class`] and [`Object`] build the paths.
+//! - [`Cluster`] runs several hosts, whose links can be cut.
+//! - [`Ledger`] finds lost and duplicated writes, [`Registers`] checks linearizability, and [`Bank`] checks calls
+//!   between objects.
+//!
+//! Tests wait for conditions ([`eventually`]), never for a time. They use [`seed::rng`], which prints its seed.
 
 #![allow(
     clippy::unwrap_used,

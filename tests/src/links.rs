@@ -1,9 +1,8 @@
-//! The links between the parties of a cluster: how they reach each other, and how a test takes a link away.
+//! The links between the processes of a cluster, and how a test cuts them.
 //!
-//! Links that can be cut are network namespaces where the machine allows them (root, iproute2). Elsewhere each pair of
-//! parties talks through a TCP proxy of its own, with gossip switched off so that no process finds a way around it: what a
-//! cut holds back then arrives late instead of never, which the product must withstand as well. `OPRC_TEST_LINKS` set to
-//! `namespaces` or `proxies` chooses.
+//! Cuttable links use network namespaces if the machine allows them (root, iproute2). Otherwise each pair of processes
+//! talks through its own TCP proxy, and gossip is disabled so that no process bypasses it. A cut proxy delays data
+//! instead of dropping it, which the product must tolerate too. `OPRC_TEST_LINKS` selects `namespaces` or `proxies`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,7 +34,7 @@ impl Party {
     }
 }
 
-/// See the module.
+/// The network of one cluster.
 pub(crate) struct Links {
     kind: Kind,
     members: Mutex<BTreeMap<Party, Member>>,
@@ -48,7 +47,7 @@ enum Kind {
     Proxies {
         /// By the party that connects and its target.
         proxies: Mutex<BTreeMap<(Party, Party), Proxy>>,
-        /// Switches gossip off.
+        /// The Zenoh configuration that disables gossip.
         config: PathBuf,
     },
 }
@@ -93,7 +92,7 @@ impl Links {
         }
     }
 
-    /// Gives a party its addresses, unless it has them.
+    /// Assigns addresses to a party that has none yet.
     pub(crate) fn add(&self, party: Party) {
         let mut members = lock(&self.members);
         members.entry(party).or_insert_with(|| match &self.kind {
@@ -141,7 +140,7 @@ impl Links {
         let Kind::Proxies { proxies, .. } = &self.kind else {
             return Some(self.mesh(to));
         };
-        // one connection for each pair, so that a cut of the pair's proxy is a cut of the pair
+        // one connection for each pair, so that cutting its proxy separates the pair
         if from < to {
             return None;
         }

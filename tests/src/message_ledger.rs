@@ -1,10 +1,9 @@
-//! Records the writes of clients during faults: attempted, acknowledged, or rejected as `not-run`. Then compares
-//! them with the stored objects.
+//! Records the writes of clients during faults: attempted, acknowledged, or rejected as `not-run`. Then compares them
+//! with the stored objects.
 //!
-//! Each attempt carries a token of its own. `append` stores the token as a field and adds one to a count in the same
-//! turn, so an object whose count, version and number of tokens agree holds each of its tokens once. A token that no client
-//! sent, an acknowledged one that is missing, and a stored one whose sender got `not-run` are all
-//! detected.
+//! Each attempt has a unique token. `append` stores the token as a field and increments a count in the same turn. If
+//! count, version and number of tokens agree, the object has each token once. The check detects tokens that no client
+//! sent, acknowledged tokens that are missing, and stored tokens whose sender got `not-run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,13 +16,13 @@ use crate::{
     BackgroundLoad, Class, ConnectionLost, Http, Ingress, Reply, encode, guests, tag, within,
 };
 
-/// More than a quarter as many as partitions: some leaders hold several, some none.
+/// The number of objects, chosen so that some leaders have several and some have none.
 const OBJECTS: usize = 6;
 
 /// The default timeout of an append, in milliseconds.
 const DEADLINE_MS: u64 = 2_000;
 
-/// How long appends may fail in a row while something is repaired.
+/// How long appends may keep failing while the cluster recovers.
 const PROGRESS_PATIENCE: Duration = Duration::from_mins(2);
 
 /// The attempts and responses for one object.
@@ -34,7 +33,7 @@ struct Known {
     not_run: BTreeSet<String>,
 }
 
-/// See the module. Clones share the book.
+/// The record of attempted writes. Clones share it.
 #[derive(Clone)]
 pub struct Ledger {
     /// The cluster in which it was opened.
@@ -47,7 +46,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A ledger over a class of its own.
+    /// Deploys a class for a new ledger.
     pub async fn open(at: &impl Ingress) -> Self {
         let class = Class::deploy(at, "Ledger", guests::prober(), "").await;
         let cluster = cluster(&class).await;
@@ -67,7 +66,7 @@ impl Ledger {
         self
     }
 
-    /// Starts clients that append, whatever happens to their calls, until the load is stopped.
+    /// Starts clients that append until the load is stopped, also after failed calls.
     pub fn load(&self, http: &Http, clients: usize) -> BackgroundLoad {
         let round = self.rounds.fetch_add(1, Ordering::SeqCst);
         let mut load = BackgroundLoad::default();
@@ -183,7 +182,7 @@ impl Known {
                     self.not_run.insert(token);
                 }
             }
-            // no answer at all: whether it took effect is unknown
+            // no response, so the outcome is unknown
             Err(ConnectionLost(_)) => {}
         }
     }
@@ -237,7 +236,7 @@ async fn cluster(class: &Class) -> Value {
     id
 }
 
-/// All fields and the version of an object; none and 0 when it does not exist.
+/// The fields and the version of an object. A missing object has no fields and version 0.
 async fn contents(class: &Class, id: &str) -> (BTreeMap<String, Value>, u64) {
     let mut fields = BTreeMap::new();
     let mut cursor = String::new();
@@ -245,7 +244,7 @@ async fn contents(class: &Class, id: &str) -> (BTreeMap<String, Value>, u64) {
         let path = format!("{}/objects/{id}/fields?limit=1000{cursor}", class.path());
         let reply = class.http.get(path).send().await;
         if reply.status == 404 {
-            // the object is not there; the class must be, else it is another server, or one that lost all it had
+            // the class must exist; otherwise this is another server, or one that lost all its data
             let detail = reply.json()["detail"].to_string();
             assert!(!detail.contains("not deployed"), "{reply:?}");
             return (fields, 0);
@@ -303,7 +302,7 @@ mod comparison {
 
     #[test]
     #[should_panic(expected = "rejected as not-run")]
-    fn an_append_that_was_denied() {
+    fn stored_append_that_was_reported_as_not_run() {
         compare(|known, _, _| assert!(known.not_run.insert("b".to_owned())));
     }
 

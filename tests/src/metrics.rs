@@ -21,7 +21,7 @@ pub struct Metrics {
 pub struct Sample {
     /// Its family.
     pub family: String,
-    /// Its own name: that of the family, with a suffix by its type.
+    /// The name of the sample: that of its family, with a suffix that depends on the type.
     pub name: String,
     /// Its labels.
     pub labels: BTreeMap<String, String>,
@@ -30,17 +30,17 @@ pub struct Sample {
 }
 
 impl Metrics {
-    /// Reads the page that `http` leads to.
+    /// Fetches and parses the metrics of the server behind `http`.
     ///
     /// # Panics
-    /// If there is none, or it breaks the format.
+    /// If the request fails, or the page violates the format.
     pub async fn of(http: &Http) -> Self {
         let reply = http.get("/metrics").send().await.expect(200);
         assert_eq!(reply.header("content-type"), Some(MEDIA_TYPE));
         Self::parse(std::str::from_utf8(&reply.body).expect("a page is text"))
     }
 
-    /// The page with the host's numbers.
+    /// The page with the metrics of the host.
     pub async fn of_host(server: &Server) -> Self {
         match server.kind() {
             Kind::Embedded => Self::of(&server.http()).await,
@@ -51,7 +51,7 @@ impl Metrics {
     /// Parses a page.
     ///
     /// # Panics
-    /// If it breaks the format.
+    /// If the page violates the format.
     pub fn parse(text: &str) -> Self {
         let body = text
             .strip_suffix("# EOF\n")
@@ -161,7 +161,7 @@ impl Metrics {
         })
     }
 
-    /// Their values together.
+    /// The sum of the matching samples.
     #[allow(clippy::cast_sign_loss, reason = "no sample is below 0")]
     pub fn sum(&self, name: &str, labels: &[(&str, &str)]) -> u64 {
         self.find(name, labels)
@@ -210,7 +210,7 @@ fn sample(line: &str, family: &str, kind: &str) -> Sample {
     }
 }
 
-/// `name="value",...}`, and what follows.
+/// Parses `name="value",...}`. Returns the labels and the remaining text.
 fn labels(text: &str) -> Option<(BTreeMap<String, String>, &str)> {
     let mut labels = BTreeMap::new();
     let mut rest = text;

@@ -1,9 +1,8 @@
-//! Network namespaces: each party of a cluster gets a network of its own on a common bridge. A test can drop the
-//! packets between two parties silently, also in one direction only.
+//! Network namespaces: each party of a cluster gets its own network on a common bridge. A test can silently drop the
+//! packets between two parties, also in one direction only.
 //!
-//! A namespace is held by a shell in it, and by the party's process; it goes with them, and with it all that is in it:
-//! nothing is left behind, also when the test run is killed. A link is cut in the sender's table of neighbours, which
-//! then has an address without a host.
+//! A shell and the party's process keep each namespace alive. The kernel removes it with them, so nothing is left even
+//! if the test run is killed. To cut a link, the sender's neighbour table gets an address that no host has.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
@@ -12,10 +11,10 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::process::{spawn, tied};
 
-/// A network of one cluster: 198.18.`net`.0/24, of the range that is set aside for tests of networks (RFC 2544).
+/// The network of one cluster: 198.18.`net`.0/24, in the range reserved for network tests (RFC 2544).
 pub(crate) struct Namespaces {
     net: u8,
-    /// Holds the bridge.
+    /// The namespace with the bridge.
     hub: Namespace,
 }
 
@@ -23,10 +22,10 @@ pub(crate) struct Namespaces {
 const OUTSIDE: u8 = 254;
 
 impl Namespaces {
-    /// Makes a network.
+    /// Creates a network.
     ///
     /// # Errors
-    /// Why this machine does not allow it.
+    /// The reason why this machine does not allow it.
     pub(crate) fn open() -> Result<Self, String> {
         let hub = Namespace::open()?;
         hub.run("ip link add hub type bridge && ip link set hub up")?;
@@ -58,10 +57,10 @@ impl Namespaces {
         Err("all networks 198.18.x.0/24 are taken".to_owned())
     }
 
-    /// A namespace for a party with this number (1 to 253), connected to all others.
+    /// Creates a namespace for the party with this number (1 to 253), connected to all others.
     ///
     /// # Panics
-    /// If it cannot be made, although the network could.
+    /// If the creation fails.
     pub(crate) fn join(&self, number: u8) -> Namespace {
         self.try_join(number)
             .unwrap_or_else(|error| panic!("a network namespace: {error}"))
@@ -80,7 +79,7 @@ impl Namespaces {
             "ip link set lo up && ip link set eth0 address {mac} && ip address add {address}/24 dev eth0 && \
              ip link set eth0 up"
         ))?;
-        // connections come back soon after a cut; older kernels do not know these
+        // lets connections recover quickly after a cut; older kernels lack these settings
         for setting in ["tcp_syn_linear_timeouts 20", "tcp_rto_max_ms 1000"] {
             let (name, value) = setting.split_once(' ').expect("a name and a value");
             let _ = space.run(&format!("echo {value} > /proc/sys/net/ipv4/{name}"));
@@ -137,22 +136,22 @@ impl Namespace {
             commands,
             answers,
         }));
-        // once the shell answers, the namespace is there
+        // the namespace exists once the shell responds
         space
             .run("ip -V")
             .map_err(|error| format!("no network namespace with iproute2 in it: {error}"))?;
         Ok(space)
     }
 
-    /// The process whose namespace it is.
+    /// The id of the process that keeps the namespace alive.
     pub(crate) fn pid(&self) -> u32 {
         self.shell().child.id()
     }
 
-    /// Runs a command in it.
+    /// Runs a command in the namespace.
     ///
     /// # Errors
-    /// Its output, if it failed.
+    /// The output of the command, if it failed.
     fn run(&self, command: &str) -> Result<(), String> {
         let mut shell = self.shell();
         let lost = |error: std::io::Error| format!("{command}: the shell is gone: {error}");
@@ -181,7 +180,7 @@ impl Namespace {
 impl Drop for Namespace {
     fn drop(&mut self) {
         let mut shell = self.shell();
-        // an error means that it is gone already
+        // an error means that the process has exited already
         let _ = shell.child.kill();
         let _ = shell.child.wait();
     }
@@ -210,12 +209,12 @@ mod tests {
 
     use super::*;
 
-    /// From the test's own side every party is reached; nothing is left when the network is dropped.
+    /// The test can reach every party, and dropping the network removes everything.
     #[test]
-    fn a_network_comes_and_goes() {
+    fn network_is_created_and_removed() {
         let network = match Namespaces::open() {
             Ok(network) => network,
-            // then the tests cut links by proxies, see `links`
+            // on such a machine the tests cut links with proxies, see `links`
             Err(why) => return println!("not here: {why}"),
         };
         let first = network.join(1);
@@ -242,7 +241,8 @@ mod tests {
         }));
     }
 
-    /// A closed port refuses at once while the link works, and nothing is heard while either direction is cut.
+    /// A closed port refuses connections at once while the link works. While either direction is cut, there is no
+    /// response.
     #[test]
     fn links_are_cut_and_healed() {
         let Ok(network) = Namespaces::open() else {

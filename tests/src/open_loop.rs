@@ -1,5 +1,5 @@
-//! Load at a fixed rate, independent of responses. A client that waits for its
-//! answers slows down with the server, and would never see it overloaded.
+//! Open-loop load: a fixed rate, independent of responses. A closed-loop client slows down with the server, and never
+//! overloads it.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -31,17 +31,17 @@ pub struct OfferedLoad {
 pub struct LoadResult {
     /// Requests that were due.
     pub offered: usize,
-    /// How long each took that was answered 2xx, in microseconds and in order.
+    /// The latencies of 2xx responses in microseconds, sorted.
     pub admitted_us: Vec<u64>,
     /// Responses with status 429, and how many of them had no `Retry-After`.
     pub refused: usize,
     /// See [`Self::refused`].
     pub refused_without_word: usize,
-    /// Any other answer, or none; with the first of them.
+    /// Requests with any other response, or without one.
     pub failed: usize,
-    /// See [`Self::failed`].
+    /// The description of the first failed request.
     pub complaint: Option<String>,
-    /// How late the client itself was to send, in microseconds and in order: it shares the machine.
+    /// How late the client sent each request, in microseconds, sorted. The client shares the machine with the server.
     pub behind_us: Vec<u64>,
 }
 
@@ -82,10 +82,10 @@ impl OfferedLoad {
         f64::from(done) / begun.elapsed().as_secs_f64()
     }
 
-    /// Sends `per_s` in a second for `time`, and waits for all answers.
+    /// Sends `per_s` requests per second for `time`, and waits for all responses.
     ///
     /// # Panics
-    /// If a request's task does.
+    /// If the task of a request panics.
     pub async fn drive(&self, per_s: f64, time: Duration) -> LoadResult {
         let begun = Instant::now();
         let mut tally = LoadResult::default();
@@ -176,7 +176,7 @@ pub fn percentile(sorted_us: &[u64], part: f64) -> u64 {
         .unwrap_or(0)
 }
 
-/// A connection that is kept.
+/// A persistent connection.
 struct Line {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_head_is_read_once_it_is_whole() {
+    fn head_is_parsed_once_complete() {
         let response =
             b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 3\r\n\r\nabc";
         assert_eq!(head(response), Some((429, true, response.len())));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_of_what_is_there() {
+    fn percentiles_use_the_recorded_values() {
         let times: Vec<u64> = (1..=100).collect();
         assert_eq!(
             [0.0, 0.5, 0.99, 1.0].map(|part| percentile(&times, part)),

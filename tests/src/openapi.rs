@@ -26,7 +26,7 @@ impl Schema {
     /// The schema at `pointer` in `document`.
     ///
     /// # Panics
-    /// If it is none.
+    /// If there is no valid schema at `pointer`.
     pub fn at(document: &Value, pointer: &str) -> Self {
         let mut compiler = Compiler::new();
         compiler.set_default_draft(Draft::V2020_12);
@@ -49,10 +49,10 @@ impl Schema {
 }
 
 impl Document {
-    /// Reads the document at `path`.
+    /// Fetches the document at `path`.
     ///
     /// # Panics
-    /// If there is none, or when it is not valid under the official schema of OpenAPI 3.1.
+    /// If it is missing, or invalid under the official schema of OpenAPI 3.1.
     pub async fn read(http: &Http, path: &str) -> Self {
         let value = http.get(path).send().await.expect(200).json();
         let official = root().join("gateway/tests/openapi/schema-3.1.json");

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// See the module. Dropping it closes it.
+/// A running page server. Dropping it stops it.
 pub struct PageServer {
     port: u16,
     shared: Arc<Shared>,
@@ -129,7 +129,7 @@ impl Shared {
     }
 }
 
-/// A request as it came.
+/// A request as it was received.
 struct Request {
     /// Without the empty line at its end.
     head: String,

@@ -1,4 +1,4 @@
-//! Processes under test: started so that none outlives the test run, their output kept in a file.
+//! Processes under test. None outlives the test run, and their output goes to a file.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -48,8 +48,9 @@ impl Invocation {
             }
             None => tied("sh"),
         };
-        // with SIGXFSZ ignored, writing past a limit on files (see `Process::limit_files`) fails instead of killing
-        // TEST_ULIMIT can be a command that limits the process from its start
+        // With SIGXFSZ ignored, a write past the file size limit (see `Process::limit_files`) fails without killing the
+        // process.
+        // TEST_ULIMIT can be a command that limits the process from its start.
         command
             .args(["-c", "trap '' XFSZ; ${TEST_ULIMIT:-:}; exec \"$0\" \"$@\""])
             .arg(program)
@@ -75,7 +76,7 @@ impl Process {
         Self::spawn_with(&[], name, args, log)
     }
 
-    /// The same with something in its environment.
+    /// Starts the process with additional environment variables.
     ///
     /// # Panics
     /// If it cannot be started.
@@ -128,14 +129,14 @@ impl Process {
         self.child.id()
     }
 
-    /// How it ended, if it did.
+    /// The exit status, if the process has exited.
     pub fn status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("a child can be waited for")
     }
 
-    /// SIGKILL, and waits until it is gone: locks and ports are free afterwards.
+    /// Sends SIGKILL, and waits until the process has exited. Its locks and ports are free afterwards.
     pub fn kill(&mut self) {
-        // an error means that it is gone already
+        // an error means that the process has exited already
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -162,8 +163,8 @@ impl Process {
         );
     }
 
-    /// From now on no file of this process can grow past `bytes`: every write beyond fails. False where `prlimit`
-    /// (util-linux) is not there to do it.
+    /// Limits the files of this process to `bytes`, so that writes beyond fail. Returns false if `prlimit` (util-linux)
+    /// is not installed.
     pub fn limit_files(&self, bytes: u64) -> bool {
         let pid = self.pid().to_string();
         let limit = format!("--fsize={bytes}");
@@ -173,7 +174,7 @@ impl Process {
             .is_ok_and(|status| status.success())
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until the process exits.
     ///
     /// # Panics
     /// If it still runs after `patience`.
@@ -206,7 +207,7 @@ impl Drop for Process {
     }
 }
 
-/// A client command's run.
+/// The result of a client command.
 #[derive(Debug)]
 pub struct Cli {
     /// The command line, for messages.
@@ -220,10 +221,10 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// Runs `oprc` with `args` in `dir` to its end.
+    /// Runs `oprc` with `args` in `dir`, and waits until it exits.
     ///
     /// # Panics
-    /// If it cannot be started or dies by a signal.
+    /// If it cannot be started, or is killed by a signal.
     pub async fn run(
         args: &[&str],
         dir: &Path,
@@ -262,7 +263,7 @@ impl Cli {
     /// The output of a command that must succeed.
     ///
     /// # Panics
-    /// If it did not.
+    /// If the command failed.
     pub fn ok(self) -> String {
         assert_eq!(self.code, 0, "{self:#?}");
         self.out
@@ -271,7 +272,7 @@ impl Cli {
     /// The output of a command that must succeed, as JSON.
     ///
     /// # Panics
-    /// If it did not, or printed something else.
+    /// If the command failed, or did not print JSON.
     pub fn json(self) -> serde_json::Value {
         let line = self.line.clone();
         let out = self.ok();
@@ -289,8 +290,8 @@ impl Cli {
     }
 }
 
-/// A command without settings from this process's environment, tied to this process's life where `setpriv` (util-linux)
-/// is there to do it.
+/// A command that inherits no settings from this process's environment. If `setpriv` (util-linux) is installed, it dies
+/// with this process.
 pub(crate) fn tied(program: impl AsRef<OsStr>) -> Command {
     static SETPRIV: LazyLock<bool> = LazyLock::new(|| {
         Command::new("setpriv")
@@ -313,15 +314,15 @@ pub(crate) fn tied(program: impl AsRef<OsStr>) -> Command {
     }
     // Tests share a machine, so latency says nothing about one server. Tests of overload override this with a flag.
     command.env("OPRC_MIN_CONCURRENCY", "100000");
-    // a proxy must never stand between the client commands and a server on this machine
+    // client commands must not use a proxy for a server on this machine
     for name in ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"] {
         command.env_remove(name);
     }
     command
 }
 
-/// Starts a process from the one thread that lives as long as this test run: the death signal follows the thread that
-/// made the child, and a test's own thread ends with the test.
+/// Starts a process from a thread that lives as long as the test run. The parent death signal is sent when the spawning
+/// thread ends, and a test's own thread ends with the test.
 pub(crate) fn spawn(command: Command) -> io::Result<Child> {
     type Job = (Command, mpsc::Sender<io::Result<Child>>);
     static NANNY: LazyLock<Mutex<mpsc::Sender<Job>>> = LazyLock::new(|| {

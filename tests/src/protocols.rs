@@ -22,12 +22,12 @@ pub enum Protocol {
     Grpc,
     /// `oprc invoke` and `oprc get`.
     Command,
-    /// A query of Zenoh.
+    /// A Zenoh query.
     Mesh,
 }
 
 impl Protocol {
-    /// All of them.
+    /// All protocols.
     pub const ALL: [Self; 4] = [Self::Rest, Self::Grpc, Self::Command, Self::Mesh];
 }
 
@@ -405,7 +405,7 @@ fn common(problem: &Value) -> Value {
         .into()
 }
 
-/// The same of a problem as gRPC has it.
+/// Converts a problem in its gRPC form.
 fn of_message(problem: &pb::Problem) -> Value {
     let outcome = match problem.outcome() {
         pb::Outcome::NotRun => json!("not-run"),

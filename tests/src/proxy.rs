@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// See the module. Dropping it cuts everything.
+/// A running proxy. Dropping it closes all its connections.
 pub struct Proxy {
     /// The port that it listens on.
     pub port: u16,
@@ -19,7 +19,7 @@ pub struct Proxy {
 struct State {
     /// Connections of earlier generations are closed.
     generation: u64,
-    /// Bytes of a direction are held back, also those of new connections; connections stay open.
+    /// For each direction, whether bytes are delayed, also on new connections. Connections stay open.
     stalled: [bool; 2],
     /// New connections are refused.
     closed: bool,
@@ -57,12 +57,12 @@ impl Proxy {
         Self { port, state, task }
     }
 
-    /// Closes every connection; new ones are taken.
+    /// Closes every connection. New ones are accepted.
     pub fn cut(&self) {
         self.state.send_modify(|state| state.generation += 1);
     }
 
-    /// Closes every connection, and new ones at once, until [`Proxy::heal`].
+    /// Closes every connection, and closes new ones at once, until [`Proxy::heal`].
     pub fn close(&self) {
         self.state.send_modify(|state| {
             *state = State {
@@ -84,7 +84,7 @@ impl Proxy {
             .send_modify(|state| state.stalled[flow as usize] = held);
     }
 
-    /// Lets everything through again.
+    /// Ends all faults.
     pub fn heal(&self) {
         self.state.send_modify(|state| {
             *state = State {
@@ -136,5 +136,5 @@ async fn pump(
     }
 }
 
-/// How long a peer takes to notice that a silent link is gone, with room to spare.
+/// How long a peer takes to detect a silent link, plus a margin.
 pub const LINK_LEASE: Duration = Duration::from_secs(4);

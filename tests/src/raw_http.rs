@@ -1,4 +1,4 @@
-//! Bytes on the wire, for requests that no client would send.
+//! Sends raw bytes, for requests that no HTTP client would send.
 
 use std::time::Duration;
 

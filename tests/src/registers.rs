@@ -1,5 +1,5 @@
-//! Clients that read, add and compare-and-set, in every way that the product offers, and note all of it in a
-//! [`History`], which is then checked for linearizability.
+//! Clients that read, add and compare-and-set by every access path. They record their operations in a [`History`],
+//! which is then checked for linearizability.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,13 +19,13 @@ const START: State = State {
     version: 1,
 };
 
-/// How long everything may fail while something is repaired.
+/// How long operations may keep failing while the cluster recovers.
 const PATIENCE: Duration = Duration::from_mins(2);
 
-/// Operations' own deadline.
+/// The deadline of each operation.
 const TIMEOUT_MS: u64 = 2_000;
 
-/// The client that reads once more at the end.
+/// The number of the client that makes the final reads.
 const LAST: u32 = u32::MAX;
 
 /// How an object is read.
@@ -33,9 +33,9 @@ const LAST: u32 = u32::MAX;
 pub enum AccessPath {
     /// Through a read-only method.
     Method,
-    /// As a whole.
+    /// As a whole object.
     Object,
-    /// Its one field.
+    /// As a single field.
     Field,
 }
 
@@ -44,9 +44,9 @@ pub enum AccessPath {
 pub enum Consistency {
     /// The default: the leader's lease.
     Lease,
-    /// A round of the quorum.
+    /// Confirmed by a round trip to a quorum.
     Linearizable,
-    /// Any replica as it is.
+    /// From any replica, without a check.
     Stale,
 }
 
@@ -61,7 +61,7 @@ impl Consistency {
     }
 }
 
-/// See the module. A clone is the same set of objects with the same history.
+/// A set of register objects with their history. Clones share both.
 #[derive(Clone)]
 pub struct Registers {
     class: Class,
@@ -174,7 +174,7 @@ impl Registers {
     /// Reads every object once more, and checks the whole history.
     ///
     /// # Panics
-    /// If an object cannot be read, or what was seen has no explanation.
+    /// If an object cannot be read, or the history is not linearizable.
     pub async fn check(&self) {
         for id in self.ids() {
             within(PATIENCE, "every object can be read", || {
@@ -247,7 +247,7 @@ impl Registers {
             }
             // the object was created before the history began and is never deleted, so it must exist
             Ok(reply) if reply.status == 404 => Some(done(pending, None, 0)),
-            // a read that failed says nothing
+            // a failed read adds no information
             answer => {
                 let _ = failure(answer);
                 pending.end(Outcome::Failed);
@@ -305,7 +305,7 @@ impl Registers {
         }
     }
 
-    /// The version in a tag of an object; its incarnation must be the one that it was created with.
+    /// The version in an object's `ETag`. Checks that the incarnation is still the original one.
     fn version(&self, id: &str, etag: &str) -> u64 {
         let (incarnation, version) = tag(etag);
         assert_eq!(

@@ -32,7 +32,7 @@ impl Reply {
     /// Checks the status.
     ///
     /// # Panics
-    /// If it is another.
+    /// If the status is another one.
     #[track_caller]
     #[allow(
         clippy::return_self_not_must_use,
@@ -43,10 +43,10 @@ impl Reply {
         self
     }
 
-    /// Checks that it succeeded, in whatever way.
+    /// Checks that the status is a success.
     ///
     /// # Panics
-    /// If it did not.
+    /// If it is not.
     #[track_caller]
     #[allow(
         clippy::return_self_not_must_use,
@@ -60,7 +60,7 @@ impl Reply {
     /// The body as JSON.
     ///
     /// # Panics
-    /// If it is none, or is not labelled so.
+    /// If the body is not JSON, or has another media type.
     #[track_caller]
     pub fn json(&self) -> Value {
         let kind = self.header("content-type").unwrap_or_default();
@@ -71,10 +71,10 @@ impl Reply {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error} in {self:?}"))
     }
 
-    /// The body as JSON, whatever its label: a handler's result is bytes that leave as they are.
+    /// The body as JSON, with any media type. A generic handler returns raw bytes.
     ///
     /// # Panics
-    /// If it is none.
+    /// If the body is not JSON.
     #[track_caller]
     pub fn bytes_as_json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error} in {self:?}"))
@@ -89,10 +89,10 @@ impl Reply {
         self.problem_with(code, code.http_status())
     }
 
-    /// The same for the few problems whose status is not their code's: 405 and 415.
+    /// Checks a problem whose status differs from that of its code: 405 or 415.
     ///
     /// # Panics
-    /// If it is not.
+    /// If the response is not this problem.
     #[track_caller]
     pub fn problem_with(&self, code: Code, status: u16) -> Value {
         assert_eq!(
@@ -128,15 +128,15 @@ impl Reply {
         document
     }
 
-    /// A header, if it is there and is text.
+    /// The value of a header, if it is present and is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// The `ETag`, which must be there, of the form `"<incarnation>.<version>"`.
+    /// The `ETag`, in the form `"<incarnation>.<version>"`.
     ///
     /// # Panics
-    /// If it is not.
+    /// If it is missing or has another form.
     #[track_caller]
     pub fn etag(&self) -> String {
         let etag = self
@@ -150,7 +150,7 @@ impl Reply {
     /// The object's version after a call, from `Oprc-Version`.
     ///
     /// # Panics
-    /// If it is not there.
+    /// If the header is missing.
     #[track_caller]
     pub fn version(&self) -> u64 {
         let version = self

@@ -1,4 +1,4 @@
-//! Running a test: one runtime for all of them, conditions instead of times, logs when one fails.
+//! Runs tests: a shared runtime, waits for conditions, and logs after a failure.
 
 use std::future::Future;
 use std::panic;
@@ -9,8 +9,8 @@ use tokio::runtime::Runtime;
 
 use crate::{Kind, Server};
 
-/// How long a condition may take to come true before the test gives up. Generous: it is only ever waited out by a test
-/// that fails, and the machine may be busy.
+/// How long a test waits for a condition. It is generous, because the machine may be busy, and only failing tests wait
+/// this long.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
@@ -20,8 +20,8 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("a runtime can be made")
 });
 
-/// Panics of tasks that tests spawned. They happen on the runtime's threads, whose output the test harness takes for
-/// that of the test which made the runtime, and joining a task passes its panic on without a word.
+/// Panics of tasks that tests spawned. The test harness attributes the output of the runtime's threads to the test that
+/// created the runtime, and joining a task propagates its panic without the message.
 static TASK_PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn task_panics() -> MutexGuard<'static, Vec<String>> {
@@ -47,7 +47,7 @@ pub fn run<T>(test: impl Future<Output = T>) -> T {
     RUNTIME.block_on(test)
 }
 
-/// Shows, when its test fails, the panics of tasks since it began.
+/// Prints the task panics since the start of its test, if the test fails.
 struct ShowTaskPanics(usize);
 
 impl Drop for ShowTaskPanics {
@@ -60,7 +60,7 @@ impl Drop for ShowTaskPanics {
     }
 }
 
-/// Runs a test against the server of `kind` that all such tests share; shows its logs when the test fails.
+/// Runs a test against the shared server of `kind`. Prints the server's logs if the test fails.
 pub fn run_on<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Server) -> F) {
     run(async {
         let server = Server::shared(kind).await;
@@ -99,7 +99,7 @@ pub async fn within<T, F: Future<Output = Option<T>>>(
     }
 }
 
-/// Shows something when its test fails.
+/// Calls its function if the test fails.
 pub(crate) struct ShowOnPanic<F: Fn()>(pub(crate) F);
 
 impl<F: Fn()> Drop for ShowOnPanic<F> {

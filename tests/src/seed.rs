@@ -1,4 +1,4 @@
-//! Randomness that can be repeated: the seed is printed, and `OPRC_TEST_SEED` sets it.
+//! Reproducible randomness: the seed is printed, and `OPRC_TEST_SEED` sets it.
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;

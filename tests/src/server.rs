@@ -1,4 +1,4 @@
-//! The product, running: in one process or in two.
+//! A running server under test, in one process or in two.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -14,7 +14,7 @@ use crate::test_dirs::Place;
 use crate::zenoh_client::{SecretFile, ZenohClient};
 use crate::{Cli, Http, Ingress, Process, Proxy, eventually, free_port};
 
-/// How the product runs.
+/// How the server is divided into processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// `oprc up`: everything in one process.
@@ -23,8 +23,8 @@ pub enum Kind {
     Apart,
 }
 
-/// A server on a port and a data directory of its own, which survive its processes. A clone is the same server; the
-/// last one dropped kills its processes and removes its directory.
+/// A server with its own port and data directory, which outlive its processes. Clones share it. Dropping the last one
+/// kills its processes and removes its directory.
 #[derive(Clone)]
 pub struct Server(Arc<Inner>);
 
@@ -42,7 +42,7 @@ struct Inner {
     processes: Mutex<Processes>,
 }
 
-/// Embedded, the one process is `host`.
+/// The processes of a server. An embedded server has only `host`.
 #[derive(Default)]
 struct Processes {
     host: Option<Process>,
@@ -122,7 +122,7 @@ impl Server {
         &self.0.secret
     }
 
-    /// The processes that run, by their ids.
+    /// The ids of the running processes.
     pub fn pids(&self) -> Vec<u32> {
         let processes = self.processes();
         let Processes { host, gateway } = &*processes;
@@ -133,7 +133,7 @@ impl Server {
             .collect()
     }
 
-    /// A server of the test's own, running and ready.
+    /// Starts a server for one test, and waits until it is ready.
     pub async fn start(kind: Kind) -> Self {
         let server = Self::prepare(kind);
         server.launch().await;
@@ -163,7 +163,7 @@ impl Server {
         self.start_host_with(&[]);
     }
 
-    /// The same with something in its environment.
+    /// Like [`Self::start_host`], with additional environment variables.
     pub fn start_host_with(&self, env: &[(&str, &str)]) {
         let mut processes = self.processes();
         if processes.host.is_none() {
@@ -234,7 +234,7 @@ impl Server {
         }
     }
 
-    /// Puts a proxy between host and gateway; for a gateway that is started afterwards.
+    /// Puts a proxy between the host and a gateway that is started afterwards.
     pub async fn join_through_proxy(&self) -> Proxy {
         let proxy = Proxy::to(self.0.mesh_port).await;
         self.0.join_port.store(proxy.port, Ordering::Relaxed);
@@ -369,7 +369,7 @@ impl Server {
         Http::to(self.0.port)
     }
 
-    /// A client of the host's own health port, which only a host apart has.
+    /// A client of the host's health port, which exists only with [`Kind::Apart`].
     pub fn health(&self) -> Http {
         Http::to(self.0.health_port)
     }
@@ -379,7 +379,7 @@ impl Server {
         self.cli_with(args, &[], None).await
     }
 
-    /// The same with more environment, or an input.
+    /// Like [`Self::cli`], with environment variables and standard input.
     pub async fn cli_with(&self, args: &[&str], env: &[(&str, &str)], stdin: Option<&Path>) -> Cli {
         let url = self.url();
         let mut all = vec![("OPRC_SERVER", url.as_str())];
@@ -392,12 +392,12 @@ impl Server {
         format!("http://127.0.0.1:{}", self.0.port)
     }
 
-    /// Where gateways join.
+    /// The mesh endpoint that gateways join.
     pub fn mesh_endpoint(&self) -> String {
         format!("tcp/127.0.0.1:{}", self.0.mesh_port)
     }
 
-    /// How it runs.
+    /// The kind of this server.
     pub fn kind(&self) -> Kind {
         self.0.kind
     }
@@ -433,7 +433,7 @@ impl Server {
         .await
     }
 
-    /// Prints the ends of the logs when the test panics while the guard lives.
+    /// Returns a guard that prints the tails of the logs if the test panics.
     pub fn show_logs_on_panic(&self) -> impl Drop + use<> {
         ShowLogs(
             self.clone(),
@@ -490,5 +490,5 @@ impl Drop for ShowLogs {
     }
 }
 
-/// How long a stopping process may take; it drains in less than its longest call.
+/// How long a process may take to stop. Its drain is shorter than its longest call.
 pub const STOP_PATIENCE: Duration = Duration::from_secs(30);

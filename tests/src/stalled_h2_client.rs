@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Wide enough for anything here.
+/// A window that is large enough for all responses in the tests.
 const OPEN: u32 = 64 * 1024 * 1024;
 
 /// How much of the responses a client reads.
@@ -24,7 +24,7 @@ enum Takes {
     Nothing,
 }
 
-/// See the module.
+/// An HTTP/2 client whose flow control window the test controls.
 pub struct StalledH2Client {
     send: SendRequest<Bytes>,
     takes: watch::Sender<Takes>,
@@ -69,7 +69,7 @@ impl StalledH2Client {
     /// Sends a request, and returns the future of its response.
     ///
     /// # Errors
-    /// The connection is over.
+    /// If the connection is closed.
     pub async fn ask(&mut self, request: Request<Bytes>) -> Result<ResponseFuture, h2::Error> {
         let (parts, body) = request.into_parts();
         let mut send = self.send.clone().ready().await?;
@@ -81,7 +81,7 @@ impl StalledH2Client {
     /// Sends a request, and waits for the head of its response.
     ///
     /// # Errors
-    /// The connection is over, or the stream.
+    /// If the connection is closed, or the stream is reset.
     pub async fn head_of(
         &mut self,
         request: Request<Bytes>,
@@ -106,7 +106,7 @@ impl Drop for StalledH2Client {
     }
 }
 
-/// How many bytes of the body come, to its end or until it breaks off.
+/// Reads the body until it ends or is aborted. Returns the number of bytes.
 pub async fn taken_bytes(answer: Response<RecvStream>) -> usize {
     let mut body = answer.into_body();
     let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Line charts as SVG, without anything but text.
+//! Writes line charts as SVG, without a graphics library.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 pub struct Chart<'a> {
     /// The title.
     pub title: &'a str,
-    /// The name of the axis that goes up.
+    /// The label of the vertical axis.
     pub unit: &'a str,
     /// Name, colour and points of each line.
     pub lines: Vec<Line<'a>>,
@@ -28,7 +28,7 @@ const MARGIN: f64 = 56.0;
 /// Values that fit below a chart.
 const TICKS_MAX: u32 = 8;
 
-/// The charts beside each other, over an axis of this name.
+/// Draws the charts side by side. `axis` is the label of their horizontal axis.
 pub fn svg(axis: &str, charts: &[Chart<'_>]) -> String {
     svg_in_rows(axis, charts, charts.len())
 }
@@ -117,7 +117,7 @@ fn ticks(points: &[(f64, f64)], most: f64) -> Vec<f64> {
         .collect()
 }
 
-/// The next of 1, 2, 5, 10, 20, 50, ...
+/// Rounds up to 1, 2, 5, 10, 20, 50, ...
 fn round_up(value: f64) -> f64 {
     let power = 10_f64.powf(value.log10().floor());
     [1.0, 2.0, 5.0, 10.0]

@@ -1,7 +1,6 @@
-//! Where servers under test live: ports and directories that no other test run touches, also while nothing listens on
-//! them or runs in them because the test has just killed it.
+//! Ports and directories of servers under test. No other test run uses them, even while the test has killed the server.
 //!
-//! A run reserves them with file locks. The system releases these however the run ends, and other runs see them
+//! A run reserves them with file locks. The system releases the locks however the run ends, and other runs see them
 //! from any process namespace.
 
 use std::fs::{self, File};
@@ -13,8 +12,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-/// Ports below the range from which the kernel gives ports to clients, so that one is still free when a server restarts
-/// on it.
+/// These ports are below the kernel's ephemeral range, so a port is still free when its server restarts.
 const PORT_FIRST: u16 = 12_000;
 /// The number of ports in a block; a run has a block of its own.
 const BLOCK_PORTS: u16 = 2_000;
@@ -38,7 +36,7 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// A block that no other run holds, with the lock that keeps it so.
+/// Reserves a block of ports. Returns it with its lock.
 fn own_block() -> (u16, File) {
     let locks = std::env::temp_dir().join("oprc-test-ports");
     fs::create_dir_all(&locks).expect("the temporary directory is writable");
@@ -50,7 +48,7 @@ fn own_block() -> (u16, File) {
             .truncate(false)
             .write(true)
             .open(&path);
-        // a lock file of another user's is as good as held
+        // a lock file of another user counts as locked
         if let Ok(file) = file
             && file.try_lock().is_ok()
         {
@@ -60,18 +58,18 @@ fn own_block() -> (u16, File) {
     panic!("{BLOCKS} test runs hold all ports; see {}", locks.display());
 }
 
-/// A directory of a server's own. Dropping it removes it.
+/// The directory of one server. Dropping it removes it.
 pub(crate) struct Place {
     dir: TempDir,
     _lock: File,
 }
 
 impl Place {
-    /// Makes one, and once removes those of runs that are over: the shared servers' directories outlive their run, since
-    /// nothing runs at its end.
+    /// Creates a directory. The first call also removes those of finished runs, which cannot delete the directories of
+    /// their shared servers.
     ///
     /// # Panics
-    /// If none can be made.
+    /// If the directory cannot be created.
     pub(crate) fn new() -> Self {
         static SWEPT: Once = Once::new();
         let all = all();
@@ -102,7 +100,7 @@ fn all() -> PathBuf {
     all
 }
 
-/// Between the making of a directory and its locking it must be let alone, too.
+/// Newer directories are never removed, because their owners may not have locked them yet.
 const YOUNG: Duration = Duration::from_mins(10);
 
 fn sweep(all: &Path) {

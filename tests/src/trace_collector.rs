@@ -1,4 +1,4 @@
-//! An OpenTelemetry collector in the test's own process: takes spans by OTLP over gRPC, and keeps them.
+//! An OpenTelemetry collector in the test process. It receives spans by OTLP over gRPC, and stores them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 use crate::eventually;
 
-/// A span as the collector got it. Ids are hexadecimal; the parent's is empty for one that has none.
+/// A received span. Ids are hexadecimal. A root span has an empty parent id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are OpenTelemetry's")]
 pub struct Span {
@@ -36,9 +36,9 @@ pub struct Span {
     pub state: String,
     /// Values as text.
     pub attributes: BTreeMap<String, String>,
-    /// Each with its attributes.
+    /// The events of the span, each with its attributes.
     pub events: Vec<(String, BTreeMap<String, String>)>,
-    /// Traces that it points at.
+    /// The ids of linked traces.
     pub links: Vec<String>,
     /// The code that it failed with; `None` if it did not fail.
     pub failed: Option<String>,
@@ -46,7 +46,7 @@ pub struct Span {
 
 type Spans = Arc<Mutex<Vec<Span>>>;
 
-/// See the module. Dropped, it stops.
+/// A running collector. Dropping it stops it.
 pub struct Collector {
     port: u16,
     spans: Spans,
@@ -59,7 +59,7 @@ impl Drop for Collector {
     }
 }
 
-/// Without a place to keep them spans are taken and forgotten.
+/// Where received spans are stored. With `None`, they are accepted and discarded.
 struct Keep(Option<Spans>);
 
 #[tonic::async_trait]
@@ -122,7 +122,7 @@ impl Collector {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// All spans of a trace that have come.
+    /// The received spans of one trace.
     pub fn of(&self, trace: &str) -> Vec<Span> {
         self.all()
             .into_iter()
@@ -130,7 +130,7 @@ impl Collector {
             .collect()
     }
 
-    /// All spans that have come.
+    /// All received spans.
     pub fn all(&self) -> Vec<Span> {
         self.spans
             .lock()

@@ -9,16 +9,16 @@ use serde_json::{Map, Number, Value, json};
 
 use crate::openapi::Schema;
 
-/// Makes values of one schema in a document.
+/// Generates values for one schema of a document.
 pub struct Values<'a> {
     document: &'a Value,
     schema: &'a Value,
     check: Schema,
 }
 
-/// Tries until a value is found.
+/// The maximum number of attempts to find a value.
 const TRIES: usize = 200;
-/// Characters that are more than one byte, or mean something in JSON.
+/// Characters that have several bytes, or a special meaning in JSON.
 const CHARACTERS: &[char] = &[
     'a',
     'Z',
@@ -39,10 +39,10 @@ const CHARACTERS: &[char] = &[
 ];
 
 impl<'a> Values<'a> {
-    /// Of the schema at `pointer`.
+    /// A generator for the schema at `pointer`.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no such schema.
     pub fn of(document: &'a Value, pointer: &str) -> Self {
         let schema = document
             .pointer(pointer)
@@ -65,7 +65,7 @@ impl<'a> Values<'a> {
         found.unwrap_or_else(|| panic!("no value of {}", self.schema))
     }
 
-    /// A value that it does not allow, most often one that resembles those that it does.
+    /// A value that the schema rejects. It usually resembles a valid one.
     ///
     /// # Panics
     /// If none is found.
@@ -129,7 +129,7 @@ impl<'a> Values<'a> {
     }
 }
 
-/// The least, the greatest, and anything between.
+/// The minimum, the maximum, or a value between them.
 fn integer(schema: &Value, rng: &mut StdRng) -> Value {
     let bound = |name: &str| {
         schema[name]
@@ -157,7 +157,7 @@ fn number(schema: &Value, rng: &mut StdRng) -> Value {
     Number::from_f64(number).map_or(Value::Null, Value::Number)
 }
 
-/// A string with a pattern is one of digits or of base64: others do not occur where values are made.
+/// A random string. The only patterns in these schemas are those of digits and of base64.
 fn text(schema: &Value, rng: &mut StdRng) -> String {
     if schema["contentEncoding"] == "base64" {
         let mut bytes = vec![0; rng.random_range(0..8)];
@@ -185,9 +185,9 @@ fn text(schema: &Value, rng: &mut StdRng) -> String {
         .collect()
 }
 
-/// Something like `value` that is most often no longer allowed.
+/// Mutates `value`, which usually makes it invalid.
 fn spoil(mut value: Value, rng: &mut StdRng) -> Value {
-    // go in, or change it here
+    // mutate a nested value, or this one
     let goes_in = rng.random_bool(0.7);
     match &mut value {
         Value::Array(items) if !items.is_empty() && goes_in => {

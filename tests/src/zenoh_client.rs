@@ -78,13 +78,13 @@ impl ZenohClient {
         client
     }
 
-    /// Sends a query with a JSON payload, or without one. `about` is the attachment, an object.
+    /// Sends a query with an optional JSON payload. `about` is the attachment, a JSON object.
     ///
     /// # Errors
-    /// The problem document that comes instead of an answer.
+    /// The problem document of an error reply.
     ///
     /// # Panics
-    /// If there is not exactly one answer, or it is not of its form.
+    /// If there is not exactly one reply, or it is malformed.
     pub async fn ask(
         &self,
         key: &str,
@@ -100,7 +100,7 @@ impl ZenohClient {
         self.ask_with(key, query, about).await
     }
 
-    /// The same with any payload.
+    /// Like [`Self::ask`], with any payload.
     ///
     /// # Errors
     /// As [`Self::ask`].

@@ -14,9 +14,9 @@ use super::search::check;
 pub struct Operation {
     /// The client.
     pub client: u32,
-    /// Before this it cannot have taken effect.
+    /// The earliest time at which it can have taken effect.
     pub invoked: u64,
-    /// After this it cannot have taken effect, unless its outcome is unknown.
+    /// The latest time at which it can have taken effect, unless its outcome is unknown.
     pub completed: u64,
     /// The request.
     pub action: Action,
@@ -71,12 +71,12 @@ impl History {
         }
     }
 
-    /// How many operations were completed so far, with whatever outcome.
+    /// The number of completed operations, with any outcome.
     pub fn len(&self) -> usize {
         self.objects().values().map(Vec::len).sum()
     }
 
-    /// Whether there was none.
+    /// Whether no operation has completed.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -20,9 +20,9 @@ pub enum Action {
     Add(i64),
     /// Sets the number if the object is at this version.
     CompareAndSet {
-        /// The version that it must have.
+        /// The expected version.
         version: u64,
-        /// The number that it gets.
+        /// The new value.
         value: i64,
     },
 }
@@ -43,7 +43,7 @@ pub enum Outcome {
     Done(Seen),
     /// A compare-and-set that found another version.
     Mismatch,
-    /// It certainly took no effect.
+    /// It certainly had no effect.
     Failed,
     /// It may have taken effect, and may still do so.
     Unknown,
@@ -52,11 +52,11 @@ pub enum Outcome {
 /// Whether an operation can take effect on a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It can, and leads there.
+    /// It can, and this is the next state.
     To(State),
-    /// Not on this one, but perhaps on a later one.
+    /// Not on this state, but perhaps on a later one.
     NotNow,
-    /// Neither on this one nor on any that can follow it: versions only grow.
+    /// Neither on this state nor on a later one, because versions only grow.
     Never,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn step(state: State, action: Action, outcome: Outcome) -> Step {
 }
 
 impl Seen {
-    /// All of a state.
+    /// An observation of both the value and the version of `state`.
     pub fn all(state: State) -> Self {
         Self {
             value: Some(state.value),

@@ -1,12 +1,12 @@
-//! The search for an order that explains a history: Wing and Gong's, with what Lowe added ("Testing for
-//! linearizability", 2017): a list of the operations not yet placed, and a memory of the positions already tried.
+//! Searches for a linearization of a history, with the algorithm of Wing and Gong and the additions of Lowe ("Testing
+//! for linearizability", 2017): a list of the operations not yet placed, and a cache of visited positions.
 //!
-//! A position is the set of operations placed so far and the state that they led to. At a position any operation may
-//! come next that was invoked before the first completion among those not placed. Four things keep the search short:
-//! - An operation that fits and changes nothing is placed at once; doing so never takes a possibility away.
-//! - One that can never fit any more, because versions only grow, ends the position at once.
-//! - Operations of unknown outcome are placed only when nothing else leads on.
-//! - Of those with the same action, the one invoked first stands for all: it could do whatever a later one could.
+//! A position is the set of placed operations and the resulting state. The next operation can be any that was invoked
+//! before the earliest completion among the unplaced ones. Four rules prune the search:
+//! - An operation that fits and changes nothing is placed at once. This never excludes a solution.
+//! - An operation that can never fit again, because versions only grow, makes the search backtrack at once.
+//! - Operations with an unknown outcome are placed only if no other choice makes progress.
+//! - Among those with the same action, only the earliest is tried. It can replace any later one.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -14,47 +14,47 @@ use std::fmt;
 use super::history::Operation;
 use super::model::{Action, Outcome, State, Step, step};
 
-/// Positions that are looked at before the search gives up: some hundred MiB of memory, and many times what the history
-/// of a long run needs, which is about one for each operation.
+/// The search gives up after this many positions, which take some hundred MiB. A typical history needs about one
+/// position for each operation.
 const POSITIONS_MAX: usize = 8_000_000;
 
-/// Why a history is not accepted. `Display` shows where the explanation ends.
+/// Why a history is not accepted. `Display` shows where the longest partial linearization ends.
 #[derive(Debug, Clone)]
 pub struct Violation {
-    /// False when the search gave up before it knew.
+    /// False if the search gave up without a result.
     pub is_certain: bool,
     /// The largest number of operations that were placed, and the number that must be.
     pub placed: (usize, usize),
-    /// The state there.
+    /// The state at the end of the longest partial linearization.
     pub state: State,
-    /// Those placed last, in order.
+    /// The last operations of that linearization, in order.
     pub before: Vec<Operation>,
     /// The operations that could come next.
     pub stuck: Vec<Operation>,
 }
 
-/// Looks for an order of `operations`, from state `initial` on, that explains what their clients saw. Gives the number
-/// of positions that it looked at.
+/// Searches for a linearization of `operations` that begins with the state `initial`. Returns the number of visited
+/// positions.
 ///
 /// # Errors
-/// [`Violation`] when there is none.
+/// [`Violation`] if none is found.
 pub fn check(initial: State, operations: &[Operation]) -> Result<usize, Violation> {
     Search::new(initial, operations).run()
 }
 
 struct Search {
-    /// Those that must be placed, by invocation; then those of unknown outcome.
+    /// The operations that must be placed, ordered by invocation, followed by those with an unknown outcome.
     operations: Vec<Operation>,
-    /// How many must be placed.
+    /// The number of operations that must be placed.
     required: usize,
     events: Events,
     guesses: Vec<Guess>,
     state: State,
-    /// Stands for the set of operations placed: the exclusive or of a random number for each.
+    /// A hash of the set of placed operations: the exclusive or of their random numbers.
     placed: u128,
     tried: HashSet<(u128, State)>,
     path: Vec<Placed>,
-    /// How many on the path were required.
+    /// The number of required operations on the current path.
     explained: usize,
     positions: usize,
     best: Option<Violation>,
@@ -63,22 +63,22 @@ struct Search {
 /// Operations of unknown outcome with the same action.
 struct Guess {
     action: Action,
-    /// Their places in `Search::operations`, by invocation; those before `used` are placed.
+    /// Indexes into `Search::operations`, ordered by invocation. Those before `used` are placed.
     members: Vec<usize>,
     used: usize,
 }
 
 struct Placed {
     operation: usize,
-    /// The state before it.
+    /// The state before the operation.
     before: State,
     from: From,
 }
 
-/// Where an operation was taken from, and so where to go on when it leads nowhere.
+/// How an operation was chosen, which determines the next choice after backtracking.
 #[derive(Clone, Copy)]
 enum From {
-    /// It changed nothing: nothing else need be tried in its place.
+    /// The operation changed nothing, so no alternative needs to be tried.
     Forced,
     /// The event of its invocation.
     Event(usize),
@@ -150,7 +150,7 @@ impl Search {
         }
     }
 
-    /// What to do at a position that is new.
+    /// The first choice at a new position.
     fn choose(&mut self) -> Choice {
         let mut at = self.events.first();
         while let Some(Event::Invoked(operation)) = self.events.get(at) {
@@ -188,7 +188,7 @@ impl Search {
         }
     }
 
-    /// The next choice among the operations of unknown outcome.
+    /// The next choice among the operations with an unknown outcome.
     fn choose_guess(&mut self, first: usize) -> Choice {
         let by = self.first_completion();
         for number in first..self.guesses.len() {
@@ -208,7 +208,7 @@ impl Search {
         Choice::Stuck
     }
 
-    /// When the first of those not yet placed was completed.
+    /// The earliest completion time of the unplaced operations.
     fn first_completion(&self) -> u64 {
         let mut at = self.events.first();
         loop {
@@ -227,7 +227,7 @@ impl Search {
         step(self.state, action, outcome)
     }
 
-    /// Whether the position that `operation` leads to is new.
+    /// Whether `operation` leads to a position that was not visited yet.
     fn tries(&mut self, operation: usize, after: State) -> bool {
         self.positions += 1;
         self.tried.insert((self.placed ^ mark(operation), after))
@@ -248,7 +248,7 @@ impl Search {
         self.explained += usize::from(operation < self.required);
     }
 
-    /// Takes back operations until there is another choice.
+    /// Backtracks until there is another choice.
     fn back(&mut self) -> Option<Choice> {
         loop {
             let Placed {
@@ -274,7 +274,7 @@ impl Search {
         }
     }
 
-    /// Keeps the position at which most was explained.
+    /// Records the position with the longest partial linearization.
     fn note_where(&mut self) {
         const SHOWN: usize = 12;
         if self
@@ -309,8 +309,8 @@ impl Search {
     }
 }
 
-/// A random number for an operation, always the same (splitmix64, twice). Two different sets of operations have the same
-/// exclusive or with a chance of 2^-128 for each pair of sets: never.
+/// A fixed pseudo-random number for an operation (splitmix64, twice). Two different sets of operations have the same
+/// exclusive or with a probability of 2^-128.
 fn mark(operation: usize) -> u128 {
     let mix = |seed: u64| {
         let mut z = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -328,13 +328,13 @@ enum Event {
     Completed(usize),
 }
 
-/// Invocations and completions in the order of time, of the operations not yet placed: a doubly linked list in arrays.
-/// Element 0 is both ends; removed elements remember where they were, and come back in the reverse order.
+/// The invocations and completions of the unplaced operations, ordered by time: a doubly linked list in arrays. Element
+/// 0 is the sentinel. Removed elements keep their links, and are restored in reverse order.
 struct Events {
     all: Vec<Option<Event>>,
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// Where each operation is invoked and completed.
+    /// The indexes of each operation's invocation and completion.
     of: Vec<(usize, usize)>,
 }
 
@@ -378,7 +378,7 @@ impl Events {
         self.next[at]
     }
 
-    /// None past the last one.
+    /// The event at `at`, or `None` at the end of the list.
     fn get(&self, at: usize) -> Option<Event> {
         self.all[at]
     }

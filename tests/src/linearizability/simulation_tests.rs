@@ -19,11 +19,11 @@ enum Bug {
     DoubledIncrement,
     /// Reads the state before the last acknowledgement.
     StaleRead,
-    /// Reads something else.
+    /// Returns a value that was never written.
     Invented,
     /// Reports a failure for an operation that took effect.
     FalseFailure,
-    /// Lets a compare-and-set win on an older version.
+    /// Lets a compare-and-set succeed on an older version.
     BlindSet,
 }
 
@@ -52,14 +52,14 @@ struct Client {
     effect: u64,
 }
 
-/// Clients of one register, each with one operation after the other, which takes effect at a random moment; the order
-/// of those moments is the truth. The bug, if there is one, strikes once, in the middle.
+/// Simulates sequential clients of one register. Each operation takes effect at a random moment, and these moments
+/// define the true order. If there is a `bug`, it occurs once, in the middle of the run.
 fn simulate(rng: &mut StdRng, run: &Run, bug: Option<Bug>) -> Vec<Operation> {
     let mut register = START;
     // acknowledged states, by the time from which a read must show them or later ones
     let mut acknowledged: Vec<(u64, State)> = vec![(0, START)];
     let mut history: Vec<Operation> = Vec::new();
-    // operations of unknown outcome that have yet to take effect
+    // operations with an unknown outcome that have not taken effect yet
     let mut late: Vec<(u64, Action)> = Vec::new();
     let mut clients: Vec<_> = (0..run.clients)
         .map(|client| invoke(rng, client, 0, START))
@@ -251,7 +251,7 @@ fn every_bug_is_detected() {
     }
 }
 
-/// A lost update is not among these: one of unknown outcome that takes effect next can stand in for it.
+/// Lost updates are excluded: a following operation with an unknown outcome can mask one.
 #[test]
 fn bugs_are_detected_among_unknown_outcomes() {
     let mut rng = seed::rng("bugs_are_detected_among_unknown_outcomes");
@@ -271,7 +271,7 @@ fn bugs_are_detected_among_unknown_outcomes() {
     }
 }
 
-/// The search is short: as many positions as there are operations, not as many as there are orders.
+/// The number of visited positions grows with the operations, not with their permutations.
 #[test]
 fn long_histories_take_few_positions() {
     let mut rng = seed::rng("long_histories_take_few_positions");
@@ -295,7 +295,7 @@ fn long_histories_take_few_positions() {
     }
 }
 
-/// Small random histories, right and wrong: the search says the same as trying every order.
+/// On small random histories, valid and invalid, the search agrees with brute force.
 #[test]
 fn search_agrees_with_trying_every_order() {
     let mut rng = seed::rng("search_agrees_with_trying_every_order");
@@ -340,7 +340,7 @@ fn any_operation(rng: &mut StdRng) -> Operation {
     op(invoked, completed, action, outcome)
 }
 
-/// Whether the operations in `left` (a set of bits) can follow in some order. No memory, no cleverness.
+/// Whether the operations in the bit set `left` have a valid order. Tries all orders, without a cache.
 fn brute_force(state: State, history: &[Operation], left: u32) -> bool {
     let is_left = |at: usize| left & (1 << at) != 0;
     let must = |one: &Operation| !matches!(one.outcome, Failed | Unknown);
@@ -375,7 +375,7 @@ fn brute_force(state: State, history: &[Operation], left: u32) -> bool {
     })
 }
 
-/// The same seed gives the same run: a failure can be repeated.
+/// The same seed gives the same run, so a failure can be reproduced.
 #[test]
 fn runs_can_be_repeated() {
     let run = Run {

@@ -152,14 +152,14 @@ fn compare_and_set() {
         op(2, 3, set(0, 8), Mismatch),
         op(4, 5, Add(1), done(10, 2)),
     ]);
-    // both won the same version
+    // both succeeded on the same version
     rejects(&[
         op(0, 10, set(0, 9), done(9, 1)),
         op(0, 10, set(0, 8), done(8, 1)),
     ]);
     // the write was rejected for its version, although no other write had changed it
     rejects(&[op(0, 1, set(0, 9), Mismatch)]);
-    // one of unknown outcome can only have won its own version
+    // a compare-and-set with an unknown outcome can succeed only on its expected version
     accepts(&[op(0, 1, set(0, 9), Unknown), op(2, 3, Read, done(9, 1))]);
     rejects(&[
         op(0, 1, Add(1), done(1, 1)),
@@ -168,7 +168,7 @@ fn compare_and_set() {
     ]);
 }
 
-/// A stale read may be of any moment until it was answered, but of no later one, and of nothing invented.
+/// A stale read may return any state up to its response, but no later or invented one.
 #[test]
 fn stale_reads() {
     let history = History::default();

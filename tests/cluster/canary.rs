@@ -65,7 +65,7 @@ fn restarted_host_runs_the_same_versions() {
         assert_eq!(
             running(&cluster, &class, 2).await,
             of_canary(&class, 30),
-            "by those that are left"
+            "on the remaining hosts"
         );
         cluster.start_host(away).await;
         let id = cluster.node_id(away).unwrap();

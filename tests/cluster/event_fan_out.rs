@@ -19,7 +19,7 @@ const READER_PATIENCE: Duration = Duration::from_mins(2);
 
 /// The number of files that this process may open, minus a reserve. First raises the soft limit, which child processes
 /// inherit.
-fn room() -> usize {
+fn open_files_available() -> usize {
     let pid = std::process::id().to_string();
     for files in ["20000", "12000"] {
         let limit = format!("--nofile={files}:");
@@ -58,7 +58,7 @@ async fn counting(server: &Server, path: String, seen: Arc<AtomicUsize>, ready: 
     let mut begun = false;
     loop {
         let read = stream.read(&mut piece).await.expect("the stream stays");
-        assert!(read > 0, "the stream goes on: {text}");
+        assert!(read > 0, "the stream stays open: {text}");
         text.push_str(&String::from_utf8_lossy(&piece[..read]));
         if !begun && text.contains(": watching") {
             begun = true;
@@ -84,7 +84,7 @@ async fn counting(server: &Server, path: String, seen: Arc<AtomicUsize>, ready: 
 #[test]
 fn stalled_subscriber_does_not_delay_the_others() {
     run_in_turn(async {
-        let readers = READERS_MAX.min(room());
+        let readers = READERS_MAX.min(open_files_available());
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Many", guests::prober(), "").await;
@@ -101,10 +101,10 @@ fn stalled_subscriber_does_not_delay_the_others() {
             let taken = ready.clone();
             tasks.spawn(async move { counting(&server, path, seen, taken).await });
             if n % 200 == 0 {
-                reached(&ready, n - 100, "readers are taken in").await;
+                reached(&ready, n - 100, "subscribers are accepted").await;
             }
         }
-        reached(&ready, readers - 1, "all readers are taken in").await;
+        reached(&ready, readers - 1, "all subscribers are accepted").await;
         if readers == READERS_MAX {
             // one past the limit
             let refused = class.http.get(format!("/api/v1{path}")).send().await;
@@ -159,7 +159,10 @@ fn slow_subscriber_is_disconnected_with_a_reason() {
             }
             let mut got = 0;
             let end = loop {
-                let block = slow.next().await.expect("a stream that is cut off says so");
+                let block = slow
+                    .next()
+                    .await
+                    .expect("a disconnected stream ends with a reason");
                 if block.name == "end" {
                     break block.data;
                 }
@@ -177,7 +180,7 @@ fn slow_subscriber_is_disconnected_with_a_reason() {
             let mut again = Events::watch(&class.http, &path, Some(slow.last())).await;
             let mut gaps = 0;
             loop {
-                let block = again.next().await.expect("it goes on");
+                let block = again.next().await.expect("the transfer continues");
                 match block.name.as_str() {
                     "gap" => gaps += 1,
                     _ if block.data["action"] == "create" => break,

@@ -65,7 +65,7 @@ fn subscriber_misses_no_event_while_leaders_die() {
             cluster.kill(Party::Host(leader));
             // events of every object arrive again, also of those that the host led
             let before = latest.borrow().clone();
-            within(PATIENCE, "events of every object go on", || async {
+            within(PATIENCE, "every object has new events", || async {
                 assert!(!following.is_finished(), "the reader failed");
                 let now = latest.borrow().clone();
                 let more = |object: &str| {
@@ -82,7 +82,7 @@ fn subscriber_misses_no_event_while_leaders_die() {
         for n in 0..OBJECTS {
             let id = format!("o{n}");
             let version = class.object(&*id).version().await;
-            within(PATIENCE, "all was told", || async {
+            within(PATIENCE, "the stream has delivered all events", || async {
                 assert!(!following.is_finished(), "the reader failed");
                 (latest.borrow().get(&id) >= Some(&version)).then_some(()) // a write that nobody waits for may follow
             })

@@ -63,7 +63,7 @@ async fn kill_leaders_while_clients_call(name: &str, calls: usize, kills: usize)
     }
     for kill in 1..=kills {
         let due = calls * kill / (kills + 1);
-        within(PATIENCE, "calls go on", || async {
+        within(PATIENCE, "calls make progress", || async {
             (answered.load(Ordering::SeqCst) >= due).then_some(())
         })
         .await;

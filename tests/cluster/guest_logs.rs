@@ -17,7 +17,7 @@ async fn say(class: &Class, at: usize, text: &str) {
         .method("say")
         .json(&json!({ "out": text, "err": "" }));
     // calls fail when their host dies
-    eventually(&format!("{text} is said"), || async {
+    eventually(&format!("{text} is printed"), || async {
         let reply = call.clone().try_send().await.ok()?;
         (reply.status == 204).then_some(())
     })
@@ -45,8 +45,8 @@ async fn take(events: &mut Events, beginning: &str) -> Vec<Value> {
     while texts.len() < OBJECTS {
         let next = timeout(PATIENCE, events.next())
             .await
-            .expect("lines come in time");
-        let block = next.expect("the stream goes on");
+            .expect("lines arrive in time");
+        let block = next.expect("the stream stays open");
         let text = block.data["line"].as_str().unwrap_or_default().to_owned();
         if block.name.is_empty() && text.starts_with(beginning) {
             texts.insert(text);

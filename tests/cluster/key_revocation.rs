@@ -56,7 +56,7 @@ fn revoked_key_is_rejected_by_every_gateway() {
                 .await
                 .expect(204);
             let begin = Instant::now();
-            oprc_tests::eventually("the key counts no more", || async {
+            oprc_tests::eventually("the key is rejected", || async {
                 let sent = begin.elapsed();
                 let status = held.get().await.status;
                 assert!(
@@ -67,7 +67,7 @@ fn revoked_key_is_rejected_by_every_gateway() {
             })
             .await;
             println!("round {round}: it counted for {:?}", begin.elapsed());
-            let last = events.next().await.expect("a stream says why it ends");
+            let last = events.next().await.expect("the stream ends with a reason");
             assert_eq!(last.data["reason"], "denied", "{last:?}");
             assert!(events.next().await.is_none());
         }

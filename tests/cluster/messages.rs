@@ -38,7 +38,7 @@ fn hosts_are_killed_with_messages_in_flight() {
         );
         for (to, sent) in &acknowledged {
             let object = class.object(format!("o{to}"));
-            let notes = eventually(&format!("all messages have come to o{to}"), || async {
+            let notes = eventually(&format!("all messages have arrived at o{to}"), || async {
                 let notes = notes(&object).await?;
                 sent.iter().all(|n| notes.contains(n)).then_some(notes)
             })

@@ -41,7 +41,7 @@ fn no_request_is_sent_on_uncommitted_state() {
         assert_eq!(
             origin.received("/held").len(),
             0,
-            "what its turn saw may not stand"
+            "the turn read uncommitted state"
         );
         others().for_each(|host| cluster.signal(host, "CONT"));
         drop((before.await.unwrap(), first.await.unwrap()));

@@ -256,7 +256,7 @@ async fn no_body(server: Server) {
     let detail = problem["detail"].as_str().unwrap();
     assert!(
         detail.contains("value") && detail.contains("u32"),
-        "what is missing is named: {detail}"
+        "the error names the missing part: {detail}"
     );
 }
 

@@ -84,7 +84,7 @@ async fn check(class: &Class, all: &[Vec<String>]) {
         assert_eq!(
             sums.len(),
             locations.len(),
-            "o{n}: each has a sum of its own"
+            "o{n}: each call returns a distinct sum"
         );
         // the last calls may have been accepted although their responses were lost
         let object = class.object(format!("o{n}"));

@@ -262,7 +262,10 @@ async fn trap_is_retried_until_it_is_a_dead_letter(server: Server) {
     };
     assert_eq!(change("retry").send().await.expect(200).json()["count"], 1);
     let invocation = decided(class, &location).await;
-    assert_eq!(invocation["attempts"], 2, "it was tried anew: {invocation}");
+    assert_eq!(
+        invocation["attempts"], 2,
+        "the call was retried: {invocation}"
+    );
     assert_eq!(change("purge").send().await.expect(200).json()["count"], 1);
     class
         .http

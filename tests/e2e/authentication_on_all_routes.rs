@@ -127,7 +127,7 @@ async fn by_rest(kind: Kind) {
             }
             assert_eq!(
                 answers[0], answers[1],
-                "{verb} {path}: what is there and what is not look the same"
+                "{verb} {path}: existing and missing resources look the same"
             );
         }
     }
@@ -185,7 +185,7 @@ async fn by_grpc(kind: Kind) {
         .collect();
     let service = |method: &&str| method.split('/').nth(1).unwrap().to_owned();
     let tried: BTreeSet<_> = METHODS.iter().map(service).collect();
-    assert_eq!(ours, tried, "every service that is there is tried");
+    assert_eq!(ours, tried, "every listed service is tested");
     let stranger = server.http().multiplexed().await;
     let unknown = Cli::run(&["key", "token"], server.scratch(), &[], None)
         .await

@@ -194,7 +194,7 @@ async fn scopes_are_enforced(kind: Kind) {
             assert_eq!(
                 seen,
                 [&Value::from(class.name.clone())],
-                "what it may not use it does not see"
+                "the key sees only classes that it may use"
             );
             client.get(class.path()).send().await.expect(200);
             client.get(other.path()).send().await.problem(Code::Denied);
@@ -264,7 +264,7 @@ async fn key_lifecycle(kind: Kind) {
     // the old token stays valid for the grace period; afterwards only the new one is
     let beside = oprc(&["key", "rotate", "ci", "--grace", "1s"]).await.ok();
     assert_eq!(circumstances(&beside).await, Some(json!("key:ci")));
-    eventually("the old token counts no more", || async {
+    eventually("the old token is rejected", || async {
         circumstances(&made).await.is_none().then_some(())
     })
     .await;
@@ -276,7 +276,7 @@ async fn key_lifecycle(kind: Kind) {
     // keys survive a restart
     server.kill_host();
     server.launch().await;
-    eventually("the key counts after a restart", || async {
+    eventually("the key is valid after a restart", || async {
         circumstances(&alone).await.map(drop)
     })
     .await;
@@ -359,7 +359,7 @@ async fn revocation_ends_running_requests(kind: Kind) {
         .await
         .problem(Code::Unauthenticated);
     let keys = root.get("/api/v1/keys").send().await.expect(200).json();
-    assert_eq!(keys["items"], json!([]), "no key came of it");
+    assert_eq!(keys["items"], json!([]), "no key was created");
 }
 
 /// `oprc up --auth` creates the operator's token at its first start, and keeps it.
@@ -374,7 +374,7 @@ fn up_creates_the_first_token() {
         let token = std::fs::read_to_string(&file).unwrap();
         assert!(
             server.host_log().contains(file.to_str().unwrap()),
-            "a newcomer is told where it lies"
+            "the output names the token's file"
         );
         server
             .http()

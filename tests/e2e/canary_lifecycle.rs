@@ -34,7 +34,7 @@ fn counting(class: &Class, load: &mut BackgroundLoad, calls: &Arc<AtomicU64>) {
                 counted[at] += 1;
                 assert_eq!(
                     stamped["n"], counted[at],
-                    "each call counts once, whatever code ran"
+                    "each call takes effect once, with either version"
                 );
                 objects[at].method("generation").send().await.expect(200);
                 calls.fetch_add(1, Ordering::SeqCst);
@@ -227,7 +227,7 @@ async fn interrupted_by_a_crash(kind: Kind) {
                 let put = put.body("application/wasm", guests::prober_generation(2));
                 let response = put.header("x-request-timeout-ms", 20_000).try_send().await;
                 let done = response.is_ok_and(|reply| matches!(reply.status, 200 | 201));
-                assert!(!done, "{step} {share:?}: nobody was told that it is done");
+                assert!(!done, "{step} {share:?}: the request was not acknowledged");
             }
             drop(host);
             server.launch().await;

@@ -278,16 +278,19 @@ async fn each_version_uses_its_manifest(server: Server) {
             .await;
         assert_eq!(stale.status, if of_canary { 200 } else { 400 }, "{id}");
     }
-    eventually("all of the canary's objects have told", || async {
-        let count = log.get().await;
-        let count = if count.status == 404 {
-            0
-        } else {
-            count.json()["fields"]["count"].as_u64().unwrap_or(0)
-        };
-        assert!(count <= canary.len() as u64, "{count} of {}", canary.len());
-        (count == canary.len() as u64).then_some(())
-    })
+    eventually(
+        "all of the canary's objects have fired the trigger",
+        || async {
+            let count = log.get().await;
+            let count = if count.status == 404 {
+                0
+            } else {
+                count.json()["fields"]["count"].as_u64().unwrap_or(0)
+            };
+            assert!(count <= canary.len() as u64, "{count} of {}", canary.len());
+            (count == canary.len() as u64).then_some(())
+        },
+    )
     .await;
 }
 

@@ -169,7 +169,11 @@ async fn rolled_back_under_load(server: Server) {
                 done += 1;
                 calls.fetch_add(1, Ordering::SeqCst);
             }
-            assert_eq!(object.fields().await["n"], done, "each call counts once");
+            assert_eq!(
+                object.fields().await["n"],
+                done,
+                "each call takes effect once"
+            );
         });
     }
     for version in (1..GENERATIONS).rev() {
@@ -432,7 +436,7 @@ async fn purge_is_atomic_across_a_crash(kind: Kind) {
         assert_eq!(
             versions(&class).await.len(),
             1,
-            "a purged class begins anew"
+            "a purged class starts from scratch"
         );
     }
     println!("{purges} of 6 purges happened before the kill");

@@ -129,7 +129,7 @@ async fn unknown(server: Server) {
         let problem = reply.problem(Code::NotFound);
         assert!(
             problem["subject"].as_str().unwrap().contains("NoSuchClass"),
-            "it says what is not there: {problem}"
+            "the error names the missing item: {problem}"
         );
     }
 }

@@ -42,7 +42,7 @@ async fn one_object(server: Server) {
     assert_eq!(
         seen,
         (1..=CLIENTS * CALLS).collect(),
-        "each call saw a count of its own, and none is missing"
+        "each call returned a distinct count, and none is missing"
     );
     let alice = class.object("alice");
     assert_eq!(

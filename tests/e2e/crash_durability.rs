@@ -192,7 +192,7 @@ fn large_values() {
                     .send()
                     .await
                     .expect(200);
-                assert!(kept.body == value(n), "o{n} is what was written");
+                assert!(kept.body == value(n), "o{n} has the written value");
             }
         }
     });

@@ -24,7 +24,7 @@ fn a_second_process_is_refused() {
             );
             assert!(
                 complaint.contains("another process") || complaint.contains("in use"),
-                "it says why: {complaint}"
+                "the error gives the reason: {complaint}"
             );
             assert!(!complaint.contains("panicked"), "{complaint}");
         }
@@ -87,7 +87,7 @@ fn an_unknown_format_is_refused() {
             })
             .collect();
         let [file] = &versions[..] else {
-            panic!("the data directory says its format in a file: {versions:?}")
+            panic!("the data directory has a file with its format version: {versions:?}")
         };
         let before = std::fs::read(file).unwrap();
         std::fs::write(file, "999999\n").unwrap();

@@ -179,7 +179,7 @@ async fn core_module(server: Server) {
     let detail = refused_text(&server, module).await;
     assert!(
         detail.contains("module") && detail.contains("component"),
-        "it says what it is and what is wanted: {detail}"
+        "the error names the actual and the expected kind: {detail}"
     );
 }
 

@@ -45,7 +45,7 @@ fn a_failed_write_stops_the_node() {
             load.stop().await;
             assert!(
                 host.log().contains("storage failed"),
-                "it says why:\n{}",
+                "the log gives the reason:\n{}",
                 host.log()
             );
             assert!(!host.log().contains("panicked"), "{}", host.log());

@@ -123,7 +123,7 @@ async fn order_and_audit(server: Server) {
         .await
         .problem(Code::FunctionError);
     assert_eq!(late.fields().await["reminded"]["$text"], "yes");
-    eventually("what was reserved is back", || async {
+    eventually("the reserved items are back in stock", || async {
         (stock.fields().await["left"] == 3).then_some(())
     })
     .await;
@@ -203,7 +203,7 @@ async fn account_under_load(server: Server) {
     assert_eq!(
         fields["transfers"].as_u64().unwrap(),
         object.version().await,
-        "only what was accepted is counted"
+        "only accepted requests are counted"
     );
 }
 
@@ -290,7 +290,7 @@ async fn echo(server: Server) {
         .header("accept", "application/octet-stream");
     assert!(
         call.send().await.expect(200).body == bytes,
-        "all of it comes back"
+        "the whole value is returned"
     );
     let text = "größe 日本 🦀".repeat(1000);
     assert_eq!(

@@ -37,7 +37,7 @@ fn noise(rng: &mut StdRng, bytes_max: usize) -> Vec<u8> {
 }
 
 /// Corrupts `bytes`: replaces some of them, truncates them, or duplicates them.
-fn spoilt(rng: &mut StdRng, mut bytes: Vec<u8>) -> Vec<u8> {
+fn corrupted(rng: &mut StdRng, mut bytes: Vec<u8>) -> Vec<u8> {
     for _ in 0..rng.random_range(0..4) {
         if let Some(at) = (!bytes.is_empty()).then(|| rng.random_range(0..bytes.len())) {
             bytes[at] = rng.random();
@@ -79,7 +79,7 @@ fn rest_request(rng: &mut StdRng, class: &Class) -> Vec<u8> {
     let body = if rng.random() {
         noise(rng, 300)
     } else {
-        spoilt(rng, b"{\"by\": 1}".to_vec())
+        corrupted(rng, b"{\"by\": 1}".to_vec())
     };
     let method = methods.choose(rng).unwrap();
     let path = paths.choose(rng).unwrap();
@@ -91,7 +91,7 @@ fn rest_request(rng: &mut StdRng, class: &Class) -> Vec<u8> {
     );
     [
         line.into_bytes(),
-        spoilt(rng, [head.into_bytes(), body].concat()),
+        corrupted(rng, [head.into_bytes(), body].concat()),
     ]
     .concat()
 }
@@ -156,8 +156,8 @@ fn rpc_body(rng: &mut StdRng, class: &Class) -> Vec<u8> {
     let submit = pb::SubmitRequest { call: Some(meant) }.encode_to_vec();
     let message = match rng.random_range(0..4) {
         0 => noise(rng, 4_000),
-        1 => spoilt(rng, submit),
-        _ => spoilt(rng, invoke),
+        1 => corrupted(rng, submit),
+        _ => corrupted(rng, invoke),
     };
     if rng.random_ratio(1, 4) {
         noise(rng, 600)
@@ -239,7 +239,7 @@ fn query_key(rng: &mut StdRng, class: &Class) -> String {
     }
 }
 
-async fn questions(client: &ZenohClient, class: &Class, rng: &mut StdRng, count: usize) {
+async fn zenoh_queries(client: &ZenohClient, class: &Class, rng: &mut StdRng, count: usize) {
     for _ in 0..count {
         let about = json!({ "timeout-ms": 1_000, "idempotency-key": "k" })
             .to_string()
@@ -247,7 +247,7 @@ async fn questions(client: &ZenohClient, class: &Class, rng: &mut StdRng, count:
         let attachment = match rng.random_range(0..4) {
             0 => Vec::new(),
             1 => noise(rng, 20_000),
-            _ => spoilt(rng, about),
+            _ => corrupted(rng, about),
         };
         let encoding = [
             "",
@@ -260,7 +260,7 @@ async fn questions(client: &ZenohClient, class: &Class, rng: &mut StdRng, count:
         .unwrap();
         let payload = match rng.random_range(0..3) {
             0 => noise(rng, 4_000),
-            _ => spoilt(rng, b"{\"by\": 1}".to_vec()),
+            _ => corrupted(rng, b"{\"by\": 1}".to_vec()),
         };
         let query = ForeignQuery {
             payload,
@@ -309,7 +309,7 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
         let message = if rng.random() {
             noise(rng, 300)
         } else {
-            spoilt(rng, meant.encode_to_vec())
+            corrupted(rng, meant.encode_to_vec())
         };
         let sent = match rng.random_range(0..3) {
             0 => stranger.put(key, noise(rng, 2_000)).await,
@@ -325,7 +325,7 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
                     .await
             }
         };
-        sent.expect("its link stands");
+        sent.expect("the link is established");
     }
 }
 
@@ -399,7 +399,7 @@ async fn noise_does_no_harm(kind: Kind) {
     // warm up, so that one-time allocations do not count as leaks
     by_rest(&server, &class, &mut rng, 100).await;
     by_grpc(&server, &class, &mut rng, 100).await;
-    questions(&client, &class, &mut rng, 100).await;
+    zenoh_queries(&client, &class, &mut rng, 100).await;
     assert_healthy(&server, &class, &client, "before").await;
     let before = used(&server);
 
@@ -409,7 +409,7 @@ async fn noise_does_no_harm(kind: Kind) {
     });
     by_rest(&server, &class, &mut rng, count).await;
     by_grpc(&server, &class, &mut rng, count).await;
-    questions(&client, &class, &mut rng, count).await;
+    zenoh_queries(&client, &class, &mut rng, count).await;
     for stranger in [Some(&client.stranger), at_host.as_ref()]
         .into_iter()
         .flatten()

@@ -32,16 +32,16 @@ async fn until_refused(class: &Class) -> (usize, Reply) {
 }
 
 /// The `Retry-After` of a rejection, in whole seconds.
-fn word(refusal: &Reply) -> Duration {
+fn retry_after(refusal: &Reply) -> Duration {
     let after = refusal
         .header("retry-after")
-        .expect("it says when to come back");
+        .expect("the rejection has Retry-After");
     Duration::from_secs(after.parse().expect("whole seconds"))
 }
 
 /// Waits for the `Retry-After` of `refusal`, and checks that the next call is admitted.
 async fn assert_admitted_after_retry_after(class: &Class, refusal: &Reply) {
-    tokio::time::sleep(word(refusal)).await;
+    tokio::time::sleep(retry_after(refusal)).await;
     class
         .object("o")
         .invoke("value", json!({}))
@@ -54,7 +54,7 @@ async fn class_rate_limit(server: Server) {
     let class = Class::deploy(&server, "Rated", guests::prober(), limits).await;
     let other = Class::deploy(&server, "Free", guests::prober(), "").await;
     let (done, refusal) = until_refused(&class).await;
-    assert!(done >= 5, "the burst is had at once: {done}");
+    assert!(done >= 5, "the burst is admitted at once: {done}");
     let problem = refusal.problem(Code::Overloaded);
     let detail = problem["detail"].as_str().unwrap();
     assert!(
@@ -62,7 +62,7 @@ async fn class_rate_limit(server: Server) {
         "{detail}"
     );
     assert_eq!(problem["outcome"], "not-run");
-    assert_eq!(word(&refusal), Duration::from_secs(1));
+    assert_eq!(retry_after(&refusal), Duration::from_secs(1));
     other
         .object("o")
         .invoke("value", json!({}))
@@ -101,7 +101,7 @@ async fn class_rate_limit_over_grpc(server: Server) {
     assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
     let retry = refused
         .get_details_retry_info()
-        .expect("it says when to come back")
+        .expect("the rejection has Retry-After")
         .retry_delay;
     assert!(
         retry.is_some_and(|delay| !delay.is_zero() && delay <= Duration::from_secs(1)),
@@ -115,7 +115,7 @@ async fn calls_in_flight_of_a_class_are_limited(server: Server) {
     let naps: Vec<_> = (0..3)
         .map(|n| nap(&class, &format!("o{n}"), 60_000))
         .collect();
-    let refusal = eventually("three are under way", || async {
+    let refusal = eventually("three calls are in flight", || async {
         let reply = class.object("o").invoke("value", json!({})).await;
         (reply.status == 429).then_some(reply)
     })
@@ -129,7 +129,7 @@ async fn calls_in_flight_of_a_class_are_limited(server: Server) {
         "{problem}"
     );
     naps[0].abort();
-    eventually("one that is left makes room", || async {
+    eventually("an aborted call frees its slot", || async {
         let reply = class.object("o").invoke("value", json!({})).await;
         (reply.status == 200).then_some(())
     })
@@ -190,7 +190,7 @@ async fn key_limits(kind: Kind) {
         detail.contains("the key's limit calls_per_s") && !detail.contains(&class.name),
         "{detail}"
     );
-    assert_eq!(word(&refusal), Duration::from_secs(1));
+    assert_eq!(retry_after(&refusal), Duration::from_secs(1));
     assert_admitted_after_retry_after(&class.through(&rated), &refusal).await;
     // other keys and the operator are not affected
     let (_, narrow) = limited_key(&root, json!({ "concurrency": 2, "payload_kib": 1 })).await;
@@ -211,7 +211,7 @@ async fn key_limits(kind: Kind) {
     let naps: Vec<_> = (0..2)
         .map(|n| nap(&narrow, &format!("o{n}"), 60_000))
         .collect();
-    eventually("two are under way", || async {
+    eventually("two calls are in flight", || async {
         let reply = narrow.object("o").invoke("value", json!({})).await;
         (reply.status == 429).then(|| reply.problem(Code::Overloaded))
     })
@@ -297,7 +297,7 @@ fn no_class_takes_all_call_slots() {
         for _ in 0..8 {
             naps.join_next().await;
         }
-        eventually("all places are taken", || async {
+        eventually("all slots are in use", || async {
             let reply = greedy.object("more").invoke("value", json!({})).await;
             (reply.status == 429).then_some(())
         })
@@ -319,7 +319,7 @@ fn no_class_takes_all_call_slots() {
         modest.redeploy(guests::prober(), "").await.ok();
         server.http().get("/healthz").send().await.expect(200);
         naps.abort_all();
-        eventually("the places come free", || async {
+        eventually("the slots are released", || async {
             let reply = greedy.object("more").invoke("value", json!({})).await;
             (reply.status == 200).then_some(())
         })

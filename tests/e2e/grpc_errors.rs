@@ -132,7 +132,7 @@ async fn same(
     };
     assert_eq!(error, rest["error"], "{method}");
     let details = status.get_error_details();
-    let info = details.error_info().expect("a status says its reason");
+    let info = details.error_info().expect("the status has a reason");
     assert_eq!(
         (info.reason.as_str(), info.domain.as_str()),
         (code.as_str(), "oprc"),

@@ -53,9 +53,9 @@ async fn next(stream: &mut Streaming<pb::WatchResponse>) -> Result<(String, Cont
     loop {
         let message = timeout(PATIENCE, stream.message())
             .await
-            .expect("something comes in time")?;
+            .expect("a message arrives in time")?;
         let message = message.expect("a stream ends with a reason");
-        match message.content.expect("a message tells something") {
+        match message.content.expect("the message has content") {
             Content::Heartbeat(_) => {}
             result => return Ok((message.id, result)),
         }

@@ -69,7 +69,7 @@ async fn under_load(server: Server) {
         assert_eq!(
             object.fields().await["n"],
             calls,
-            "state stays: each stamp counts once"
+            "the state is kept: each stamp is counted once"
         );
         assert_eq!(object.version().await, calls);
         let last = object.invoke("stamp", json!({})).await.expect(200).json();

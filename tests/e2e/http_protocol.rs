@@ -102,7 +102,7 @@ async fn methods(server: Server) {
         reply.problem_with(Code::Invalid, 405);
         let mut allow: Vec<_> = reply
             .header("allow")
-            .expect("405 tells what is allowed")
+            .expect("405 lists the allowed methods")
             .split(", ")
             .collect();
         let mut allowed = allowed;

@@ -166,7 +166,7 @@ async fn nothing_written(server: Server) {
     assert_eq!(
         value().send().await.expect(200).json(),
         0,
-        "it is what it was then"
+        "the replay equals the first response"
     );
     assert_eq!(object.method("value").send().await.expect(200).json(), 3);
 }

@@ -75,7 +75,7 @@ async fn object_ids(server: Server) {
         .iter()
         .map(|item| item["id"].as_str().unwrap())
         .collect();
-    assert_eq!(ids, expected, "each is an object of its own, in byte order");
+    assert_eq!(ids, expected, "each id is a separate object, in byte order");
 
     // letters, digits and `.:@~+=-` need no escapes
     let plain = class
@@ -131,7 +131,7 @@ async fn check_invalid_ids(class: &Class) {
             let detail = problem["detail"].as_str().unwrap();
             assert!(
                 detail.contains("object id") && detail.contains("256"),
-                "{id:?}: it says what is allowed: {detail}"
+                "{id:?}: the error says what is allowed: {detail}"
             );
         }
     }
@@ -189,7 +189,7 @@ async fn field_keys(server: Server) {
         assert_eq!(
             reply.body,
             number.to_string(),
-            "{key:?} is a key of its own, as it was written"
+            "{key:?} is a separate key, and is not normalised"
         );
     }
     let fields = object.fields().await;
@@ -234,7 +234,7 @@ async fn check_invalid_keys(object: &oprc_tests::Object) {
             let problem = reply.problem(Code::Invalid);
             assert!(
                 problem["detail"].as_str().unwrap().contains("256"),
-                "{key:?}: it says what is allowed: {problem}"
+                "{key:?}: the error says what is allowed: {problem}"
             );
         }
     }
@@ -354,7 +354,7 @@ async fn method_names(server: Server) {
             .problem(Code::NotFound);
         assert!(
             problem["subject"].as_str().unwrap().contains(name),
-            "it names what is not there: {problem}"
+            "the error names the missing item: {problem}"
         );
     }
     class.object("o").get().await.expect(404);
@@ -389,7 +389,7 @@ async fn field_keys_of_guests(server: Server) {
                 .problem(Code::Invalid);
             assert!(
                 problem["detail"].as_str().unwrap().contains("256"),
-                "{step}: it says what is allowed: {problem}"
+                "{step}: the error says what is allowed: {problem}"
             );
         }
     }

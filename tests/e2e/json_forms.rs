@@ -298,7 +298,7 @@ async fn documents_of_another_object(server: Server) {
     assert_eq!(
         object.version().await,
         1,
-        "the version that a document tells of is not taken over"
+        "the version in a written document is ignored"
     );
     put(json!({ "class": object.class.name, "id": "p", "fields": {} }))
         .await

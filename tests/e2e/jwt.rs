@@ -15,7 +15,7 @@ use tonic::{Code as Status, Request};
 use crate::authorization::close;
 
 /// Starts a server that accepts JWTs signed by the keys at `jwks`. Returns it with an administrator's client.
-async fn taking(kind: Kind, jwks: impl FnOnce(&Server) -> String) -> (Server, Http) {
+async fn server_with_jwks(kind: Kind, jwks: impl FnOnce(&Server) -> String) -> (Server, Http) {
     let server = Server::prepare(kind);
     let jwks = jwks(&server);
     let args = [
@@ -35,7 +35,7 @@ fn at(port: u16) -> String {
 }
 
 /// Whether a call with this token is accepted. `None` while the gateway cannot verify tokens.
-async fn counts(class: &Class, token: &str) -> Option<bool> {
+async fn is_accepted(class: &Class, token: &str) -> Option<bool> {
     let reply = class
         .through(&class.http.with_key(token))
         .object("o")
@@ -63,7 +63,7 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
     let mint = JwtIssuer::new("a");
     let port = free_port();
     let _keys = KeyServer::start(port, &[&mint]).await;
-    let (server, root) = taking(kind, |_| at(port)).await;
+    let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Signed", guests::prober(), "").await;
     class
@@ -83,7 +83,7 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
         .json();
     assert_eq!(
         result["caller"], "jwt:alice%20smith",
-        "the guest is told who calls"
+        "the guest sees the caller's name"
     );
     // a forbidden class and a missing class get the same response
     for name in ["Absent", "Other"] {
@@ -190,8 +190,8 @@ async fn signed(root: &Http) -> Class {
 
 /// Waits until the gateway has the keys to verify `token`.
 async fn wait_for_keys(class: &Class, token: &str) -> bool {
-    eventually("the issuer's keys are there", || async {
-        counts(class, token).await
+    eventually("the issuer's keys are loaded", || async {
+        is_accepted(class, token).await
     })
     .await
 }
@@ -204,12 +204,12 @@ async fn other_tokens_are_rejected(kind: Kind) {
     ];
     let port = free_port();
     let _keys = KeyServer::start(port, &[&mint]).await;
-    let (server, root) = taking(kind, |_| at(port)).await;
+    let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let good = mint.token("alice", "admin");
     wait_for_keys(&class, &good).await;
-    assert_eq!(counts(&class, &good).await, Some(true));
+    assert_eq!(is_accepted(&class, &good).await, Some(true));
     let but = |name: &str, value: Value| {
         let mut claims = claims("alice", "admin", 3_600);
         claims[name] = value;
@@ -241,32 +241,36 @@ async fn other_tokens_are_rejected(kind: Kind) {
         }
     }
     answers.dedup();
-    assert_eq!(answers.len(), 1, "what is wrong is not told: {answers:?}");
+    assert_eq!(
+        answers.len(),
+        1,
+        "the responses do not reveal the reason: {answers:?}"
+    );
 }
 
 async fn keys_are_replaced(kind: Kind) {
     let [first, second] = [JwtIssuer::new("first"), JwtIssuer::new("second")];
     let port = free_port();
     let keys = KeyServer::start(port, &[&first]).await;
-    let (server, root) = taking(kind, |_| at(port)).await;
+    let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let [old, new] = [&first, &second].map(|mint| mint.token("alice", "admin"));
     wait_for_keys(&class, &old).await;
-    assert_eq!(counts(&class, &old).await, Some(true));
+    assert_eq!(is_accepted(&class, &old).await, Some(true));
     // the first token that names a new key triggers a refresh
     keys.publish(&[&second]);
-    assert_eq!(counts(&class, &new).await, Some(true));
+    assert_eq!(is_accepted(&class, &new).await, Some(true));
     assert_eq!(
-        counts(&class, &old).await,
+        is_accepted(&class, &old).await,
         Some(false),
-        "the one that was taken back counts no more"
+        "the withdrawn key is rejected"
     );
     // tokens with invented key ids do not trigger a refresh each
     let fetches = keys.request_count();
     for at in 0..40 {
         let made_up = JwtIssuer::new(&format!("made-up-{at}")).token("mallory", "admin");
-        assert_eq!(counts(&class, &made_up).await, Some(false));
+        assert_eq!(is_accepted(&class, &made_up).await, Some(false));
     }
     assert!(
         keys.request_count() <= fetches + 2,
@@ -275,12 +279,12 @@ async fn keys_are_replaced(kind: Kind) {
     );
     // known keys keep working while the issuer is down
     drop(keys);
-    assert_eq!(counts(&class, &new).await, Some(true));
+    assert_eq!(is_accepted(&class, &new).await, Some(true));
 }
 
 async fn a_file_is_replaced(kind: Kind) {
     let [first, second] = [JwtIssuer::new("first"), JwtIssuer::new("second")];
-    let (server, root) = taking(kind, |server| {
+    let (server, root) = server_with_jwks(kind, |server| {
         let file = server.scratch().join("keys.json");
         std::fs::write(&file, key_set(&[&first]).to_string()).unwrap();
         file.to_str().unwrap().to_owned()
@@ -291,13 +295,19 @@ async fn a_file_is_replaced(kind: Kind) {
     let class = signed(&root).await;
     let [old, new] = [&first, &second].map(|mint| mint.token("alice", "admin"));
     assert_eq!(
-        (counts(&class, &old).await, counts(&class, &new).await),
+        (
+            is_accepted(&class, &old).await,
+            is_accepted(&class, &new).await
+        ),
         (Some(true), Some(false))
     );
     let put = |mints: &[&JwtIssuer]| std::fs::write(&file, key_set(mints).to_string()).unwrap();
     let until = async |old_counts, new_counts| {
-        eventually("the file is taken over", || async {
-            let both = (counts(&class, &old).await, counts(&class, &new).await);
+        eventually("the file is reloaded", || async {
+            let both = (
+                is_accepted(&class, &old).await,
+                is_accepted(&class, &new).await,
+            );
             (both == (Some(old_counts), Some(new_counts))).then_some(())
         })
         .await;
@@ -314,14 +324,14 @@ async fn a_file_is_replaced(kind: Kind) {
 async fn the_issuer_is_down_at_first(kind: Kind) {
     let mint = JwtIssuer::new("a");
     let port = free_port();
-    let (server, root) = taking(kind, |_| at(port)).await;
+    let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let token = mint.token("alice", "admin");
     assert_eq!(
-        counts(&class, &token).await,
+        is_accepted(&class, &token).await,
         None,
-        "keys count, and of JWTs nothing can be told"
+        "API keys work, and JWTs cannot be verified yet"
     );
     let keys = KeyServer::start(port, &[&mint]).await;
     let let_in = wait_for_keys(&class, &token).await;
@@ -332,7 +342,7 @@ async fn streams_end_with_their_token(kind: Kind) {
     let mint = JwtIssuer::new("a");
     let port = free_port();
     let _keys = KeyServer::start(port, &[&mint]).await;
-    let (server, root) = taking(kind, |_| at(port)).await;
+    let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
     let long = mint.token("alice", "admin");
@@ -368,12 +378,12 @@ async fn streams_end_with_their_token(kind: Kind) {
         timeout(PATIENCE, end).await.expect("it ends"),
         Status::Unauthenticated
     );
-    assert_eq!(counts(&class, &token).await, Some(false));
+    assert_eq!(is_accepted(&class, &token).await, Some(false));
     class.object("p").put(&json!({})).send().await.expect(201);
     assert_eq!(
         other.event().await["object"],
         "p",
-        "who has a token goes on"
+        "a client with a token is still served"
     );
 }
 

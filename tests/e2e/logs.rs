@@ -65,7 +65,7 @@ async fn odd_output(server: Server) {
     let line = server.logged(&[&mark]).await;
     assert!(
         line.contains(&class.name),
-        "a line says whose it is: {line:?}"
+        "the line names its source: {line:?}"
     );
     for line in server
         .host_log()

@@ -185,13 +185,13 @@ async fn newest_lines_survive_a_flood(server: Server) {
     // a slow reader gets a gap, and reaches the end all the same
     let mut gaps = 0;
     loop {
-        let block = follower.next().await.expect("the stream goes on");
+        let block = follower.next().await.expect("the stream stays open");
         gaps += u32::from(block.name == "gap");
         if block.data["line"] == last.as_str() {
             break;
         }
     }
-    assert!(gaps > 0, "lines were lost and nobody was told");
+    assert!(gaps > 0, "lines were lost without a notice");
     // and the next call is served as before
     class
         .object("o")

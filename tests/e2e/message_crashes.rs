@@ -122,7 +122,7 @@ async fn check(class: &Class, expected: &BTreeMap<(usize, usize), Vec<u64>>, ste
         let sent = expected.get(&(from, to)).cloned().unwrap_or_default();
         let object = object(class, to);
         let notes = eventually(
-            &format!("{step}: all messages have come to o{to}"),
+            &format!("{step}: all messages have arrived at o{to}"),
             || async {
                 let notes = notes(&object.get().await.json());
                 let acknowledged: Vec<u64> =

@@ -45,7 +45,7 @@ pub(crate) async fn counts_to(object: &Object, expected: u64) {
             let count = count(object).await;
             assert!(
                 count <= expected,
-                "{count} messages came, {expected} were sent"
+                "{count} messages arrived, {expected} were sent"
             );
             (count == expected).then_some(())
         },
@@ -270,7 +270,11 @@ async fn failing_message_is_retried_and_blocks_only_its_pair(server: Server) {
         .await
         .expect(204);
     counts_to(&receiver, 1).await;
-    assert_eq!(notes(&receiver).await, [3], "another sender's goes ahead");
+    assert_eq!(
+        notes(&receiver).await,
+        [3],
+        "the message of another sender is delivered"
+    );
     receiver.patch(&json!({ "ok": true })).send().await.ok();
     counts_to(&receiver, 3).await;
     assert_eq!(notes(&receiver).await, [3, 1, 2]);

@@ -347,10 +347,7 @@ async fn invented_names_add_no_series(kind: Kind) {
     flood("then").await;
     let twice = series().await;
     let new: Vec<_> = twice.difference(&once).collect();
-    assert!(
-        new.is_empty(),
-        "the same again has no series of its own: {new:?}"
-    );
+    assert!(new.is_empty(), "a repetition adds no series: {new:?}");
     let gateway = Metrics::of(&http).await;
     let strangers = [
         ("class", "_other"),

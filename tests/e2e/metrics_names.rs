@@ -88,11 +88,11 @@ async fn guide_lists_every_metric(server: Server) {
         assert_eq!(
             metrics.families.get(family),
             Some(&kind),
-            "{name} is told, and so"
+            "{name} is exported as documented"
         );
         assert!(
             documented.insert(family.to_owned(), labels).is_none(),
-            "{name} is there twice"
+            "{name} is listed twice"
         );
     }
     let families: BTreeSet<_> = metrics.families.keys().collect();
@@ -171,7 +171,10 @@ async fn dashboard_and_alerts_use_existing_metrics(server: Server) {
         let names = names(expression);
         assert!(!names.is_empty(), "it asks for something: {expression}");
         for name in names {
-            assert!(known.contains(&name), "{name} is not told, in {expression}");
+            assert!(
+                known.contains(&name),
+                "{name} is not exported, but used in {expression}"
+            );
         }
     }
 }

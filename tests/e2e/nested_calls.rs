@@ -123,7 +123,7 @@ async fn results_and_failures_are_returned(server: Server) {
     assert_eq!(
         a.fields().await["calls"],
         8,
-        "each was answered, and a went on"
+        "each call got a response, and object a continued"
     );
     // an object of another class, with a generic handler
     let kv = Class::deploy(&server, "Kv", guests::kv(), "")
@@ -241,7 +241,7 @@ async fn reentrancy_is_rejected(server: Server) {
     );
     assert!(
         begun.elapsed() < Duration::from_secs(9),
-        "nobody waited for a deadline"
+        "no call waited for its deadline"
     );
     // consecutive calls of one object are not a chain, and all objects are free afterwards
     assert_eq!(

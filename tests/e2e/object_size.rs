@@ -25,7 +25,7 @@ async fn fields(server: Server) {
     let problem = object.get().await.problem(Code::ObjectTooLarge);
     assert!(
         problem["hint"].as_str().unwrap().contains("fields"),
-        "it says what to do: {problem}"
+        "the error has a hint: {problem}"
     );
     // its fields can still be listed
     let page = object

@@ -44,7 +44,7 @@ pub(crate) async fn flood(
             reply.problem(Code::Overloaded);
             let after = reply
                 .header("retry-after")
-                .expect("it says when to come back");
+                .expect("the rejection has Retry-After");
             assert!(after.parse::<u64>().unwrap() >= 1, "{after}");
             refused += 1;
         }
@@ -85,7 +85,7 @@ fn gateway_concurrency_is_limited() {
         assert_eq!(
             class.object("o").fields().await["n"],
             done,
-            "each that was taken ran, each that was refused did not"
+            "admitted calls ran, and rejected calls did not"
         );
         // the rejections end with the overload
         assert_eq!(flood(&[server.http()], &class, "add", 300).await, (300, 0));

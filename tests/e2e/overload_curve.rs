@@ -118,7 +118,7 @@ fn overload_60s() {
         std::fs::write(folder.join("overload.csv"), csv(&rows)).unwrap();
         std::fs::write(folder.join("overload.svg"), figure(&rows)).unwrap();
         // admitted calls must stay within the promised latency bound
-        assert!(p99(2.0) < 3.0 * unloaded, "what was let in waited");
+        assert!(p99(2.0) < 3.0 * unloaded, "admitted calls were delayed");
     });
 }
 

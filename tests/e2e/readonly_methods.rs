@@ -183,7 +183,7 @@ async fn writes_are_rejected(server: Server) {
         let detail = problem["detail"].as_str().unwrap();
         assert!(
             detail.contains("read-only") || detail.contains("readonly"),
-            "{step}: it says why: {detail}"
+            "{step}: the error gives the reason: {detail}"
         );
         class
             .object("absent")

@@ -229,7 +229,7 @@ fn damaged_files() {
         let problem = refused.problem(Code::Internal);
         assert!(
             problem["detail"].as_str().unwrap().contains("damaged"),
-            "it says why: {problem}"
+            "the error gives the reason: {problem}"
         );
         assert_eq!(
             class.object("o").fields().await["count"],

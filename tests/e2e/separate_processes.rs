@@ -39,7 +39,7 @@ fn two_gateways() {
         let (_gateway, second) = second_gateway(&server).await;
         let class = Class::deploy(&server, "Two", guests::counter(), "").await;
         let other = class.through(&second);
-        eventually("the other gateway hears of the class", || async {
+        eventually("the other gateway learns of the class", || async {
             (second.get(class.path()).send().await.status == 200).then_some(())
         })
         .await;
@@ -114,7 +114,7 @@ fn a_gateway_behind_a_router() {
         let class = Class::deploy(&server, "Routed", guests::counter(), "")
             .await
             .through(&http);
-        eventually("the gateway hears of the class", || async {
+        eventually("the gateway learns of the class", || async {
             (http.get(class.path()).send().await.status == 200).then_some(())
         })
         .await;

@@ -20,7 +20,7 @@ async fn server(kind: Kind, args: &[&str]) -> Server {
 }
 
 /// How many of the `wanted` connections a test may open. Server and client each hold one end, in separate processes.
-fn affordable(wanted: usize) -> usize {
+fn connections_available(wanted: usize) -> usize {
     let limit = std::process::Command::new("sh")
         .args(["-c", "ulimit -n"])
         .output()
@@ -40,7 +40,7 @@ async fn a_thousand_slow_connections_do_not_matter(kind: Kind) {
     let server = server(kind, &["--header-timeout", "8s"]).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Loris", guests::prober(), "").await;
-    let count = affordable(1_000);
+    let count = connections_available(1_000);
     let mut slow = JoinSet::new();
     for n in 0..count {
         let path = format!(
@@ -54,11 +54,11 @@ async fn a_thousand_slow_connections_do_not_matter(kind: Kind) {
                 "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/octet-stream\r\n"
             );
             match n % 3 {
-                0 => dribble(stream, head.as_bytes()).await,
+                0 => send_slowly(stream, head.as_bytes()).await,
                 1 => {
                     let head = format!("{head}content-length: 100000\r\n\r\n");
                     stream.write_all(head.as_bytes()).await.expect("it is taken");
-                    dribble(stream, &[b'x'; 100]).await;
+                    send_slowly(stream, &[b'x'; 100]).await;
                 }
                 _ => is_closed(stream).await,
             }
@@ -112,7 +112,7 @@ async fn is_closed(mut stream: TcpStream) {
 }
 
 /// Sends single bytes with pauses until the server closes the connection.
-async fn dribble(mut stream: TcpStream, bytes: &[u8]) {
+async fn send_slowly(mut stream: TcpStream, bytes: &[u8]) {
     let mut answer = [0; 512];
     for byte in bytes.chunks(1) {
         if stream.write_all(byte).await.is_err() {
@@ -140,7 +140,7 @@ fn stalled_reader_is_disconnected() {
         let mut chunk = vec![0; 16 * 1024];
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(15) {
-            taken += slow.read(&mut chunk).await.expect("it goes on");
+            taken += slow.read(&mut chunk).await.expect("the transfer continues");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         assert!(taken > 16 * 1024, "{taken}");
@@ -302,11 +302,11 @@ fn resets(count: u32) -> (Vec<u8>, u32) {
 /// Whether the last stream gets a response before the connection ends.
 async fn is_answered(server: &Server, count: u32) -> bool {
     let (bytes, last) = resets(count);
-    heard(server, &bytes, last).await
+    gets_response(server, &bytes, last).await
 }
 
 /// Sends `bytes` on a new connection. Returns whether stream `last` gets a response before the connection ends.
-async fn heard(server: &Server, bytes: &[u8], last: u32) -> bool {
+async fn gets_response(server: &Server, bytes: &[u8], last: u32) -> bool {
     let mut stream = TcpStream::connect(server.http().address())
         .await
         .expect("it listens");
@@ -350,7 +350,7 @@ fn unfinished_health_request_times_out() {
             bytes.extend(frame(SETTINGS, 0, 0, &[]));
             bytes.extend(frame(HEADERS, 4, 1, &head)); // the head is whole, and the stream is not over
             let begun = Instant::now();
-            assert!(heard(&server, &bytes, 1).await, "{method}");
+            assert!(gets_response(&server, &bytes, 1).await, "{method}");
             assert!(
                 begun.elapsed() >= Duration::from_secs(2),
                 "it was waited for: {method}"
@@ -386,7 +386,8 @@ fn slow_upload_times_out() {
         });
         let mut answer = [0; 12];
         let read = tokio::time::timeout(QUIET, reader.read_exact(&mut answer)).await;
-        read.expect("it is given up").expect("and told so");
+        read.expect("the server aborts it")
+            .expect("the response reports the timeout");
         assert_eq!(&answer, b"HTTP/1.1 504");
         dribbling.abort();
     });

@@ -40,7 +40,7 @@ async fn server() -> (Server, Class) {
     (server, class)
 }
 
-async fn miser(server: &Server, window_bytes: u32) -> StalledH2Client {
+async fn stalled_client(server: &Server, window_bytes: u32) -> StalledH2Client {
     StalledH2Client::connect(server.http().address(), window_bytes).await
 }
 
@@ -127,8 +127,8 @@ fn a_refusal_needs_no_window() {
             name: "Nobody".to_owned(),
             ..class
         };
-        let mut miser = miser(&server, 0).await;
-        let answer = miser
+        let mut stalled_client = stalled_client(&server, 0).await;
+        let answer = stalled_client
             .head_of(blob_by_grpc(&server, &nobody, 1))
             .await
             .expect("it is answered");
@@ -144,28 +144,30 @@ async fn connection_survives_abort(
     window_bytes: u32,
     request: Request<Bytes>,
 ) -> bool {
-    let mut miser = miser(server, window_bytes).await;
-    let mut answer = miser
+    let mut stalled_client = stalled_client(server, window_bytes).await;
+    let mut answer = stalled_client
         .head_of(request)
         .await
         .expect("it is answered")
         .into_body();
     let ends = async {
-        let mut connection_survives_abort = true;
+        let mut is_open = true;
         loop {
             match timeout(Duration::from_secs(1), answer.data()).await {
                 Ok(Some(Ok(_))) => {}
                 Ok(Some(Err(_))) => {
-                    return connection_survives_abort && miser.head_of(head(server)).await.is_ok();
+                    return is_open && stalled_client.head_of(head(server)).await.is_ok();
                 }
-                Ok(None) => panic!("it came to its end"),
+                Ok(None) => panic!("the response was delivered completely"),
                 // other traffic on the connection does not matter
-                Err(_) => connection_survives_abort = miser.head_of(head(server)).await.is_ok(),
+                Err(_) => is_open = stalled_client.head_of(head(server)).await.is_ok(),
             }
         }
     };
     // a response that made some progress is checked a second time
-    timeout(2 * QUIET, ends).await.expect("it is given up")
+    timeout(2 * QUIET, ends)
+        .await
+        .expect("the server aborts it")
 }
 
 #[test]
@@ -208,13 +210,13 @@ fn slow_reader_is_not_idle() {
         server.set_ingress_args(&["--idle-timeout", "1s"]);
         server.launch().await;
         let class = Class::deploy(&server, "Slow", guests::prober(), "").await;
-        let mut miser = miser(&server, 0).await;
-        let answer = miser
+        let mut stalled_client = stalled_client(&server, 0).await;
+        let answer = stalled_client
             .head_of(blob(&server, &class, 1_000))
             .await
             .expect("it is answered");
         sleep(Duration::from_secs(5)).await;
-        miser.open();
+        stalled_client.open();
         assert_eq!(taken_bytes(answer).await, 1_000);
     });
 }
@@ -225,11 +227,11 @@ async fn fill(server: &Server, class: &Class) -> Vec<(StalledH2Client, Response<
     let end = Instant::now() + PATIENCE;
     while Instant::now() < end {
         let requests = (0..6).map(|n| async move {
-            let mut miser = miser(server, 0).await;
-            let answer = miser
+            let mut stalled_client = stalled_client(server, 0).await;
+            let answer = stalled_client
                 .head_of(blob_of(server, class, &format!("o{n}"), 5 * MIB))
                 .await;
-            (miser, answer.expect("it is answered"))
+            (stalled_client, answer.expect("it is answered"))
         });
         let all = join_all(requests).await;
         let call = class.object("o").invoke("add", json!({ "by": 1 })).await;
@@ -271,11 +273,11 @@ fn slowest_readers_are_evicted() {
             .expect(200);
         there_is_room(&class).await;
         let mut whole = 0;
-        for (miser, answer) in all {
-            miser.open();
+        for (stalled_client, answer) in all {
+            stalled_client.open();
             whole += usize::from(taken_bytes(answer).await == 5 * MIB);
         }
-        assert!(whole < 6, "nothing was given up");
+        assert!(whole < 6, "no response was aborted");
         assert!(given_up(&server, "slow").await > 0);
         let metrics = Metrics::of(&server.http()).await;
         assert_eq!(
@@ -294,8 +296,8 @@ fn stalled_connection_is_evicted() {
         let (server, class) = server().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let all = fill(&server, &class).await;
-        for (miser, _) in &all {
-            miser.stall();
+        for (stalled_client, _) in &all {
+            stalled_client.stall();
         }
         there_is_room(&class).await;
         wait_until_no_response_is_buffered(&server).await;
@@ -310,21 +312,21 @@ fn response_memory_has_a_ceiling() {
     run(async {
         let (server, class) = server().await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let mut miser = miser(&server, 0).await;
+        let mut stalled_client = stalled_client(&server, 0).await;
         let mut requests = Vec::new();
         for n in 0..10 {
             requests.push(
-                miser
+                stalled_client
                     .ask(blob_of(&server, &class, &format!("o{n}"), 5 * MIB))
                     .await
-                    .expect("it is asked"),
+                    .expect("the request is sent"),
             );
         }
         let heads: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         let held = waiting_bytes(&server).await;
         assert!(held <= 33 * MIB as u64, "{held}");
         server.http().get("/healthz").send().await.expect(200);
-        miser.open();
+        stalled_client.open();
         let mut whole = 0;
         let mut refused = 0;
         for answer in heads {
@@ -362,7 +364,7 @@ fn unread_responses_of_one_key_reject_no_call_of_another() {
         for blob in [text, blob_by_grpc] {
             // the gateway aborts such responses after two seconds, so a slow machine needs several attempts
             eventually("one key has used its share", || async {
-                let mut client = miser(&server, 0).await;
+                let mut client = stalled_client(&server, 0).await;
                 let mut responses = Vec::new();
                 for _ in 0..6 {
                     let mut request = blob(&server, &class, 4 * MIB);
@@ -394,7 +396,7 @@ fn unread_errors_without_a_key_use_an_eighth_of_the_buffer() {
         // more than 3 MiB of errors
         let mut unread = Vec::new();
         for _ in 0..16 {
-            let mut client = miser(&server, 0).await;
+            let mut client = stalled_client(&server, 0).await;
             let mut responses = Vec::new();
             for _ in 0..100 {
                 let request = Request::get(&uri).body(Bytes::new()).unwrap();

@@ -52,7 +52,7 @@ async fn one_call_is_one_trace(server: &Server, collector: &Collector) {
     );
     assert!(
         spans.iter().all(|span| span.state == "vendor=1"),
-        "it goes along: {spans:#?}"
+        "the context is propagated: {spans:#?}"
     );
     let (front, back) = if server.kind() == Kind::Apart {
         ("gateway", "host")

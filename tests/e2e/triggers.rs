@@ -31,7 +31,7 @@ async fn audit(server: &Server) -> (Class, Object, String) {
 
 /// Waits until the log has `count` entries, and returns them.
 async fn wait_for_notes(log: &Object, count: usize) -> Vec<String> {
-    eventually(&format!("{count} events are told"), || async {
+    eventually(&format!("{count} events are recorded"), || async {
         let reply = log.get().await;
         if reply.status != 200 {
             return (count == 0).then(Vec::new);
@@ -168,7 +168,7 @@ async fn methods_fire_triggers(server: Server) {
 async fn trigger_can_call_a_function(server: Server) {
     let class = Class::deploy(&server, "Told", guests::kv(), "").await;
     let shout = Class::deploy(&server, "Shout", guests::mailer(), "").await;
-    // a function of one argument of the form of a change: the log of the host shows the turn that fails on the object
+    // without an object, the target runs as a function; it fails because it uses fields, and leaves a dead letter
     let to = format!("class = \"{}\", method = \"record\"", shout.name);
     let manifest = trigger("\"create\"", "field = \"a\"", &to) + "[class.messages]\nattempts = 1";
     class.redeploy(guests::kv(), &manifest).await.ok();

@@ -14,7 +14,7 @@ both!(
     waiting_turn_blocks_only_its_object,
     functions,
     numbers,
-    circumstances
+    call_context
 );
 
 /// All writes of a turn are one atomic commit.
@@ -201,7 +201,7 @@ async fn numbers(server: Server) {
     assert_eq!(add(1).await.expect(200).json(), 42);
 }
 
-async fn circumstances(server: Server) {
+async fn call_context(server: Server) {
     let class = Class::deploy(&server, "Turns", guests::prober(), "").await;
     let object = class.object("user@example.com");
     object.invoke("add", json!({ "by": 1 })).await.expect(200);
@@ -219,7 +219,7 @@ async fn circumstances(server: Server) {
     assert_eq!(
         result["invocation-id"].as_str(),
         reply.header("oprc-invocation-id"),
-        "the caller hears the same id"
+        "the caller gets the same id"
     );
     assert!(
         (1..=30_000).contains(&result["deadline"].as_u64().unwrap()),

@@ -367,7 +367,7 @@ async fn unwritable_results(server: Server) {
         let document = reply.json();
         assert!(
             document["detail"].as_str().unwrap().contains("JSON"),
-            "it says why: {document}"
+            "the error gives the reason: {document}"
         );
     }
 }

@@ -262,7 +262,7 @@ async fn events_are_received(kind: Kind) {
         .unwrap();
     let path = format!("/classes/{}/objects/o/events", class.name);
     let mut watched = Events::watch(&class.http, &path, None).await;
-    let heard = eventually("an event is heard", || {
+    let heard = eventually("an event is received", || {
         let add = class.object("o").method("add").json(&json!({ "by": 1 }));
         let heard = client.stranger.try_next();
         async move {
@@ -340,10 +340,10 @@ async fn secret_and_key_are_required(kind: Kind) {
                     .await
                     .unwrap()
                     .is_empty(),
-                "nobody hears it"
+                "no subscriber receives it"
             );
         }
-        assert_eq!(outsider.try_next(), None, "it hears of nothing");
+        assert_eq!(outsider.try_next(), None, "the client receives nothing");
     }
     // no member receives the publications of an outsider; only the outsider itself does
     member.stranger.subscribe("oprc/n/**").await.unwrap();
@@ -425,7 +425,7 @@ fn behind_a_router() {
         while answers == 0 || stranger.try_next().is_none() {
             assert!(
                 begun.elapsed() < PATIENCE,
-                "{answers} answers, and no event is heard"
+                "{answers} replies, and no event was received"
             );
             let query = ForeignQuery {
                 payload: b"[1]".into(),
@@ -471,6 +471,6 @@ fn open_mesh_must_be_explicit() {
         std::fs::write(&open, "0123456789abcdef0123456789abcdef").unwrap();
         let output = line(&["router", "--mesh-secret-file", open.to_str().unwrap()]).await;
         assert!(output.contains("chmod 600"), "{output}");
-        assert!(!place.join("d").exists(), "nothing was begun");
+        assert!(!place.join("d").exists(), "no data directory was created");
     });
 }

@@ -160,7 +160,7 @@ impl Events {
     /// If no block arrives, or one of another kind.
     pub async fn event(&mut self) -> Value {
         let next = timeout(PATIENCE, self.next()).await;
-        let block = next.unwrap_or_else(|_| panic!("{}: no event came", self.what));
+        let block = next.unwrap_or_else(|_| panic!("{}: no event arrived", self.what));
         let block = block.unwrap_or_else(|| panic!("{}: the stream ended", self.what));
         assert_eq!(block.name, "", "{}: an event: {block:?}", self.what);
         assert_eq!(block.data["id"], block.id.as_str(), "{block:?}");
@@ -173,7 +173,7 @@ impl Events {
     /// If no block arrives, or one with another name.
     pub async fn named(&mut self, name: &str) -> Value {
         let next = timeout(PATIENCE, self.next()).await;
-        let block = next.unwrap_or_else(|_| panic!("{}: no {name} came", self.what));
+        let block = next.unwrap_or_else(|_| panic!("{}: no {name} arrived", self.what));
         let block = block.unwrap_or_else(|| panic!("{}: the stream ended", self.what));
         assert_eq!(block.name, name, "{}: {block:?}", self.what);
         block.data
@@ -185,7 +185,7 @@ impl Events {
     /// If one arrives.
     pub async fn silent(&mut self, length: Duration) {
         if let Ok(block) = timeout(length, self.next()).await {
-            panic!("{}: nothing should come, not {block:?}", self.what);
+            panic!("{}: expected no block, got {block:?}", self.what);
         }
     }
 

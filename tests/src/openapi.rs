@@ -56,7 +56,7 @@ impl Document {
     pub async fn read(http: &Http, path: &str) -> Self {
         let value = http.get(path).send().await.expect(200).json();
         let official = root().join("gateway/tests/openapi/schema-3.1.json");
-        let official = std::fs::read(&official).expect("the official schema is there");
+        let official = std::fs::read(&official).expect("the official schema exists");
         let official: Value = serde_json::from_slice(&official).expect("it is JSON");
         if let Some(why) = Schema::at(&official, "").refusal(&value) {
             panic!("{path} is not OpenAPI 3.1: {why}");
@@ -98,7 +98,7 @@ impl Document {
         let (method, path) = reply
             .what
             .split_once(' ')
-            .expect("a reply says what it is to");
+            .expect("the reply names its request");
         let (template, verb) = self
             .operation(method, path)
             .unwrap_or_else(|| panic!("not documented: {}", reply.what));

@@ -285,7 +285,10 @@ impl Cli {
     /// If it has another exit code, or printed to standard output.
     pub fn fails(self, code: i32) -> String {
         assert_eq!(self.code, code, "{self:#?}");
-        assert!(!self.err.trim().is_empty(), "it says why: {self:#?}");
+        assert!(
+            !self.err.trim().is_empty(),
+            "the error gives the reason: {self:#?}"
+        );
         self.err
     }
 }

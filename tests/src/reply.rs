@@ -116,7 +116,7 @@ impl Reply {
         for member in ["title", "detail", "operation", "subject", "hint"] {
             assert!(
                 !text(member).is_empty(),
-                "member `{member}` is there: {self:?}"
+                "member `{member}` is present: {self:?}"
             );
         }
         if matches!(code, Code::NoQuorum | Code::Unavailable) {

@@ -94,7 +94,10 @@ pub async fn within<T, F: Future<Output = Option<T>>>(
         if let Some(value) = condition().await {
             return value;
         }
-        assert!(Instant::now() < end, "waited {patience:?} in vain: {what}");
+        assert!(
+            Instant::now() < end,
+            "timed out after {patience:?} waiting until: {what}"
+        );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

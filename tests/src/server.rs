@@ -114,7 +114,7 @@ impl Server {
         let manner = self.0.secret.link_options(true);
         ForeignClient::connect(&self.mesh_endpoint(), &manner)
             .await
-            .expect("it is let in")
+            .expect("the client is accepted")
     }
 
     /// The mesh secret of this server's processes.

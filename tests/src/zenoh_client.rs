@@ -62,7 +62,7 @@ impl ZenohClient {
     pub(crate) async fn to(endpoint: &str, secret: &SecretFile, token: Option<&str>) -> Self {
         let stranger = ForeignClient::connect(endpoint, &secret.link_options(true))
             .await
-            .expect("it is let in");
+            .expect("the client is accepted");
         let client = Self {
             stranger,
             token: token.map(str::to_owned),

@@ -3,7 +3,6 @@
 //! A thread writes the lines, so that a slow reader of standard error does not block the server. When the
 //! queue is full, lines are dropped; the next line that is written says how many.
 
-use std::fmt::Debug;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,14 +10,13 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use tracing::field::Field;
-use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::args::{Cli, Command, LogFormat};
 use crate::failure::Failure;
+use crate::zenoh_log::{self, HarmlessEventFilter};
 
 /// Zenoh's `info` and openraft's `warn` are about their internals, and appear at every start.
 const SERVER_FILTER: &str = "info,zenoh=warn,zenoh_transport=warn,zenoh_link=warn,openraft=error";
@@ -37,26 +35,6 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Logging {
     lines: Option<SyncSender<Vec<u8>>>,
     thread: Option<JoinHandle<()>>,
-}
-
-/// Hides Zenoh's error about a second link between two processes.
-///
-/// If two hosts join each other with a mesh secret, one link is enough. Zenoh tries the other one every four seconds, and logs an
-/// error each time. A wrong secret has the same target and another reason, so no directive can tell them apart.
-struct SecondLinkFilter;
-
-impl<S: Subscriber> Layer<S> for SecondLinkFilter {
-    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        if event.metadata().target() != "zenoh_transport::unicast::establishment::open" {
-            return true;
-        }
-        let mut is_second_link = false;
-        event.record(&mut |_: &Field, value: &dyn Debug| {
-            is_second_link |=
-                format!("{value:?}").contains("(reason INVALID) in response to an OpenSyn");
-        });
-        !is_second_link
-    }
 }
 
 /// Puts each line into the queue, or drops it if the queue is full.
@@ -94,7 +72,7 @@ fn write_lines(lines: &Receiver<Vec<u8>>, dropped: &AtomicU64) {
                 "({missing} log lines were dropped: standard error is read too slowly)"
             );
         }
-        let _ = stderr.write_all(&line);
+        let _ = stderr.write_all(&zenoh_log::explain(line));
     }
 }
 
@@ -153,11 +131,11 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
     match common.log_format {
         LogFormat::Human => {
             let subscriber = subscriber.with_ansi(is_terminal).finish();
-            subscriber.with(SecondLinkFilter).init();
+            subscriber.with(HarmlessEventFilter).init();
         }
         LogFormat::Json => {
             let subscriber = subscriber.json().flatten_event(true).finish();
-            subscriber.with(SecondLinkFilter).init();
+            subscriber.with(HarmlessEventFilter).init();
         }
     }
     Ok(Logging {

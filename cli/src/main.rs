@@ -35,9 +35,11 @@ mod problem;
 mod project;
 mod server;
 mod settings_file;
+mod shell_word;
 mod standard_input;
 mod test_server;
 mod traces;
+mod zenoh_log;
 
 use std::process::ExitCode;
 

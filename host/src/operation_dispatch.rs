@@ -309,6 +309,7 @@ impl Server {
             quarantined: self.odgm.quarantined_replicas(),
             disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
             processor_percent: self.odgm.processor_percent(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             halted: self
                 .odgm
                 .halted_groups()

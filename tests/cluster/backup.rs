@@ -75,6 +75,8 @@ async fn restore_first_host(cluster: &Cluster, flags: &[&str], banks: &[Bank]) {
     cluster.start_gateway(0).await;
     cluster.ready().await;
     cluster.settled(1).await;
+    let status = cluster.cli(&["status"]).await;
+    assert!(status.err.contains("have one copy"), "{status:?}");
     for bank in banks {
         let accounts = bank.check_money().await;
         assert!(

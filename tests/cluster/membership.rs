@@ -1,7 +1,7 @@
 //! Hosts come and go under load: 1, 3, 5 and 3 again, the founder among those that leave. Nothing is lost, nothing
 //! doubled, and what is read stays in order.
 
-use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, seed};
+use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, eventually, seed};
 
 use crate::run_in_turn;
 
@@ -22,7 +22,14 @@ async fn take_out(cluster: &Cluster, host: usize) {
         )
         .await;
     assert!(cluster.terminate(Party::Host(host)).await.success());
-    cluster.cli(&["node", "remove", &id]).await.ok();
+    let remove = ["node", "remove", &id];
+    let removed = cluster.cli(&remove).await.ok();
+    assert!(removed.contains("removed from the cluster"), "{removed}");
+    eventually("a repeated removal changes nothing", || async {
+        let repeated = cluster.cli(&remove).await.out;
+        repeated.contains("nothing has changed").then_some(())
+    })
+    .await;
 }
 
 #[test]

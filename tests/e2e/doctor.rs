@@ -17,6 +17,7 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
     .await;
     for part in [
         "a process uses it",
+        "settings: not checked",
         "can serve calls",
         "1 of 1 are alive",
         "all have a leader",

@@ -41,6 +41,11 @@ fn getting_started_works_as_printed() {
 }
 
 #[test]
+fn secure_cluster_works_as_printed() {
+    check_page("docs/guide/secure-cluster.md", Network::Isolated);
+}
+
+#[test]
 fn shop_works_as_printed() {
     check_page("examples/shop/README.md", Network::Isolated);
 }

@@ -1,10 +1,14 @@
-//! HTTPS at the gateway: client certificates, and certificates that are replaced without a restart.
+//! HTTPS at the gateway: client certificates, and certificates that are replaced without a restart. Also what the logs say
+//! about a mesh with TLS.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use oprc_tests::{Cli, Kind, Server, both_kinds, eventually, run};
+use oprc_tests::{Cli, Kind, Process, Server, both_kinds, eventually, free_port, run};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 /// An authority with its certificate in a file.
 pub(crate) struct Authority {
@@ -184,3 +188,53 @@ fn what_cannot_be_served_is_said_at_the_start() {
 }
 
 both_kinds!(certificates_are_replaced);
+
+#[test]
+fn mesh_logs_explain_a_refused_secret_and_omit_harmless_events() {
+    run(async {
+        let temp = tempfile::tempdir().unwrap();
+        let authority = Authority::new(temp.path(), "mesh");
+        let files = Files::new(temp.path());
+        files.put(authority.issue());
+        let tls = json!({
+            "root_ca_certificate": authority.file, "listen_certificate": files.cert, "listen_private_key": files.key,
+        });
+        let config = temp.path().join("zenoh.json5");
+        let settings = json!({ "transport": { "link": { "tls": tls } } });
+        fs::write(&config, settings.to_string()).unwrap();
+        let spawn = |name: &str, line: String| {
+            let config = ["--zenoh-config", config.to_str().unwrap()];
+            let args: Vec<_> = line.split(' ').chain(config).map(str::to_owned).collect();
+            Process::spawn(name, &args, &temp.path().join(name))
+        };
+        let address = format!("127.0.0.1:{}", free_port());
+        let secret = |letter: &str| format!("--mesh-secret {}", letter.repeat(32));
+        let line = format!("router --mesh-listen tls/{address} {}", secret("a"));
+        let mut router = spawn("router", line);
+        let connect = || async { TcpStream::connect(&address).await.ok() };
+        let mut probe = eventually("the router listens", connect).await;
+        probe.shutdown().await.unwrap();
+        // It ends when the router has given up the handshake, perhaps with a reset.
+        let _ = probe.read_to_end(&mut Vec::new()).await;
+
+        let join = format!("gateway --listen 127.0.0.1:0 --join tls/{address}");
+        let wrong = spawn("wrong", format!("{join} {}", secret("b")));
+        let missing = spawn("missing", join);
+        for gateway in [wrong, missing] {
+            for text in [
+                "probably refused the mesh secret",
+                "but no connection succeeds",
+            ] {
+                eventually(text, || async {
+                    gateway.log().contains(text).then_some(())
+                })
+                .await;
+            }
+            let log = gateway.log();
+            assert!(!log.contains("Scouting delay"), "{log}");
+        }
+        router.kill();
+        let log = router.log();
+        assert!(!log.contains("handshake eof"), "{log}");
+    });
+}

@@ -5,15 +5,28 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
 use oprc_tests::{Cli, Kind, Server, both_kinds, eventually, oprc, run};
+use serde_json::json;
 
 both_kinds!(check_names_obstacles_and_commands);
+
+/// Creates a script that prints a release, as `oprc upgrade release` does.
+fn write_program(server: &Server, name: &str, version: &str, log_version: u32) {
+    let release = json!({ "version": version, "log_version": log_version });
+    let file = server.scratch().join(name);
+    fs::write(&file, format!("#!/bin/sh\necho '{release}'\n")).unwrap();
+    fs::set_permissions(&file, Permissions::from_mode(0o755)).unwrap();
+}
 
 async fn check_names_obstacles_and_commands(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let program = oprc();
-    let program = program.to_str().unwrap();
-    let check = ["upgrade", "check", "--to", program, "--backups", "backups"];
+    // Long before their use: a child of another test may still have them open, and they cannot run until then.
+    write_program(&server, "old-oprc", "0.0.1", 1);
+    write_program(&server, "new oprc", "99.0.0", 999);
+    let check: Vec<_> = ["upgrade", "check", "--to", "./new oprc"]
+        .into_iter()
+        .chain("--backups backups --max-backup-age 90m".split(' '))
+        .collect();
     let missing = server.cli(&check).await;
     assert!(
         missing.code == 1 && missing.out.contains("oprc backup create backups"),
@@ -32,11 +45,16 @@ async fn check_names_obstacles_and_commands(kind: Kind) {
         (found.code == 0).then_some(found.out)
     })
     .await;
+    let repeated = format!(
+        "until oprc upgrade check --to './new oprc' --backups backups --max-backup-age 1h30m --server {};",
+        server.url()
+    );
     for part in [
         "can be upgraded now",
         "systemctl restart oprc@host",
         "fewer than three replicas",
-        program,
+        "install './new oprc' ",
+        &repeated,
     ] {
         assert!(possible.contains(part), "{part}: {possible}");
     }
@@ -52,13 +70,15 @@ async fn check_names_obstacles_and_commands(kind: Kind) {
         (1, 3)
     );
 
-    let old = server.scratch().join("old-oprc");
-    fs::write(
-        &old,
-        "#!/bin/sh\necho '{\"version\":\"0.0.1\",\"log_version\":1}'\n",
-    )
-    .unwrap();
-    fs::set_permissions(&old, Permissions::from_mode(0o755)).unwrap();
+    let program = oprc();
+    let to_same = ["upgrade", "check", "--to", program.to_str().unwrap()];
+    let finished = eventually("the check of the running version passes", || async {
+        let found = server.cli(&to_same).await;
+        (found.code == 0 && found.out.contains("All hosts run oprc")).then_some(found.out)
+    })
+    .await;
+    assert!(!finished.contains("systemctl"), "{finished}");
+
     let downgrade = server
         .cli(&["upgrade", "check", "--to", "./old-oprc"])
         .await;

@@ -13,12 +13,12 @@ use super::client::ClientArgs;
     after_help = "Examples:\n  oprc doctor --data-dir /var/lib/oprc\n  oprc doctor --config /etc/oprc/oprc.toml -- host"
 )]
 pub(crate) struct DoctorArgs {
-    /// Data directory to check [default: that of the server command, if it exists]
+    /// Data directory to check [default: that of the server command or of `oprc up`, if it exists]
     ///
     /// With this flag, it is no error if no server answers at the default URL.
     #[arg(long, env = "OPRC_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Server command whose settings are checked, with its flags, such as `-- host --zone a` [default: up]
+    /// Server command whose settings are checked, with its flags, such as `-- host --zone a`
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) server_command: Vec<OsString>,
     #[command(flatten)]

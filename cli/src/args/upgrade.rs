@@ -8,6 +8,9 @@ use clap::{Args, ValueEnum};
 use super::client::ClientArgs;
 use crate::duration;
 
+/// Default of `--max-backup-age`.
+pub(crate) const DEFAULT_MAX_BACKUP_AGE: &str = "1d";
+
 /// `oprc upgrade`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  oprc upgrade check --to ./oprc --backups /var/backups/oprc")]
@@ -22,7 +25,7 @@ pub(crate) struct UpgradeArgs {
     #[arg(long, value_name = "LOCATION")]
     pub(crate) backups: Option<PathBuf>,
     /// Maximum age of the newest backup
-    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = DEFAULT_MAX_BACKUP_AGE, value_parser = duration::parse)]
     pub(crate) max_backup_age: Duration,
     #[command(flatten)]
     pub(crate) client: ClientArgs,

@@ -17,8 +17,8 @@ use crate::backup_store::{
     BackupStore, LogState, Manifest, Piece, ReplayPlan, SegmentName, TimeRange, Timeline,
 };
 use crate::failure::Failure;
-use crate::output;
 use crate::past_time::PastTime;
+use crate::{message, output};
 
 /// A mark that is older at the requested time is restored only if no log has changed until the next mark.
 const MARK_AGE_MS_MAX: u64 = 60_000;
@@ -34,7 +34,7 @@ pub(super) struct SelectedBackup {
 
 impl SelectedBackup {
     /// Without a time, selects the backup with this name, or the newest. With a time, makes a backup of the last mark up to it;
-    /// the name then restricts which backup is continued.
+    /// the name then restricts which backup is continued. Prints a note if no time is named and the archive has later changes.
     ///
     /// # Errors
     /// The time cannot be restored; a file is missing or damaged.
@@ -45,12 +45,11 @@ impl SelectedBackup {
     ) -> Result<Self, Failure> {
         let store = BackupStore::open(location)?;
         let Some(time) = time else {
-            return Self::stored(store, name).await;
+            let selected = Self::stored(store, name.clone()).await?;
+            selected.note_later_changes(name.as_deref()).await;
+            return Ok(selected);
         };
-        let mut timeline = store.timeline().await?;
-        timeline
-            .bases
-            .retain(|base| name.as_ref().is_none_or(|name| *name == base.name));
+        let timeline = timeline_from(&store, name.as_deref()).await?;
         let Some(plan) = timeline.plan(time.0) else {
             let ranges = restorable_times(&timeline);
             return Err(Failure::Usage(format!(
@@ -74,6 +73,26 @@ impl SelectedBackup {
             manifest,
             _temporary: None,
         })
+    }
+
+    /// Names the newest archived time if it is after this backup. An unreadable archive must not prevent a restore of the backup.
+    async fn note_later_changes(&self, name: Option<&str>) {
+        let newest = match timeline_from(&self.store, name).await {
+            Ok(timeline) => timeline.ranges().pop(),
+            Err(failure) => {
+                let reason = failure.with_sources();
+                return message::print(&format!("warning: the archive is not checked: {reason}"));
+            }
+        };
+        if let (Some(newest), Some(origin)) = (newest, &self.manifest.origin)
+            && newest.last_ms > origin.time_ms
+        {
+            let time = PastTime(newest.last_ms);
+            message::print(&format!(
+                "note: the archive continues after {}, up to {time}; to restore these changes too, add --at {time}",
+                self.title
+            ));
+        }
     }
 
     /// Applies segments, which end with `last`, to this backup.
@@ -176,6 +195,15 @@ impl SelectedBackup {
     fn failed(&self, error: OdgmError) -> Failure {
         Failure::operation(format!("applying the archive to {}", self.title), error)
     }
+}
+
+/// The timeline of a store. With a name, only this backup is continued.
+async fn timeline_from(store: &BackupStore, name: Option<&str>) -> Result<Timeline, Failure> {
+    let mut timeline = store.timeline().await?;
+    timeline
+        .bases
+        .retain(|base| name.is_none_or(|name| name == base.name));
+    Ok(timeline)
 }
 
 /// Fails if the state of a plan may lack much of what happened before `time`, as when the archiver was not running.

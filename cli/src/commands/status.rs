@@ -49,6 +49,9 @@ pub(crate) struct Node {
     /// What is wrong with the host; null if nothing is.
     #[serde(default)]
     pub(crate) reason: Value,
+    /// Its release of oprc; `None` if the host or the gateway does not report it.
+    #[serde(default)]
+    pub(crate) version: Option<String>,
     /// Lower for older versions of oprc.
     #[serde(default)]
     pub(crate) log_version: Option<u32>,
@@ -227,7 +230,7 @@ fn text(cluster: &Cluster) -> String {
         .join("\n\n")
 }
 
-/// `None` if no host can be lost. The warnings say that, unless the cluster has only one host.
+/// `None` if no host can be lost. The warnings say that, unless the cluster is meant to have only one host.
 fn spare_hosts(count: usize) -> Option<String> {
     let hosts = if count == 1 { "host" } else { "hosts" };
     (count > 0).then(|| {

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::{server, settings_file};
 
 const SETTINGS: &str = "settings";
-/// The server command that is checked if none is named.
+/// The server command whose data directory is checked if none is named.
 const DEFAULT_COMMAND: &str = "up";
 
 /// The settings of a server, as far as other checks need them.
@@ -23,9 +23,16 @@ pub(super) struct CheckedSettings {
 }
 
 /// Checks a server command with its flags. `config` is the settings file, if a flag or variable names one.
-pub(super) fn check(config: Option<PathBuf>, mut command: Vec<OsString>) -> CheckedSettings {
+///
+/// Without a command, it checks nothing: this machine may run any kind of server, or none.
+pub(super) fn check(config: Option<PathBuf>, command: Vec<OsString>) -> CheckedSettings {
     if command.is_empty() {
-        command.push(DEFAULT_COMMAND.into());
+        let detail =
+            "not checked; to check them, add the server's command, such as `-- host` or `-- up`";
+        return CheckedSettings {
+            findings: vec![Finding::ok(SETTINGS, detail)],
+            ..check(config, vec![DEFAULT_COMMAND.into()])
+        };
     }
     let name = command[0].to_string_lossy().into_owned();
     let file = config
@@ -103,6 +110,17 @@ mod tests {
             assert_eq!(finding.severity, Severity::Error);
             assert!(finding.text().contains(part), "{}", finding.text());
         }
+    }
+
+    #[test]
+    fn no_server_is_assumed_without_a_command() {
+        let settings = checked(None, "");
+        let texts: Vec<_> = settings.findings.iter().map(Finding::text).collect();
+        assert!(
+            matches!(&texts[..], [text] if text.contains("not checked")),
+            "{texts:?}"
+        );
+        assert_eq!(settings.data_dir, checked(None, "up").data_dir);
     }
 
     #[test]

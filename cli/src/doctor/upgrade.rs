@@ -10,13 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{HOSTS, PARTITIONS, host, leaders, state};
 use super::finding::{Finding, count_errors};
-use crate::args::{Format, UpgradeAction, UpgradeArgs};
+use crate::args::{DEFAULT_MAX_BACKUP_AGE, DEFAULT_SERVER, Format, UpgradeAction, UpgradeArgs};
 use crate::backup_store::BackupStore;
 use crate::client::Client;
 use crate::commands::relative_time::age;
 use crate::commands::status::{Cluster, Node};
 use crate::failure::Failure;
-use crate::output;
+use crate::shell_word::shell_word;
+use crate::{duration, output};
 
 const VERSIONS: &str = "versions";
 const BACKUP: &str = "backup";
@@ -40,7 +41,7 @@ struct Report<'r> {
     items: &'r [Finding],
     /// The hosts that are to be upgraded.
     hosts: Vec<&'r str>,
-    /// What to run on the machine of each host; empty if a problem must be solved first.
+    /// What to run on the machine of each host; empty if a problem must be solved first, or if no host is left.
     commands: Vec<String>,
 }
 
@@ -85,8 +86,8 @@ pub(crate) async fn run(args: UpgradeArgs) -> Result<(), Failure> {
     findings.push(newest_backup(args.backups.as_deref(), args.max_backup_age).await);
     let errors = count_errors(&findings);
     let hosts = hosts_to_upgrade(&cluster.nodes, &release);
-    let commands = if errors == 0 {
-        commands(args.to.as_deref())
+    let commands = if errors == 0 && !hosts.is_empty() {
+        commands(&args)
     } else {
         Vec::new()
     };
@@ -101,7 +102,7 @@ pub(crate) async fn run(args: UpgradeArgs) -> Result<(), Failure> {
                 .iter()
                 .try_for_each(|finding| output::line(&finding.text()))?;
             if errors == 0 {
-                output::line(&instructions(&hosts, &commands))?;
+                output::line(&instructions(&hosts, &commands, &release))?;
             }
         }
     }
@@ -200,20 +201,18 @@ fn versions(nodes: &[Node], release: &Release) -> Finding {
     Finding::ok(VERSIONS, detail)
 }
 
-/// The hosts with an older log version than the release. If there are none, it does not tell which hosts are upgraded, so these are
-/// all hosts.
+/// The hosts that run another release. If there are none, the hosts whose release is unknown.
 fn hosts_to_upgrade<'n>(nodes: &'n [Node], release: &Release) -> Vec<&'n str> {
-    let is_older = |node: &&Node| node.log_version.unwrap_or_default() < release.log_version;
-    let older: Vec<_> = nodes
-        .iter()
-        .filter(is_older)
-        .map(|node| node.id.as_str())
-        .collect();
-    if older.is_empty() {
-        nodes.iter().map(|node| node.id.as_str()).collect()
-    } else {
-        older
+    let runs_another = |node: &&Node| {
+        let version = node.version.as_ref();
+        node.log_version != Some(release.log_version)
+            || version.is_some_and(|version| *version != release.version)
+    };
+    let mut hosts: Vec<_> = nodes.iter().filter(runs_another).collect();
+    if hosts.is_empty() {
+        hosts.extend(nodes.iter().filter(|node| node.version.is_none()));
     }
+    hosts.iter().map(|node| node.id.as_str()).collect()
 }
 
 async fn newest_backup(dir: Option<&Path>, max_age: Duration) -> Finding {
@@ -225,7 +224,7 @@ async fn newest_backup(dir: Option<&Path>, max_age: Duration) -> Finding {
         Ok(backups) => backups,
         Err(failure) => return Finding::error(BACKUP, failure.with_sources()),
     };
-    let create = format!("oprc backup create {}", dir.display());
+    let create = format!("oprc backup create {}", word(dir));
     match backups.select(None).await {
         Ok((_, manifest)) => backup_age(manifest.created_at_ms, now_ms(), max_age, &create),
         Err(Failure::ObjectStore { message, hint }) => {
@@ -245,16 +244,53 @@ fn backup_age(created_at_ms: u64, now_ms: u64, max_age: Duration, create: &str) 
 }
 
 /// What to run on the machine of each host.
-fn commands(program: Option<&Path>) -> Vec<String> {
-    let program = program.unwrap_or(Path::new("./oprc")).display();
+fn commands(args: &UpgradeArgs) -> Vec<String> {
+    let program = word(args.to.as_deref().unwrap_or(Path::new("./oprc")));
     vec![
         format!("install {program} /usr/local/bin/oprc"),
         "systemctl restart oprc@host".to_owned(),
-        "until oprc upgrade check; do sleep 5; done".to_owned(),
+        format!("until {}; do sleep 5; done", same_check(args)),
     ]
 }
 
-fn instructions(hosts: &[&str], commands: &[String]) -> String {
+/// The command that repeats this check. It lacks `--key`, because a token is never printed.
+fn same_check(args: &UpgradeArgs) -> String {
+    let client = &args.client;
+    let is_default_age = duration::parse(DEFAULT_MAX_BACKUP_AGE) == Ok(args.max_backup_age);
+    let age = humantime::format_duration(args.max_backup_age).to_string();
+    let server = client.server.as_str().trim_end_matches('/');
+    let flags = [
+        ("--to", args.to.as_deref().map(word)),
+        ("--backups", args.backups.as_deref().map(word)),
+        (
+            "--max-backup-age",
+            (!is_default_age).then(|| age.replace(' ', "")),
+        ),
+        (
+            "--server",
+            (server != DEFAULT_SERVER).then(|| shell_word(server).into_owned()),
+        ),
+        ("--key-file", client.key_file.as_deref().map(word)),
+        ("--ca", client.ca.as_deref().map(word)),
+        ("--client-cert", client.client_cert.as_deref().map(word)),
+    ];
+    let flags = flags
+        .into_iter()
+        .filter_map(|(flag, value)| Some(format!(" {flag} {}", value?)));
+    format!("oprc upgrade check{}", flags.collect::<String>())
+}
+
+fn word(path: &Path) -> String {
+    shell_word(&path.to_string_lossy()).into_owned()
+}
+
+fn instructions(hosts: &[&str], commands: &[String], release: &Release) -> String {
+    if hosts.is_empty() {
+        return format!(
+            "\nAll hosts run oprc {}. Restart the gateways and routers that still run another version.",
+            release.version
+        );
+    }
     format!(
         "\nThe cluster can be upgraded now. Upgrade one host after the other: {}\nOn the machine of each one:\n\n  {}\n\n\
          Then restart gateways and routers with the new version.",
@@ -350,7 +386,7 @@ mod tests {
         };
         for (of_hosts, severity, left) in [
             ([9, 9], Severity::Error, &HOST_IDS[..2]),
-            ([8, 9], Severity::Ok, &HOST_IDS[..2]),
+            ([8, 9], Severity::Ok, &HOST_IDS[1..2]),
             ([8, 8], Severity::Ok, &HOST_IDS[..2]),
             ([7, 8], Severity::Ok, &HOST_IDS[..1]),
         ] {
@@ -360,6 +396,27 @@ mod tests {
                 severity,
                 "{of_hosts:?}"
             );
+            assert_eq!(hosts_to_upgrade(&nodes, &release), left, "{of_hosts:?}");
+        }
+    }
+
+    #[test]
+    fn host_with_the_release_is_not_upgraded_again() {
+        let release = Release {
+            version: "1.2.3".into(),
+            log_version: 8,
+        };
+        for (of_hosts, left) in [
+            ([Some("1.2.2"), Some("1.2.3")], &HOST_IDS[..1]),
+            ([None, Some("1.2.3")], &HOST_IDS[..1]),
+            ([Some("1.2.3"), Some("1.2.3")], &HOST_IDS[..0]),
+        ] {
+            let nodes = HOST_IDS.iter().zip(of_hosts).map(|(id, version)| {
+                let node =
+                    json!({ "id": id, "state": "alive", "version": version, "log_version": 8 });
+                serde_json::from_value(node).unwrap()
+            });
+            let nodes: Vec<Node> = nodes.collect();
             assert_eq!(hosts_to_upgrade(&nodes, &release), left, "{of_hosts:?}");
         }
     }

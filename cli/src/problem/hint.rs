@@ -1,9 +1,8 @@
 //! Hints in terms of the command line. The server's own hints name paths, headers and members of the REST
 //! interface.
 
-use std::borrow::Cow;
-
 use super::document::Problem;
+use crate::shell_word::shell_word;
 
 /// What helps to solve the problem; empty if the problem says all.
 pub(super) fn for_problem(problem: &Problem) -> String {
@@ -26,7 +25,9 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         "call-timeout" => "try again with the same --idempotency-key",
         "overloaded" => "try again in a moment, with fewer concurrent calls",
         "deadline" => "allow more time with --timeout; read the state before you try again",
-        "unavailable" | "no-quorum" => "`oprc status` shows the state of the hosts",
+        "unavailable" | "no-quorum" if !server_hint.contains("`oprc recover`") => {
+            "`oprc status` shows the state of the hosts"
+        }
         _ => server_hint,
     };
     hint.to_owned()
@@ -55,26 +56,15 @@ fn trap(problem: &Problem) -> String {
     )
 }
 
-/// Quotes a text that a shell would not take as one word.
-fn shell_word(text: &str) -> Cow<'_, str> {
-    if text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"._:@+=-/".contains(&byte))
-    {
-        return Cow::Borrowed(text);
-    }
-    Cow::Owned(format!("'{}'", text.replace('\'', r"'\''")))
-}
-
 fn not_found(problem: &Problem) -> String {
     if let Some(class) = &problem.similar_class {
         return format!("did you mean {class}? `oprc classes` lists the deployed classes");
     }
     let subject = problem.subject();
-    match subject.object {
-        Some(_) => format!("`oprc ls {}` lists the objects of the class", subject.class),
-        None => "`oprc classes` lists the deployed classes".to_owned(),
+    if subject.object.is_none() || problem.member("detail").ends_with("is not deployed") {
+        return "`oprc classes` lists the deployed classes".to_owned();
     }
+    format!("`oprc ls {}` lists the objects of the class", subject.class)
 }
 
 #[cfg(test)]
@@ -112,6 +102,13 @@ mod tests {
     }
 
     #[test]
+    fn hint_about_a_recovery_stays() {
+        let recover = "see `oprc recover`";
+        assert_eq!(hint("no-quorum", "ab", recover), recover);
+        assert!(hint("no-quorum", "ab", "retry").contains("`oprc status`"));
+    }
+
+    #[test]
     fn commands_quote_object_ids() {
         let trap = |subject| hint("trap", subject, "");
         assert!(
@@ -122,6 +119,14 @@ mod tests {
                 .starts_with(r"`oprc logs User --object 'o'\''brien@a.example'` ")
         );
         assert!(trap("User/a.b.name").starts_with("`oprc logs User --object a.b` "));
+    }
+
+    #[test]
+    fn object_of_a_missing_class_leads_to_the_list_of_classes() {
+        let document =
+            br#"{"code":"not-found","subject":"A/b","detail":"class A is not deployed"}"#;
+        let problem = Problem::parse(document).unwrap();
+        assert!(for_problem(&problem).starts_with("`oprc classes`"));
     }
 
     #[test]

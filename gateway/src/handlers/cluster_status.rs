@@ -73,6 +73,10 @@ struct NodeDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "u32")]
     processor_percent: Option<u32>,
+    /// Its release of oprc, such as `0.1.0`; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    version: Option<String>,
     /// The newest version of log entries that its build knows. Builds with the same number understand each other.
     log_version: u32,
     /// Why the host failed, why it leads nothing, or why it accepts only deletions.
@@ -340,6 +344,9 @@ fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> No
         leads,
         holds: status.map(|status| status.replicas.len()),
         processor_percent: status.and_then(|status| status.processor_percent),
+        version: status
+            .map(|status| status.version.clone())
+            .filter(|version| !version.is_empty()),
         log_version: node.log_version,
         reason: failure.or_else(|| wrong_clock(status?)).or_else(|| {
             Some(status?.disk_shortage.clone()).filter(|shortage| !shortage.is_empty())

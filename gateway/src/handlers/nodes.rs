@@ -5,7 +5,7 @@ use std::fmt;
 
 use hyper::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;
-use oprc_types::catalog::NodeState;
+use oprc_types::catalog::{Node, NodeState};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op, SetHost};
 use schemars::JsonSchema;
@@ -64,6 +64,8 @@ pub(crate) struct NodeStateDocument {
     /// The state in the catalog. `GET /api/v1/cluster` shows the progress, such as moved partitions.
     #[schemars(extend("enum" = ["draining", "live", "removed"]))]
     state: &'static str,
+    /// False if the host had this state before the request.
+    changed: bool,
 }
 
 /// `POST /cluster/nodes/{node}/{action}`. Responds once the catalog has the new state; the partitions move
@@ -75,6 +77,8 @@ pub(crate) async fn change(
 ) -> Result<ApiResponse, ApiError> {
     Query::parse(context.query(), &[])?;
     let (wanted, name) = action.state();
+    // The reply of the catalog cannot tell this: an earlier attempt of this request may have made the change.
+    let before = context.state.catalog().node(node).map(Node::state);
     let op = Op::SetHost(SetHost {
         node: node.0,
         state: wanted as i32,
@@ -95,6 +99,7 @@ pub(crate) async fn change(
         &NodeStateDocument {
             id: node.to_string(),
             state: name,
+            changed: before != Some(wanted),
         },
     )?)
 }

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::mesh_node::MeshNode;
+use crate::transport::session::MeshSession;
 
 /// Redundancy is logged when nothing has changed for this time. So a host that restarts quickly causes no warning.
 const STABLE: Duration = Duration::from_secs(5);
@@ -29,6 +30,7 @@ pub(crate) async fn run(node: Weak<MeshNode>, join: Vec<String>) {
     let mut logged = Vec::new();
     let mut is_first = true;
     let mut is_stable = false;
+    let mut had_open_port = false;
     loop {
         let alive = nodes.borrow_and_update().clone();
         let others = alive
@@ -49,8 +51,12 @@ pub(crate) async fn run(node: Weak<MeshNode>, join: Vec<String>) {
             }
             () = sleep(STABLE), if !is_stable => {
                 is_stable = true;
-                if std::mem::take(&mut is_first) || reachable.is_empty() {
-                    check_endpoints(&join).await;
+                if std::mem::take(&mut had_open_port) {
+                    check_links(&node).await;
+                } else if std::mem::take(&mut is_first) || reachable.is_empty() {
+                    // Zenoh tries an endpoint every four seconds, so a port that has just opened needs another round.
+                    had_open_port = check_endpoints(&join).await && reachable.is_empty();
+                    is_stable = !had_open_port;
                 }
                 let view = catalog.borrow_and_update().clone();
                 log_redundancy(Redundancy::of(&view, |host| alive.contains(&host)), &mut logged);
@@ -91,29 +97,50 @@ fn log_redundancy(redundancy: Redundancy, logged: &mut Vec<bool>) {
     }
 }
 
-/// Logs which endpoints do not answer.
-async fn check_endpoints(endpoints: &[String]) {
+/// Logs if this process has no link, although an endpoint has answered. Zenoh reports a refused certificate only as `debug`.
+async fn check_links(node: &Weak<MeshNode>) {
+    let session = node
+        .upgrade()
+        .and_then(|own| own.session.as_ref().map(MeshSession::session));
+    let Some(session) = session else { return };
+    let has_peer = session.info().peers_zid().await.next().is_some();
+    let has_router = session.info().routers_zid().await.next().is_some();
+    if !has_peer && !has_router {
+        tracing::warn!(
+            "an endpoint of the mesh answers, but no connection succeeds: check the mesh secret, tcp/ or tls/ in --join, \
+             and the certificates in --zenoh-config"
+        );
+    }
+}
+
+/// Logs which endpoints do not answer. Returns whether the port of any endpoint is open.
+async fn check_endpoints(endpoints: &[String]) -> bool {
     let connect = |endpoint: &String| {
         let address = tcp_address(endpoint).map(str::to_owned);
         async move {
             let Some(address) = address else {
-                return Ok(());
+                return Ok(false);
             };
             let connecting = timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
             connecting
                 .await
                 .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-                .map(drop)
+                .map(|_| true)
         }
     };
+    let mut has_open_port = false;
     for (endpoint, result) in endpoints
         .iter()
         .zip(join_all(endpoints.iter().map(connect)).await)
     {
-        if let Err(error) = result {
-            tracing::warn!(endpoint, %error, "an endpoint of the mesh does not answer");
+        match result {
+            Ok(is_open) => has_open_port |= is_open,
+            Err(error) => {
+                tracing::warn!(endpoint, %error, "an endpoint of the mesh does not answer");
+            }
         }
     }
+    has_open_port
 }
 
 /// The address in a Zenoh endpoint such as `tcp/10.0.0.1:7447?prio=1`; `None` for other protocols.

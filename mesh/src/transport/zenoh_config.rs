@@ -121,7 +121,7 @@ fn has_endpoints(settings: &zenoh::Config) -> bool {
 }
 
 /// Our defaults that differ from Zenoh's. `can_be_called` says whether others can connect to this process.
-fn defaults(router: bool, can_be_called: bool) -> [(&'static str, String); 10] {
+fn defaults(router: bool, can_be_called: bool) -> [(&'static str, String); 11] {
     // hosts and gateways connect to all others that they learn of; a router only accepts connections
     let autoconnect = if router {
         "{ router: [], peer: [], client: [] }"
@@ -147,6 +147,8 @@ fn defaults(router: bool, can_be_called: bool) -> [(&'static str, String); 10] {
         ("scouting/gossip/autoconnect_strategy", strategy.into()),
         // Zenoh would wait half a second for other processes, which are also found later
         ("scouting/delay", "0".into()),
+        // otherwise Zenoh warns at each start that this delay has elapsed
+        ("open/return_conditions/connect_scouted", "false".into()),
         ("timestamping/enabled", "false".into()),
         ("transport/link/tx/lease", LINK_LEASE_MS.to_string()),
         (

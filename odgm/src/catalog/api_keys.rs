@@ -127,6 +127,7 @@ fn confirm(state: &CatalogState, name: &str, index: u64) -> CommandResult {
 
 fn absent(name: &str) -> Problem {
     Problem::new(Code::NotFound, format!("there is no key {name:?}"))
+        .hint("`oprc key ls` lists the keys")
 }
 
 fn check(key: &ApiKey) -> Result<(), Problem> {

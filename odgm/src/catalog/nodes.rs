@@ -164,6 +164,7 @@ pub(super) fn set_state(
             Code::NotFound,
             format!("there is no host {}", NodeId(change.node)),
         )
+        .hint("`oprc status` lists the hosts with their ids")
     };
     let node = state.nodes.get(&change.node).ok_or_else(absent)?;
     if change.from.is_some_and(|from| from != node.state) || change.state == node.state {

@@ -12,7 +12,7 @@ pub struct Redundancy {
     pub without_majority: usize,
     /// They have several replicas, and accept no writes after the loss of one more host.
     pub without_spare: usize,
-    /// They have one replica, although the cluster has several hosts. With its disk, their data is lost.
+    /// They have one replica, although the cluster has several hosts, or is meant to have them. With its disk, their data is lost.
     pub with_one_copy: usize,
     /// Further hosts that can be lost, whichever they are, so that all partitions still accept writes.
     pub spare_hosts: usize,
@@ -26,6 +26,7 @@ impl Redundancy {
             .iter()
             .filter(|node| node.state() != NodeState::Removed)
             .count();
+        let needs_copies = hosts > 1 || is_meant_for_several_hosts(view);
         let mut redundancy = Self::default();
         for partition in view.partitions().filter(|partition| partition.founded) {
             let replicas = &partition.current_nodes;
@@ -41,7 +42,7 @@ impl Redundancy {
             redundancy.partitions += 1;
             redundancy.without_majority += usize::from(alive < majority);
             redundancy.without_spare += usize::from(alive == majority && replicas.len() > 2);
-            redundancy.with_one_copy += usize::from(replicas.len() == 1 && hosts > 1);
+            redundancy.with_one_copy += usize::from(replicas.len() == 1 && needs_copies);
         }
         redundancy
     }
@@ -72,19 +73,32 @@ impl Redundancy {
     }
 }
 
+/// Whether a cluster wants copies, and was founded with several hosts or has had three. It has one host after a restore or a recovery.
+///
+/// The number of replicas alone does not tell: `oprc up` wants three, too. One removed host does not either: each restore leaves one.
+fn is_meant_for_several_hosts(view: &CatalogView) -> bool {
+    view.founding.is_some_and(|founding| {
+        founding.replicas > 1 && (founding.expect > 1 || view.nodes.len() >= 3)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Grid, Node, PartitionInfo};
+    use crate::catalog::{Founding, Grid, Node, PartitionInfo};
 
     fn redundancy(hosts: u64, replicas: &[&[u64]], lost: &[u64]) -> Redundancy {
+        Redundancy::of(&view(hosts, replicas), |node| !lost.contains(&node.0))
+    }
+
+    fn view(hosts: u64, replicas: &[&[u64]]) -> CatalogView {
         let partition = |replicas: &&[u64]| PartitionInfo {
             desired_nodes: replicas.to_vec(),
             current_nodes: replicas.to_vec(),
             founded: true,
             ..PartitionInfo::default()
         };
-        let view = CatalogView {
+        CatalogView {
             nodes: (1..=hosts)
                 .map(|id| Node {
                     id,
@@ -96,8 +110,28 @@ mod tests {
                 ..Grid::default()
             }],
             ..CatalogView::default()
+        }
+    }
+
+    #[test]
+    fn one_copy_is_a_risk_if_a_single_host_is_left_of_a_cluster() {
+        let with_one_copy = |expect, replicas, hosts| {
+            let mut view = view(hosts, &[&[1]]);
+            for node in &mut view.nodes[1..] {
+                node.state = NodeState::Removed as i32;
+            }
+            view.founding = Some(Founding {
+                cluster: 7,
+                expect,
+                replicas,
+                logs: 1,
+            });
+            Redundancy::of(&view, |_| true).with_one_copy
         };
-        Redundancy::of(&view, |node| !lost.contains(&node.0))
+        assert_eq!(with_one_copy(2, 3, 2), 1, "founded with several hosts");
+        assert_eq!(with_one_copy(1, 3, 3), 1, "grown to three hosts");
+        assert_eq!(with_one_copy(1, 3, 2), 0, "a restored single server");
+        assert_eq!(with_one_copy(3, 1, 4), 0, "no copies are wanted");
     }
 
     #[test]

@@ -136,6 +136,9 @@ pub struct NodeStatus {
     /// Why it accepts only deletions; empty if its disk has enough space.
     #[prost(string, tag = "27")]
     pub disk_shortage: String,
+    /// Its release of oprc, such as `0.1.0`; empty for a build from before this field.
+    #[prost(string, tag = "40")]
+    pub version: String,
 }
 
 /// A partition's Raft group that has halted on one host, because the host cannot apply an entry.

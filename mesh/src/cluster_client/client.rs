@@ -127,9 +127,13 @@ impl<S: RequestSender> ClusterClient<S> {
                     return Err(retries.final_problem(deadline_passed()));
                 }
                 Route::Host { node, group } => {
+                    let sent = Instant::now();
                     match self.attempt(node, group, request, deadline).await {
                         Ok(answer) => return Ok(answer),
-                        Err(problem) => AttemptError::Failed(node, problem),
+                        Err(problem) => {
+                            retries.record_duration(node, sent.elapsed());
+                            AttemptError::Failed(node, problem)
+                        }
                     }
                 }
             };

@@ -3,7 +3,7 @@
 //! An operation that did not run is retried until its deadline. One that may have run is retried only if a
 //! second run changes nothing; otherwise the caller gets an error with execution `unknown`. If no host can
 //! serve the operation for 5 s, the partition has most likely lost its majority, and the call fails before
-//! its deadline.
+//! its deadline. These 5 s begin again if a host has worked on the operation in between.
 
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ const BACKOFF_MS_MAX: u64 = 100;
 const IMMEDIATE_REDIRECTS_MAX: u32 = 2;
 /// How long a call searches for a host that can serve it. An election is faster.
 const SEARCH_MS_MAX: u64 = 5_000;
+/// A host that takes this long to fail an attempt had accepted the operation. A rejection is faster.
+const SERVED_MS_MIN: u64 = 1_000;
 
 /// Whether an operation may run again if an earlier attempt may have run (RFC 9110, 9.2.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +62,12 @@ pub(super) struct RetryState {
     /// No other host can serve the operation: it depends on what this host received before.
     single_host: bool,
     failures: u32,
+    /// The beginning of the current search for a host.
     first_failure: Option<Instant>,
-    /// A host has answered `not-leader`.
+    /// A host has answered `not-leader` in this search.
     found_follower: bool,
+    /// The hosts that have ended a search.
+    found_hosts: Vec<NodeId>,
     /// An attempt with an unknown outcome may have taken effect.
     may_have_run: bool,
 }
@@ -75,6 +80,7 @@ impl RetryState {
             failures: 0,
             first_failure: None,
             found_follower: false,
+            found_hosts: Vec::new(),
             may_have_run: false,
         }
     }
@@ -104,6 +110,18 @@ impl RetryState {
             problem.with_execution(Execution::Unknown)
         } else {
             problem
+        }
+    }
+
+    /// Records how long `node` took to fail an attempt; call it before [`Self::record_failure`].
+    ///
+    /// After a long attempt, the search has found a host, and the failure begins a new one. Each host counts once: a leader without a
+    /// majority fails all attempts slowly.
+    pub(super) fn record_duration(&mut self, node: NodeId, duration: Duration) {
+        if duration >= Duration::from_millis(SERVED_MS_MIN) && !self.found_hosts.contains(&node) {
+            self.found_hosts.push(node);
+            self.first_failure = None;
+            self.found_follower = false;
         }
     }
 

@@ -289,3 +289,39 @@ fn search_time_starts_at_the_first_failure() {
     };
     assert_eq!((problem.kind(), retries.failures()), (Code::NoQuorum, 2));
 }
+
+/// A follower redirects the call, the leader works on it and is lost, and the election takes a while.
+#[test]
+fn search_begins_again_after_a_host_has_served_the_call() {
+    let start = Instant::now();
+    let search = Duration::from_millis(SEARCH_MS_MAX);
+    let idempotency = Idempotency::Deduplicated;
+    let lost = || failed(Code::Unavailable, Execution::Unknown);
+    for (attempt_ms, is_retried) in [(SERVED_MS_MIN - 1, false), (SERVED_MS_MIN, true)] {
+        let mut retries = RetryState::new(start + Duration::from_mins(1));
+        let redirect = failed(Code::NotLeader, Execution::NotRun);
+        retries.record_failure_at(start, redirect, idempotency);
+        let attempt = Duration::from_millis(attempt_ms);
+        retries.record_duration(NodeId(1), attempt);
+        retries.record_failure_at(start + attempt, lost(), idempotency);
+        let decision = retries.record_failure_at(start + search, AttemptError::NoHost, idempotency);
+        assert_eq!(execution(decision).is_none(), is_retried, "{attempt_ms}");
+        assert_eq!(retries.found_follower, !is_retried, "{attempt_ms}");
+        assert!(retries.may_have_run());
+    }
+}
+
+#[test]
+fn host_that_fails_slowly_does_not_prolong_the_search_twice() {
+    let start = Instant::now();
+    let search = Duration::from_millis(SEARCH_MS_MAX);
+    let mut retries = RetryState::new(start + Duration::from_mins(1));
+    let is_retried = [(1, 1), (2, 2), (3, 2)].map(|(round, node)| {
+        let problem = Problem::new(Code::NoQuorum, "x");
+        retries.record_duration(NodeId(node), search);
+        let error = AttemptError::Failed(NodeId(node), problem);
+        let now = start + search * round;
+        execution(retries.record_failure_at(now, error, Idempotency::Natural)).is_none()
+    });
+    assert_eq!(is_retried, [true, true, false]);
+}

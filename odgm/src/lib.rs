@@ -37,6 +37,7 @@ mod placement;
 mod quorum_loss_recovery;
 mod raft;
 mod restored_cluster;
+mod share_rotation;
 mod startup;
 mod state_machine;
 mod storage;

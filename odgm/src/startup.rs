@@ -369,7 +369,7 @@ fn spawn_relays(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, peers: PeerCli
         async move {
             tokio::join!(
                 relay_messages(&context, &partition),
-                fire_timers(&partition),
+                fire_timers(&partition, &context.catalog),
                 run_schedules(&partition, &context.catalog),
                 purge_classes(&partition, &context.catalog),
                 maintain_indexes(&partition, &context.catalog),

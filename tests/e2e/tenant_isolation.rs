@@ -51,7 +51,7 @@ impl Teams {
 }
 
 /// The key of a team: it deploys and uses the classes that begin with the team's name.
-async fn team_key(root: &Http, team: &str, more: &[&str]) -> Http {
+pub(crate) async fn team_key(root: &Http, team: &str, more: &[&str]) -> Http {
     let own = ["deploy", "invoke", "read"].map(|action| format!("{action}:{team}*"));
     let more = more.iter().map(|&scope| scope.to_owned());
     key(root, &own.into_iter().chain(more).collect::<Vec<_>>())

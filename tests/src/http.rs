@@ -63,7 +63,7 @@ impl Http {
         }))
     }
 
-    /// A client that sends everything over one new HTTP/2 connection.
+    /// A client that sends everything over one new HTTP/2 connection, with the same key.
     ///
     /// # Panics
     /// If it cannot connect.
@@ -80,7 +80,7 @@ impl Http {
             address: self.0.address,
             idle: Mutex::default(),
             shared: Some(sender),
-            authorization: None,
+            authorization: self.0.authorization.clone(),
         }))
     }
 

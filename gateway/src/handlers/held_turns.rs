@@ -92,7 +92,8 @@ struct HeldTurnProblemDocument {
 impl From<HeldTurnStatus> for HeldTurnDocument {
     fn from(turn: HeldTurnStatus) -> Self {
         let state = turn.state().as_str();
-        let called_by = |WaitingCaller { class, object }| WaitingCallerDocument { class, object };
+        let called_by =
+            |WaitingCaller { class, object, .. }| WaitingCallerDocument { class, object };
         let problem = |problem: Problem| HeldTurnProblemDocument {
             code: problem.kind().as_str(),
             detail: problem.detail,

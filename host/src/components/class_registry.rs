@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::Odgm;
+use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassAccess, ClassSettings, merge_config};
 use oprc_types::egress::EgressPolicy;
@@ -18,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::components::fetch::ComponentFetcher;
 use crate::configuration::{ClassConfig, SecretKeys};
+use crate::fairness::Shareholder;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 /// How long a call waits until the catalog here is as new as the caller's. After that the caller retries.
@@ -44,6 +46,8 @@ pub(crate) struct ClassDefinition {
     pub(crate) name: ClassName,
     /// The entry in the catalog, without the canary.
     pub(crate) class: Class,
+    /// The team that has deployed it, if any.
+    pub(crate) team: Option<Team>,
     digest: Digest,
     /// The origins that its guests may send HTTP requests to.
     pub(crate) egress: Arc<EgressPolicy>,
@@ -189,12 +193,13 @@ impl ClassRegistry {
     ) -> Result<Arc<LoadedClass>, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
         let purpose = LoadPurpose::Calls;
+        let team = class.settings.team();
         let component = load_component(
             &self.odgm,
             &self.runtime,
             &self.fetcher,
             &digest,
-            name,
+            &Shareholder::new(name, team),
             purpose,
         )
         .await;
@@ -210,6 +215,7 @@ impl ClassRegistry {
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
             class,
+            team,
             digest,
             egress,
             access,
@@ -257,7 +263,8 @@ impl ClassRegistry {
                 let digest = Digest::from_bytes(&variant.digest)?;
                 self.fetcher.fetch(digest, None).await?;
                 if compile {
-                    self.runtime.compile(&digest, &name).await?;
+                    let holder = Shareholder::new(&name, variant.settings.team());
+                    self.runtime.compile(&digest, &holder).await?;
                 }
                 Ok(())
             };
@@ -304,7 +311,7 @@ pub(crate) fn find_class<'v>(
     view.class(name.as_str()).ok_or_else(|| not_found(name))
 }
 
-/// Loads the component of `class`, and fetches it from another host if this one does not store it.
+/// Loads a component for `holder`, and fetches it from another host if this one does not store it.
 ///
 /// # Errors
 /// `not-found` if the cluster has no other host, `unavailable` if no host provides it, `invalid-component` if it cannot run.
@@ -313,16 +320,16 @@ pub(crate) async fn load_component(
     runtime: &Runtime,
     fetcher: &ComponentFetcher,
     digest: &Digest,
-    class: &ClassName,
+    holder: &Shareholder,
     purpose: LoadPurpose,
 ) -> Result<Arc<LoadedComponent>, Problem> {
-    match runtime.load(digest, class, purpose).await {
+    match runtime.load(digest, holder, purpose).await {
         // in a cluster of one host the component is lost, and a retry would not help
         Err(problem)
             if problem.kind() == Code::NotFound && odgm.catalog().view().nodes.len() > 1 =>
         {
             fetcher.fetch(*digest, None).await?;
-            runtime.load(digest, class, purpose).await
+            runtime.load(digest, holder, purpose).await
         }
         loaded => loaded,
     }

@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::components::class_registry::{component_missing, egress_policy, load_component};
 use crate::components::fetch::ComponentFetcher;
 use crate::configuration::SecretKeys;
+use crate::fairness::Shareholder;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 /// How long the catalog's voters may take to store a component.
@@ -121,7 +122,8 @@ async fn check_revision(
     if deploy.force {
         runtime.forget_refusal(digest).await;
     }
-    let component = match load(host, &digest, &class, LoadPurpose::Deployment, deadline).await {
+    let holder = Shareholder::new(&class, deploy.settings.team());
+    let component = match load(host, &digest, &holder, LoadPurpose::Deployment, deadline).await {
         Ok(component) => component,
         Err(problem) => {
             // an invalid component is deleted, unless a class uses it from before a change of the host's checks
@@ -241,17 +243,18 @@ async fn load_and_replicate(
     deadline: Instant,
 ) -> Result<(), Problem> {
     let digest = Digest::from_bytes(&target.digest)?;
-    load(host, &digest, class, LoadPurpose::Calls, deadline)
+    let holder = Shareholder::new(class, target.settings.team());
+    load(host, &digest, &holder, LoadPurpose::Calls, deadline)
         .await
         .map_err(component_missing)?;
     replicate(host, &digest, deadline).await
 }
 
-/// Loads the component of `class`. At the deadline its compilation goes on, so that the same deployment succeeds later.
+/// Loads a component for `holder`. At the deadline its compilation goes on, so that the same deployment succeeds later.
 async fn load(
     host: &DeployContext,
     digest: &Digest,
-    class: &ClassName,
+    holder: &Shareholder,
     purpose: LoadPurpose,
     deadline: Instant,
 ) -> Result<Arc<LoadedComponent>, Problem> {
@@ -260,7 +263,7 @@ async fn load(
         &host.runtime,
         &host.fetcher,
         digest,
-        class,
+        holder,
         purpose,
     );
     timeout_at(deadline - RESPONSE_MARGIN, load)

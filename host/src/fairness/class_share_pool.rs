@@ -2,16 +2,18 @@
 //!
 //! A class may take a unit while it holds fewer than are free (dynamic thresholds: Choudhury and Hahne, IEEE/ACM Transactions on
 //! Networking 6, 1998). One class alone gets half of all, two get a third each, and the last unit goes to a class without any.
+//! The classes of a team are one [`Shareholder`], and count as one class here.
 
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::ClassName;
 use oprc_types::limits::CALL_DEPTH;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+use super::shareholder::Shareholder;
 
 /// Levels of nested calls.
 const LEVELS: usize = CALL_DEPTH.cap as usize;
@@ -27,7 +29,7 @@ struct Inner {
     /// Notified when units were returned.
     returned: Notify,
     /// A lock for each class that waits. It lets the requests of the class take units in the order of their arrival.
-    queues: Mutex<HashMap<ClassName, Arc<tokio::sync::Mutex<()>>>>,
+    queues: Mutex<HashMap<Shareholder, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 /// The size of a pool, and what one class may use of it.
@@ -47,7 +49,7 @@ struct Usage {
     shared: usize,
     nested: usize,
     /// The shared units that each class holds.
-    by_class: HashMap<ClassName, usize>,
+    by_holder: HashMap<Shareholder, usize>,
 }
 
 /// The units in use and their limit.
@@ -61,17 +63,17 @@ pub(crate) struct PoolUsage {
 #[derive(Debug)]
 pub(crate) struct Share {
     pool: FairPool,
-    class: ClassName,
+    holder: Shareholder,
     /// The number of callers that wait for the task.
     depth: usize,
     shared: usize,
     nested: usize,
 }
 
-/// A class gets no more units, because it has its fair share.
+/// A class or team gets no more units, because it has its fair share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShareReached {
-    pub(crate) class: ClassName,
+    pub(crate) holder: Shareholder,
     /// The units that the class holds.
     pub(crate) held: usize,
     /// The units that all classes share.
@@ -109,10 +111,10 @@ impl FairPool {
     }
 
     /// Creates an empty share for a task with `depth` waiting callers.
-    pub(crate) fn share(&self, class: ClassName, depth: usize) -> Share {
+    pub(crate) fn share(&self, holder: Shareholder, depth: usize) -> Share {
         Share {
             pool: self.clone(),
-            class,
+            holder,
             depth,
             shared: 0,
             nested: 0,
@@ -123,48 +125,48 @@ impl FairPool {
     ///
     /// # Errors
     /// [`ShareReached`]
-    pub(crate) fn take(&self, class: &ClassName) -> Result<Share, ShareReached> {
-        let mut share = self.share(class.clone(), 0);
+    pub(crate) fn take(&self, holder: &Shareholder) -> Result<Share, ShareReached> {
+        let mut share = self.share(holder.clone(), 0);
         share.grow(1)?;
         Ok(share)
     }
 
     /// Takes one unit as soon as the class may have it.
-    pub(crate) async fn wait(&self, class: &ClassName) -> Share {
-        let queue = self.queue(class);
+    pub(crate) async fn wait(&self, holder: &Shareholder) -> Share {
+        let queue = self.queue(holder);
         let _first = queue.lock().await;
         loop {
             let mut returned = pin!(self.0.returned.notified());
             returned.as_mut().enable(); // before the attempt, so that no return is missed
-            if let Ok(share) = self.take(class) {
+            if let Ok(share) = self.take(holder) {
                 return share;
             }
             returned.await;
         }
     }
 
-    fn queue(&self, class: &ClassName) -> Arc<tokio::sync::Mutex<()>> {
+    fn queue(&self, holder: &Shareholder) -> Arc<tokio::sync::Mutex<()>> {
         let mut queues = self.0.queues.lock();
         queues.retain(|_, queue| Arc::strong_count(queue) > 1);
-        queues.entry(class.clone()).or_default().clone()
+        queues.entry(holder.clone()).or_default().clone()
     }
 
     /// Returns whether the class may take one unit now.
-    pub(crate) fn has_room(&self, class: &ClassName) -> bool {
-        self.0.usage.lock().has_room(self.0.size, class, 1)
+    pub(crate) fn has_room(&self, holder: &Shareholder) -> bool {
+        self.0.usage.lock().has_room(self.0.size, holder, 1)
     }
 }
 
 impl Usage {
-    fn held(&self, class: &ClassName) -> usize {
-        self.by_class.get(class).copied().unwrap_or_default()
+    fn held(&self, holder: &Shareholder) -> usize {
+        self.by_holder.get(holder).copied().unwrap_or_default()
     }
 
     /// Whether the class may take this many units. Afterwards it may hold `factor` times what is free, plus one unit: otherwise
     /// no class could take the last one.
-    fn has_room(&self, size: PoolSize, class: &ClassName, units: usize) -> bool {
+    fn has_room(&self, size: PoolSize, holder: &Shareholder, units: usize) -> bool {
         let free = (size.shared - self.shared).checked_sub(units);
-        free.is_some_and(|free| self.held(class) + units <= size.factor * (free + 1))
+        free.is_some_and(|free| self.held(holder) + units <= size.factor * (free + 1))
     }
 }
 
@@ -176,9 +178,9 @@ impl Share {
     pub(crate) fn grow(&mut self, units: usize) -> Result<(), ShareReached> {
         let Inner { size, usage, .. } = &*self.pool.0;
         let mut usage = usage.lock();
-        if usage.has_room(*size, &self.class, units) {
+        if usage.has_room(*size, &self.holder, units) {
             usage.shared += units;
-            *usage.by_class.entry(self.class.clone()).or_default() += units;
+            *usage.by_holder.entry(self.holder.clone()).or_default() += units;
             self.shared += units;
             return Ok(());
         }
@@ -188,20 +190,20 @@ impl Share {
             return Ok(());
         }
         Err(ShareReached {
-            class: self.class.clone(),
-            held: usage.held(&self.class),
+            holder: self.holder.clone(),
+            held: usage.held(&self.holder),
             max: size.shared,
         })
     }
 
     /// Creates another empty share for the same task.
     pub(crate) fn another(&self) -> Self {
-        self.pool.share(self.class.clone(), self.depth)
+        self.pool.share(self.holder.clone(), self.depth)
     }
 
-    /// The class that the units count for.
-    pub(crate) fn class(&self) -> &ClassName {
-        &self.class
+    /// The class or team that the units count for.
+    pub(crate) fn holder(&self) -> &Shareholder {
+        &self.holder
     }
 
     /// The units that the share has.
@@ -221,10 +223,10 @@ impl Drop for Share {
         let mut usage = usage.lock();
         usage.shared -= self.shared;
         usage.nested -= self.nested;
-        if let Some(held) = usage.by_class.get_mut(&self.class) {
+        if let Some(held) = usage.by_holder.get_mut(&self.holder) {
             *held -= self.shared;
             if *held == 0 {
-                usage.by_class.remove(&self.class);
+                usage.by_holder.remove(&self.holder);
             }
         }
         drop(usage);
@@ -235,9 +237,9 @@ impl Drop for Share {
 impl ShareReached {
     /// Returns the problem of a request that gets no place. `purpose` says what the places are for.
     pub(crate) fn problem(&self, purpose: &str) -> Problem {
-        let Self { class, held, max } = self;
+        let Self { holder, held, max } = self;
         let detail = format!(
-            "class {class} uses its fair share of the places for {purpose} on this host: {held} of {max}"
+            "{holder} uses its fair share of the places for {purpose} on this host: {held} of {max}"
         );
         Problem::new(Code::Overloaded, detail).with_execution(Execution::NotRun)
     }

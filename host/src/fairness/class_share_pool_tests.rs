@@ -4,8 +4,8 @@ use futures::FutureExt as _;
 
 use super::*;
 
-fn class(name: &str) -> ClassName {
-    ClassName::parse(name).unwrap()
+fn class(name: &str) -> Shareholder {
+    Shareholder::class(name)
 }
 
 /// Takes units for a class until it gets no more.
@@ -22,7 +22,7 @@ fn class_alone_gets_half_and_leaves_places_for_others() {
     assert_eq!(
         reached,
         ShareReached {
-            class: class("A"),
+            holder: class("A"),
             held: 6,
             max: 12
         }
@@ -43,7 +43,7 @@ fn class_alone_gets_half_and_leaves_places_for_others() {
     drop(first);
     assert_eq!(take_all(&pool, "A").len(), 6);
     assert_eq!(pool.usage(), PoolUsage { in_use: 0, max: 12 });
-    assert!(pool.0.usage.lock().by_class.is_empty());
+    assert!(pool.0.usage.lock().by_holder.is_empty());
 }
 
 #[test]

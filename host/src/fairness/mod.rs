@@ -3,7 +3,11 @@
 //! The code of a class decides how long it occupies a place, and the host cannot take the place back. So a [`FairPool`] always
 //! leaves some places free for other classes. The fair shares of a gateway (`gateway/src/admission`) are another policy: there,
 //! one class can use everything until others call, which then wait for the end of its calls.
+//!
+//! The classes of a team count as one class in all pools; see [`Shareholder`].
 
 mod class_share_pool;
+mod shareholder;
 
 pub(crate) use class_share_pool::{FairPool, PoolSize, PoolUsage, Share, ShareReached};
+pub(crate) use shareholder::Shareholder;

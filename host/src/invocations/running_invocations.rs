@@ -6,11 +6,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use oprc_types::error::Problem;
-use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::fairness::{FairPool, Share, ShareReached};
+use crate::fairness::{FairPool, Share, ShareReached, Shareholder};
 
 /// The `Retry-After` of a request that may not wait.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -83,18 +82,18 @@ impl RunningInvocations {
             .is_some_and(|entry| entry.running > 0)
     }
 
-    /// A request begins to wait for an invocation of `class`.
+    /// A request begins to wait for an invocation of `holder`.
     ///
     /// # Errors
     /// `overloaded` if too many others wait for invocations of the class.
     pub(crate) fn wait(
         &self,
-        class: &ClassName,
+        holder: &Shareholder,
         key: InvocationKey,
     ) -> Result<WaitingGuard<'_>, Problem> {
         let place = self
             .places
-            .take(class)
+            .take(holder)
             .map_err(|reached| overloaded(&reached))?;
         let mut by_key = self.by_key.lock();
         let entry = by_key.entry(key.clone()).or_default();
@@ -155,8 +154,8 @@ mod tests {
     use futures::FutureExt as _;
     use oprc_types::error::Code;
 
-    fn class(name: &str) -> ClassName {
-        ClassName::parse(name).unwrap()
+    fn class(name: &str) -> Shareholder {
+        Shareholder::class(name)
     }
 
     fn key(id: &str) -> InvocationKey {

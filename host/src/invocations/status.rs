@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::cancel::cancel;
 use super::lookup::{InvocationLocation, StoredInvocation};
 use super::running_invocations::RunningInvocations;
+use crate::fairness::Shareholder;
 use crate::turn::TurnExecutor;
 
 /// A waiting request reads the state this often without a notification: another call, or another host, may decide the
@@ -44,7 +45,8 @@ pub(crate) async fn read_invocation(
     if read.wait_ms == 0 {
         return read_now(&location, running, &read.fingerprint).await;
     }
-    let waiting = running.wait(&location.class, location.key.clone())?;
+    let holder = Shareholder::find(&turns.locator.catalog(), &location.class);
+    let waiting = running.wait(&holder, location.key.clone())?;
     loop {
         let changed = waiting.changed.notified();
         tokio::pin!(changed);

@@ -21,16 +21,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::delivery::{DeliveryOutcome, deliver, retry_decision};
 use super::delivery_window::DeliveryWindow;
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
 use crate::turn::message_retry::settle;
 
-/// Messages of one partition that run at the same time. Half of them can be of one class.
+/// Messages of one partition that run at the same time. Half of them can be of one class or team.
 const PARTITION_RUNNING_MAX: usize = 128;
-/// Messages of all partitions of this host that run at the same time. Half of them can be of one class.
+/// Messages of all partitions of this host that run at the same time. Half of them can be of one class or team.
 const HOST_RUNNING_MAX: usize = 512;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
@@ -69,18 +69,20 @@ struct DeliveryLoop {
     partition: Arc<Partition>,
     term: u64,
     places: FairPool,
-    /// Says which classes are read-only.
+    /// Says which classes are read-only, and their teams.
     views: watch::Receiver<Arc<CatalogView>>,
 }
 
 impl DeliveryLoop {
     async fn run(&self) {
-        let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX);
+        let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX, self.views.borrow().clone());
         let mut deliveries = FuturesUnordered::new();
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
         loop {
-            window.hold_back(read_only_classes(&views.borrow_and_update()));
+            let view = views.borrow_and_update().clone();
+            window.hold_back(read_only_classes(&view));
+            window.set_catalog(view);
             let mut ready = Vec::new();
             let next_ms = self.search(&mut window, &mut ready).await.unwrap_or_else(|error| {
                 tracing::warn!(group = self.partition.group(), %error, "messages cannot be read");
@@ -138,7 +140,8 @@ impl DeliveryLoop {
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
     async fn deliver(&self, entry: &ReadyEntry) -> Result<(), Problem> {
-        let _place = self.places.wait(&entry.class).await;
+        let holder = Shareholder::find(&self.views.borrow(), &entry.class);
+        let _place = self.places.wait(&holder).await;
         // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
         self.partition.leader_term()?;
         let Some(ready) = self.partition.ready_message(entry.key)? else {

@@ -1,14 +1,16 @@
 //! Which of a partition's ready messages are delivered now, and where the search for more begins. Pure.
 //!
-//! A class that has its share of the places does not delay the messages of others: the search passes over its messages, and
+//! A class or team that has its share of the places does not delay the messages of others: the search passes over its messages, and
 //! remembers the first one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use oprc_odgm::{ReadyEntry, ReadyKey};
+use oprc_types::catalog::CatalogView;
 use oprc_types::id::ClassName;
 
-use crate::fairness::{FairPool, Share};
+use crate::fairness::{FairPool, Share, Shareholder};
 
 /// The greatest key.
 const LAST_KEY: ReadyKey = ReadyKey {
@@ -21,12 +23,15 @@ const LAST_KEY: ReadyKey = ReadyKey {
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
     places: FairPool,
+    /// Says which teams the classes have.
+    catalog: Arc<CatalogView>,
     delivering: BTreeMap<ReadyKey, Share>,
-    /// For some classes, a key that none of their waiting messages is before.
-    waiting: BTreeMap<ClassName, ReadyKey>,
+    /// For some shareholders, a key that none of their waiting messages is before. A class that is held back waits apart from
+    /// its team. Otherwise each search for the team would read its messages again.
+    waiting: BTreeMap<Shareholder, ReadyKey>,
     /// The classes whose messages are not delivered.
     held_back: BTreeSet<ClassName>,
-    /// The ready messages before this key are being delivered, or their classes are in `waiting`.
+    /// The ready messages before this key are being delivered, or their shareholders are in `waiting`.
     from: ReadyKey,
 }
 
@@ -53,10 +58,11 @@ pub(super) struct Fill {
 }
 
 impl DeliveryWindow {
-    /// Creates a window for `size` deliveries. One class alone can use half of it.
-    pub(super) fn new(size: usize) -> Self {
+    /// Creates a window for `size` deliveries. One shareholder alone can use half of it.
+    pub(super) fn new(size: usize, catalog: Arc<CatalogView>) -> Self {
         Self {
             places: FairPool::new(size),
+            catalog,
             delivering: BTreeMap::new(),
             waiting: BTreeMap::new(),
             held_back: BTreeSet::new(),
@@ -69,8 +75,15 @@ impl DeliveryWindow {
         self.held_back = classes;
     }
 
-    fn has_room(&self, class: &ClassName) -> bool {
-        !self.held_back.contains(class) && self.places.has_room(class)
+    /// Takes the teams of classes from this catalog from the next search on.
+    pub(super) fn set_catalog(&mut self, catalog: Arc<CatalogView>) {
+        self.catalog = catalog;
+    }
+
+    fn has_room(&self, holder: &Shareholder) -> bool {
+        let is_held_back =
+            matches!(holder, Shareholder::Class(class) if self.held_back.contains(class));
+        !is_held_back && self.places.has_room(holder)
     }
 
     /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready later has no earlier time.
@@ -87,7 +100,7 @@ impl DeliveryWindow {
         let waiting = self
             .waiting
             .iter()
-            .filter(|(class, _)| self.has_room(class));
+            .filter(|(holder, _)| self.has_room(holder));
         let from = waiting.map(|(_, key)| *key).fold(read_up_to, ReadyKey::min);
         Search {
             from,
@@ -109,7 +122,7 @@ impl DeliveryWindow {
             .last()
             .filter(|_| !is_last)
             .map_or(LAST_KEY, |last| last.key);
-        let mut passed: BTreeMap<ClassName, ReadyKey> = BTreeMap::new();
+        let mut passed: BTreeMap<Shareholder, ReadyKey> = BTreeMap::new();
         for entry in page {
             if entry.key.at_ms > now_ms {
                 fill.next_ms = Some(entry.key.at_ms);
@@ -119,13 +132,18 @@ impl DeliveryWindow {
             if self.delivering.contains_key(&entry.key) {
                 continue;
             }
-            if !self.held_back.contains(&entry.class)
-                && let Ok(place) = self.places.take(&entry.class)
-            {
+            if self.held_back.contains(&entry.class) {
+                passed
+                    .entry(Shareholder::Class(entry.class))
+                    .or_insert(entry.key);
+                continue;
+            }
+            let holder = Shareholder::find(&self.catalog, &entry.class);
+            if let Ok(place) = self.places.take(&holder) {
                 self.delivering.insert(entry.key, place);
                 fill.ready.push(entry);
             } else {
-                passed.entry(entry.class).or_insert(entry.key);
+                passed.entry(holder).or_insert(entry.key);
             }
         }
         // the page has shown what waits from its beginning to `end`
@@ -136,8 +154,8 @@ impl DeliveryWindow {
         {
             *first = end.max(*first);
         }
-        for (class, key) in passed {
-            self.wait_from(class, key);
+        for (holder, key) in passed {
+            self.wait_from(holder, key);
         }
         let read_up_to = search.read_up_to.max(end);
         self.waiting.retain(|_, first| *first < read_up_to);
@@ -149,15 +167,15 @@ impl DeliveryWindow {
         fill
     }
 
-    fn wait_from(&mut self, class: ClassName, key: ReadyKey) {
-        let first = self.waiting.entry(class).or_insert(key);
+    fn wait_from(&mut self, holder: Shareholder, key: ReadyKey) {
+        let first = self.waiting.entry(holder).or_insert(key);
         *first = key.min(*first);
     }
 
     /// A delivery ended: the message is settled, or is to be delivered again.
     pub(super) fn done(&mut self, key: ReadyKey) {
         if let Some(place) = self.delivering.remove(&key) {
-            self.wait_from(place.class().clone(), key);
+            self.wait_from(place.holder().clone(), key);
         }
     }
 }

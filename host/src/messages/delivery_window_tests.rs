@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::catalog::{Class, ClassSettings};
 use proptest::prelude::*;
 
 use super::*;
@@ -17,6 +18,24 @@ fn entry(class: &str, key: ReadyKey) -> ReadyEntry {
         key,
         class: ClassName::parse(class).unwrap(),
     }
+}
+
+/// A window for the classes `A`, `B` and `C` without a team, and `Red1` to `Red3` of one team.
+fn window(size: usize) -> DeliveryWindow {
+    let class = |name: &str| Class {
+        name: name.to_owned(),
+        settings: if name.starts_with("Red") {
+            ClassSettings::of_team("Red*")
+        } else {
+            ClassSettings::default()
+        },
+        ..Class::default()
+    };
+    let catalog = CatalogView {
+        classes: ["A", "B", "C", "Red1", "Red2", "Red3"].map(class).into(),
+        ..CatalogView::default()
+    };
+    DeliveryWindow::new(size, Arc::new(catalog))
 }
 
 /// The ready messages of a partition, with their classes.
@@ -51,7 +70,7 @@ fn search(
 
 #[test]
 fn class_alone_gets_half_of_the_window() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window(4);
     let mut stored: Stored = (1..=3).map(|index| (key(1, index), "A")).collect();
     assert_eq!(
         search(&mut window, &stored, 9, 9, 8),
@@ -72,7 +91,7 @@ fn class_alone_gets_half_of_the_window() {
 
 #[test]
 fn backlog_of_a_class_does_not_delay_another_one() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window(4);
     let mut stored: Stored = (1..=1_000).map(|index| (key(1, index), "A")).collect();
     stored.insert(key(1, 1_001), "B");
     assert_eq!(
@@ -91,8 +110,34 @@ fn backlog_of_a_class_does_not_delay_another_one() {
 }
 
 #[test]
+fn classes_of_a_team_have_one_share_and_so_have_undeployed_ones() {
+    for many in [["Red1", "Red2", "Red3"], ["X1", "X2", "X3"]] {
+        let mut window = window(4);
+        let mut stored: Stored = (0..30)
+            .map(|index| (key(1, index), many[index as usize % 3]))
+            .collect();
+        stored.insert(key(1, 30), "B");
+        assert_eq!(
+            search(&mut window, &stored, 1, 9, 8).0,
+            [key(1, 0), key(1, 1), key(1, 30)]
+        );
+    }
+}
+
+#[test]
+fn class_that_is_held_back_does_not_delay_its_team() {
+    let mut window = window(4);
+    let stored = Stored::from([(key(1, 1), "Red1"), (key(1, 2), "Red2")]);
+    window.hold_back(BTreeSet::from([ClassName::parse("Red1").unwrap()]));
+    assert_eq!(search(&mut window, &stored, 9, 9, 8).0, [key(1, 2)]);
+    assert_eq!(window.search(9).from, key(9, 0), "none is read again");
+    window.hold_back(BTreeSet::new());
+    assert_eq!(search(&mut window, &stored, 9, 9, 8).0, [key(1, 1)]);
+}
+
+#[test]
 fn message_is_delivered_when_it_is_due() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window(4);
     let mut stored = Stored::from([(key(5, 1), "A"), (key(20, 2), "A")]);
     assert_eq!(
         search(&mut window, &stored, 6, 10, 8),
@@ -108,7 +153,7 @@ fn message_is_delivered_when_it_is_due() {
 
 #[test]
 fn messages_of_a_class_that_is_held_back_wait() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window(4);
     let mut stored = Stored::from([(key(1, 1), "A"), (key(1, 2), "B")]);
     window.hold_back(BTreeSet::from([ClassName::parse("A").unwrap()]));
     assert_eq!(
@@ -132,7 +177,7 @@ proptest! {
         steps in proptest::collection::vec((0..6_u8, any::<usize>(), 0..5_u64), 0..200),
         page in 2..6_usize,
     ) {
-        let mut window = DeliveryWindow::new(6);
+        let mut window = window(6);
         let mut stored = Stored::new();
         let mut delivering = Vec::new();
         let mut clock = 1;
@@ -141,7 +186,7 @@ proptest! {
             match step {
                 0 | 1 => {
                     clock += ms;
-                    let class = ["A", "A", "A", "B", "C"][which % 5];
+                    let class = ["A", "A", "Red1", "Red2", "C"][which % 5];
                     let new = (0..which % 7).map(|nth| ReadyKey { nth: nth as u32, ..key(clock, index) });
                     stored.extend(new.map(|key| (key, class)));
                 }
@@ -163,7 +208,7 @@ proptest! {
                     let waits = |(key, class): (&ReadyKey, &&str)| {
                         key.at_ms <= now
                             && !delivering.contains(key)
-                            && window.places.has_room(&ClassName::parse(class).unwrap())
+                            && window.has_room(&Shareholder::find(&window.catalog, &ClassName::parse(class).unwrap()))
                     };
                     prop_assert!(!stored.iter().any(waits));
                 }

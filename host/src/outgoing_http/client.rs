@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use hyper::Request;
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
-use oprc_types::id::ClassName;
 use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
@@ -14,7 +13,7 @@ use super::connect::{self, DnsResolver};
 use super::exchange::{ResponseHead, exchange};
 use super::timeouts::Timeouts;
 use super::tls::TlsClient;
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
 #[derive(Clone)]
@@ -29,8 +28,8 @@ struct Shared {
 
 /// How [`HttpClient::send`] sends a request.
 pub(crate) struct SendOptions {
-    /// The class that the request counts for.
-    pub(crate) class: ClassName,
+    /// The class or team that the request counts for.
+    pub(crate) holder: Shareholder,
     /// The origin. The manifest of the class allows it.
     pub(crate) destination: Destination,
     /// The egress rules of the class, which decide on the addresses.
@@ -63,7 +62,7 @@ impl HttpClient {
         options: SendOptions,
     ) -> Result<ResponseHead, Error> {
         let SendOptions {
-            class,
+            holder,
             destination,
             egress,
             timeouts,
@@ -72,11 +71,11 @@ impl HttpClient {
         let place = self
             .0
             .places
-            .take(&class)
+            .take(&holder)
             .map_err(|_| Error::ConnectionLimitReached)?;
         let deadline = timeouts.deadline(timeouts.connect);
         let stream =
-            connect::connect(&destination, &egress, &self.0.resolver, &class, deadline).await?;
+            connect::connect(&destination, &egress, &self.0.resolver, &holder, deadline).await?;
         match destination.scheme {
             Scheme::Http => exchange(stream, request, timeouts, permit, place).await,
             Scheme::Https => {
@@ -122,8 +121,8 @@ mod tests {
         address.to_string()
     }
 
-    fn class(name: &str) -> ClassName {
-        ClassName::parse(name).unwrap()
+    fn class(name: &str) -> Shareholder {
+        Shareholder::class(name)
     }
 
     async fn send(
@@ -148,7 +147,7 @@ mod tests {
             .body(Empty::new().map_err(|never| match never {}).boxed_unsync())
             .unwrap();
         let options = SendOptions {
-            class: class("A"),
+            holder: class("A"),
             destination,
             egress: Arc::new(egress),
             timeouts,

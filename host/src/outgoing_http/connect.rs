@@ -4,12 +4,11 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use oprc_types::egress::{Destination, EgressPolicy, Host};
-use oprc_types::id::ClassName;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime_wasi_http::Error;
 
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 
 /// Addresses of one origin that are tried, one after the other.
 const ADDRESSES_MAX: usize = 4;
@@ -31,10 +30,10 @@ impl DnsResolver {
         &self,
         name: &str,
         port: u16,
-        class: &ClassName,
+        holder: &Shareholder,
         deadline: Instant,
     ) -> Result<Vec<SocketAddr>, Error> {
-        let place = timeout_at(deadline, self.0.wait(class))
+        let place = timeout_at(deadline, self.0.wait(holder))
             .await
             .map_err(|_| Error::DnsTimeout)?;
         let name = name.to_owned();
@@ -57,7 +56,7 @@ impl DnsResolver {
     }
 }
 
-/// Connects to an address of `destination` that `egress` allows. The DNS lookup counts for `class`.
+/// Connects to an address of `destination` that `egress` allows. The DNS lookup counts for `holder`.
 ///
 /// # Errors
 /// `DestinationIpProhibited` if `egress` allows none of the addresses; otherwise the error of the last attempt.
@@ -65,10 +64,10 @@ pub(super) async fn connect(
     destination: &Destination,
     egress: &EgressPolicy,
     resolver: &DnsResolver,
-    class: &ClassName,
+    holder: &Shareholder,
     deadline: Instant,
 ) -> Result<TcpStream, Error> {
-    let addresses = addresses_of(destination, resolver, class, deadline).await?;
+    let addresses = addresses_of(destination, resolver, holder, deadline).await?;
     let addresses = allowed(destination, egress, addresses)?;
     let mut failure = Error::DestinationNotFound;
     for (index, address) in addresses.iter().enumerate() {
@@ -91,14 +90,14 @@ pub(super) async fn connect(
 async fn addresses_of(
     destination: &Destination,
     resolver: &DnsResolver,
-    class: &ClassName,
+    holder: &Shareholder,
     deadline: Instant,
 ) -> Result<Vec<SocketAddr>, Error> {
     match &destination.host {
         Host::Address(address) => Ok(vec![SocketAddr::new(*address, destination.port)]),
         Host::Name(name) => {
             resolver
-                .resolve(name.as_str(), destination.port, class, deadline)
+                .resolve(name.as_str(), destination.port, holder, deadline)
                 .await
         }
     }
@@ -139,8 +138,8 @@ mod tests {
     use super::*;
     use oprc_types::egress::Scheme;
 
-    fn class(name: &str) -> ClassName {
-        ClassName::parse(name).unwrap()
+    fn class(name: &str) -> Shareholder {
+        Shareholder::class(name)
     }
 
     fn destination(authority: &str) -> Destination {

@@ -120,6 +120,7 @@ fn sender(message: &Message) -> Option<WaitingCaller> {
     Some(WaitingCaller {
         class: class.as_str().to_owned(),
         object,
+        ..WaitingCaller::default()
     })
 }
 

@@ -99,6 +99,7 @@ fn context(
 ) -> Result<CallContext, Problem> {
     Ok(CallContext {
         class: class.name.clone(),
+        team: class.team,
         method: MethodName::parse(METHOD)?,
         payload: bytes::Bytes::new(),
         form: PayloadForm::Raw,

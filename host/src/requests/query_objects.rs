@@ -95,7 +95,8 @@ async fn read_log<T: Send + 'static>(
         let name = query.class.clone();
         let scan = move || read(&reader, class, &query);
         let scans = &turns.guests.objects.scans;
-        scans.run(&name, deadline, scan).await?
+        let catalog = turns.locator.catalog();
+        scans.run(&catalog, &name, deadline, scan).await?
     } else {
         read(&reader, class, &query)?
     };

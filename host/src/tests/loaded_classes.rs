@@ -8,6 +8,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::id::{ClassName, Digest};
 
 use super::test_host::{COMPONENT, TestHost};
+use crate::fairness::Shareholder;
 use crate::wasm::LoadPurpose;
 use crate::wasm::bench::upload;
 
@@ -15,7 +16,7 @@ use crate::wasm::bench::upload;
 async fn load_other(host: &TestHost) -> Arc<crate::wasm::LoadedComponent> {
     let component = wat::parse_str(COMPONENT.replace("\"other\"", "\"third\"")).unwrap();
     let digest = upload(&host.runtime, &component).await.unwrap();
-    let class = ClassName::parse("Other").unwrap();
+    let class = Shareholder::class("Other");
     let load = host.runtime.load(&digest, &class, LoadPurpose::Deployment);
     load.await.unwrap()
 }

@@ -24,7 +24,7 @@ impl MailboxCall {
             let class = Some(&invoke.sending_class).filter(|class| !class.is_empty())?;
             Some(WaitingCaller {
                 class: class.clone(),
-                object: None,
+                ..WaitingCaller::default()
             })
         };
         Self {

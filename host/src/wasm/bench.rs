@@ -44,7 +44,8 @@ impl Bench {
             .await
             .map_err(|problem| problem.to_string())?;
         let call = call("Bench", "noop").map_err(|problem| problem.to_string())?;
-        let component = runtime.load(&digest, &call.class, LoadPurpose::Calls).await;
+        let holder = call.shareholder();
+        let component = runtime.load(&digest, &holder, LoadPurpose::Calls).await;
         let component = component.map_err(|problem| problem.to_string())?;
         Ok(Self { component, call })
     }
@@ -106,6 +107,7 @@ pub(crate) async fn upload(runtime: &Runtime, component: &[u8]) -> Result<Digest
 pub(crate) fn call(class: &str, method: &str) -> Result<CallContext, Problem> {
     Ok(CallContext {
         class: ClassName::parse(class)?,
+        team: None,
         method: MethodName::parse(method)?,
         payload: Bytes::new(),
         form: PayloadForm::Json,

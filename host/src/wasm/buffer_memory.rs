@@ -37,15 +37,14 @@ impl BufferMemory {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use oprc_types::error::Code;
-    use oprc_types::id::ClassName;
 
     use super::*;
-    use crate::fairness::FairPool;
+    use crate::fairness::{FairPool, Shareholder};
 
     #[test]
     fn buffers_of_a_class_get_only_its_share_of_the_memory() {
         let pool = FairPool::new(64 * STEP_BYTES);
-        let class = |name| ClassName::parse(name).unwrap();
+        let class = Shareholder::class;
         let mut memory = BufferMemory::new(pool.share(class("A"), 0));
         memory.reserve(STEP_BYTES).unwrap();
         assert_eq!(pool.usage().in_use, 0, "most runs take no share");

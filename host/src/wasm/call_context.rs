@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use oprc_types::access::Team;
 use oprc_types::catalog::{ClassAccess, ClassLimits};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::id::{ClassName, MethodName};
@@ -10,6 +11,7 @@ use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
 use crate::configuration::ClassConfig;
+use crate::fairness::Shareholder;
 use crate::logs::GuestLogContext;
 
 /// One call of a method or function.
@@ -17,6 +19,8 @@ use crate::logs::GuestLogContext;
 pub(crate) struct CallContext {
     /// The class.
     pub(crate) class: ClassName,
+    /// The team of the class, if it has one.
+    pub(crate) team: Option<Team>,
     /// The method's or function's name.
     pub(crate) method: MethodName,
     /// The arguments. Empty for no arguments.
@@ -56,34 +60,40 @@ pub(crate) struct CallContext {
 }
 
 impl CallContext {
-    /// Returns the class that the call's places and memory count for: the one of the outermost caller. So a class cannot use
-    /// up the shares of those that it calls.
-    pub(crate) fn charged_class(&self) -> ClassName {
-        let outermost = self
-            .chain
-            .first()
-            .and_then(|caller| ClassName::parse(&caller.class).ok());
-        outermost.unwrap_or_else(|| self.class.clone())
+    /// Returns the class or team that the call's places and memory count for: the one of the outermost caller. So a class cannot
+    /// use up the shares of those that it calls.
+    pub(crate) fn shareholder(&self) -> Shareholder {
+        let outermost = self.chain.first().and_then(|caller| {
+            let class = ClassName::parse(&caller.class).ok()?;
+            Some(Shareholder::new(&class, Team::from_number(caller.team)))
+        });
+        outermost.unwrap_or_else(|| Shareholder::new(&self.class, self.team))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::catalog::ClassSettings;
+
     use super::*;
     use crate::wasm::bench::call;
 
     #[test]
-    fn nested_call_counts_for_the_class_of_its_outermost_caller() {
-        let call = call("C", "m").unwrap();
-        assert_eq!(call.charged_class().as_str(), "C");
-        let caller = |class: &str| WaitingCaller {
+    fn nested_call_counts_for_the_class_or_team_of_its_outermost_caller() {
+        let [red, blue] =
+            ["Red*", "Blue*"].map(|name| ClassSettings::of_team(name).team().unwrap());
+        let mut call = call("C", "m").unwrap();
+        assert_eq!(call.shareholder(), Shareholder::class("C"));
+        call.team = Some(blue);
+        assert_eq!(call.shareholder(), Shareholder::Team(blue));
+        let caller = |class: &str, team| WaitingCaller {
             class: class.to_owned(),
             object: None,
+            team,
         };
-        let nested = CallContext {
-            chain: vec![caller("A"), caller("B")],
-            ..call
-        };
-        assert_eq!(nested.charged_class().as_str(), "A");
+        call.chain = vec![caller("A", 0), caller("Red1", red.number())];
+        assert_eq!(call.shareholder(), Shareholder::class("A"));
+        call.chain.reverse();
+        assert_eq!(call.shareholder(), Shareholder::Team(red));
     }
 }

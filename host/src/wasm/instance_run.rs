@@ -36,7 +36,7 @@ impl RuntimeLimits {
     /// # Errors
     /// `overloaded` if the class has its fair share.
     pub(super) fn take_places(&self, call: &CallContext, places: u32) -> Result<Share, Problem> {
-        let mut place = self.places.share(call.charged_class(), call.chain.len());
+        let mut place = self.places.share(call.shareholder(), call.chain.len());
         place
             .grow(places as usize)
             .map_err(|reached| no_place(&reached))?;
@@ -45,7 +45,7 @@ impl RuntimeLimits {
 
     /// Returns the empty memory share of a turn.
     pub(super) fn memory_share(&self, call: &CallContext) -> Share {
-        self.memory.share(call.charged_class(), call.chain.len())
+        self.memory.share(call.shareholder(), call.chain.len())
     }
 }
 

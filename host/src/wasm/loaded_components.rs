@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_types::id::{ClassName, Digest};
+use oprc_types::id::Digest;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::OwnedMutexGuard;
 
 use super::component::LoadedComponent;
-use crate::fairness::{FairPool, PoolSize, PoolUsage, Share, ShareReached};
+use crate::fairness::{FairPool, PoolSize, PoolUsage, Share, ShareReached, Shareholder};
 
 /// One class alone can use three quarters of the bytes; see [`PoolSize::factor`].
 const SHARE_FACTOR: usize = 3;
@@ -81,9 +81,9 @@ impl LoadedComponents {
         lock.lock_owned().await
     }
 
-    /// Returns the empty share of a component that `class` loads.
-    pub(super) fn share(&self, class: &ClassName) -> Share {
-        self.memory.share(class.clone(), 0)
+    /// Returns the empty share of a component that `holder` loads.
+    pub(super) fn share(&self, holder: &Shareholder) -> Share {
+        self.memory.share(holder.clone(), 0)
     }
 
     /// Adds `bytes` to a share, and evicts idle components to make room.
@@ -95,7 +95,7 @@ impl LoadedComponents {
             let Err(reached) = share.grow(bytes) else {
                 return Ok(());
             };
-            if !self.fits_without_idle(&reached, bytes) || !self.evict(Some(share.class())) {
+            if !self.fits_without_idle(&reached, bytes) || !self.evict(Some(share.holder())) {
                 return Err(reached);
             }
         }
@@ -130,7 +130,7 @@ impl LoadedComponents {
         for entry in self.entries.read().values() {
             if entry.is_idle() {
                 free += entry.share.units();
-                if *entry.share.class() == reached.class {
+                if *entry.share.holder() == reached.holder {
                     held = held.saturating_sub(entry.share.units());
                 }
             }
@@ -139,14 +139,14 @@ impl LoadedComponents {
             .is_some_and(|free| held + bytes <= SHARE_FACTOR * (free + 1))
     }
 
-    /// Evicts the idle component that was unused for the longest time. Those of `class` go first, so that a class with many
+    /// Evicts the idle component that was unused for the longest time. Those of `holder` go first, so that a class with many
     /// deployments replaces its own. Returns `false` if none is idle.
-    fn evict(&self, class: Option<&ClassName>) -> bool {
+    fn evict(&self, holder: Option<&Shareholder>) -> bool {
         let mut entries = self.entries.write();
         let idle = entries.iter().filter(|(_, entry)| entry.is_idle());
         let oldest = idle.min_by_key(|(_, entry)| {
-            let is_of_other_class = Some(entry.share.class()) != class;
-            (is_of_other_class, entry.used_at.load(Ordering::Relaxed))
+            let is_of_other_holder = Some(entry.share.holder()) != holder;
+            (is_of_other_holder, entry.used_at.load(Ordering::Relaxed))
         });
         let digest = oldest.map(|(digest, _)| *digest);
         let evicted = digest.and_then(|digest| entries.remove(&digest));

@@ -17,9 +17,9 @@ pub(super) fn no_place(reached: &ShareReached) -> Problem {
 
 /// The problem for a turn whose class has its share of the memory for guests.
 pub(super) fn no_memory(reached: &ShareReached) -> Problem {
-    let ShareReached { class, held, max } = reached;
+    let ShareReached { holder, held, max } = reached;
     busy(&format!(
-        "class {class} uses its fair share of the memory for running functions on this host: {} of {} MiB",
+        "{holder} uses its fair share of the memory for running functions on this host: {} of {} MiB",
         held / MIB,
         max / MIB
     ))
@@ -27,9 +27,9 @@ pub(super) fn no_memory(reached: &ShareReached) -> Problem {
 
 /// The problem for a component of `bytes` that the host cannot load, because components with calls use the memory.
 pub(super) fn no_memory_to_load(reached: &ShareReached, bytes: usize) -> Problem {
-    let ShareReached { class, max, .. } = reached;
+    let ShareReached { holder, max, .. } = reached;
     busy(&format!(
-        "class {class} needs {} MiB for its component, which exceeds its fair share of the {} MiB for loaded components on this host",
+        "{holder} needs {} MiB for its component, which exceeds its fair share of the {} MiB for loaded components on this host",
         bytes.div_ceil(MIB),
         max / MIB
     ))

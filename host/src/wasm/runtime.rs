@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest};
+use oprc_types::id::Digest;
 use oprc_types::limits::CALL_DEPTH;
 use wasmtime::Engine;
 use wasmtime::component::{Component, HasSelf, Linker};
@@ -34,7 +34,7 @@ use super::overload::no_memory_to_load;
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
 use super::total_memory::{code_memory_bytes, guest_memory};
-use crate::fairness::{FairPool, PoolSize, Share};
+use crate::fairness::{FairPool, PoolSize, Share, Shareholder};
 use crate::outgoing_http::HttpClient;
 
 /// The directory and the limits of a runtime.
@@ -198,7 +198,7 @@ impl Runtime {
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
-    /// for one digest share one load. The compilation and the memory count for `class`.
+    /// for one digest share one load. The compilation and the memory count for `holder`.
     ///
     /// # Errors
     /// `not-found` if the host does not store the component, `invalid-component` if it cannot run, `overloaded` if
@@ -206,17 +206,17 @@ impl Runtime {
     pub(crate) async fn load(
         &self,
         digest: &Digest,
-        class: &ClassName,
+        holder: &Shareholder,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
-        let loaded = self.load_once(*digest, class, purpose).await;
+        let loaded = self.load_once(*digest, holder, purpose).await;
         loaded.map_err(|problem| problem.on("load", digest))
     }
 
     async fn load_once(
         &self,
         digest: Digest,
-        class: &ClassName,
+        holder: &Shareholder,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         // The blocking tasks go on if this future is dropped. So they keep the lock too.
@@ -226,7 +226,7 @@ impl Runtime {
             return Ok(component);
         }
         let task_lock = Arc::clone(&lock);
-        let share = self.0.loaded.share(class);
+        let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
             let _lock = task_lock;
             shared.load_stored(digest, share)
@@ -234,9 +234,9 @@ impl Runtime {
         if let Some(component) = stored.await? {
             return Ok(component);
         }
-        let code = self.0.compiler.compile(&digest, class, purpose).await?;
+        let code = self.0.compiler.compile(&digest, holder, purpose).await?;
         self.0.loads.compiled.increment();
-        let share = self.0.loaded.share(class);
+        let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
             let _lock = lock;
             shared.load_new(digest, &code, share)
@@ -254,11 +254,15 @@ impl Runtime {
     ///
     /// # Errors
     /// Those of [`Compiler::compile`].
-    pub(crate) async fn compile(&self, digest: &Digest, class: &ClassName) -> Result<(), Problem> {
+    pub(crate) async fn compile(
+        &self,
+        digest: &Digest,
+        holder: &Shareholder,
+    ) -> Result<(), Problem> {
         if self.0.compiled.contains(digest) {
             return Ok(());
         }
-        let code = self.0.compiler.compile(digest, class, LoadPurpose::Calls);
+        let code = self.0.compiler.compile(digest, holder, LoadPurpose::Calls);
         code.await.map(drop)
     }
 

@@ -15,6 +15,7 @@ mod change_set;
 mod class_config;
 mod class_quota;
 mod class_suspension;
+mod class_teams;
 mod classes;
 #[cfg(test)]
 mod classes_tests;
@@ -43,6 +44,7 @@ mod state;
 pub(crate) mod test_catalog;
 
 pub(crate) use self::change_set::CatalogReply;
+pub(crate) use self::class_teams::ClassTeams;
 pub(crate) use self::old_copies::check_start;
 pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
 pub(crate) use self::shared_catalog::SharedCatalog;

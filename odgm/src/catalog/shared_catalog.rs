@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use oprc_types::access::Team;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Problem;
 use parking_lot::RwLock;
@@ -11,6 +12,7 @@ use super::apply_command::apply_command;
 use super::audit::record_of;
 use super::change_set::CatalogReply;
 use super::class_quota::make_space;
+use super::class_teams::ClassTeams;
 use super::record_keys::CatalogWrite;
 use super::rollback;
 use super::state::CatalogState;
@@ -21,6 +23,7 @@ use crate::storage::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
 pub(crate) struct SharedCatalog {
     state: RwLock<CatalogState>,
     view: watch::Sender<Arc<CatalogView>>,
+    teams: RwLock<Arc<ClassTeams>>,
 }
 
 /// What a log entry does to the catalog.
@@ -39,6 +42,7 @@ impl SharedCatalog {
         Self {
             state: RwLock::default(),
             view: watch::Sender::new(Arc::default()),
+            teams: RwLock::default(),
         }
     }
 
@@ -100,8 +104,27 @@ impl SharedCatalog {
     }
 
     fn publish(&self) {
-        let view = Arc::new(self.state.read().view());
+        let state = self.state.read();
+        let view = Arc::new(state.view());
+        let newest = state
+            .classes
+            .values()
+            .filter_map(|entry| entry.versions.last());
+        let teams = Arc::new(ClassTeams::new(newest));
+        drop(state);
+        // first, so that a turn that sees a class also sees its team
+        *self.teams.write() = teams;
         self.view.send_replace(view);
+    }
+
+    /// The current teams of all classes.
+    pub(crate) fn teams(&self) -> Arc<ClassTeams> {
+        self.teams.read().clone()
+    }
+
+    /// The team of the class with this number, if it has one.
+    pub(crate) fn team_of(&self, class: u64) -> Option<Team> {
+        self.teams.read().of(class)
     }
 
     /// The version that a rollback of a class restores; see [`rollback::target`].

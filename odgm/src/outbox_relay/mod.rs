@@ -6,6 +6,7 @@
 
 mod accept_delivery;
 mod leader_tasks;
+mod overdue_timers;
 mod relay;
 mod schedule_agenda;
 mod schedules;

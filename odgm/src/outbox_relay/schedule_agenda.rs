@@ -1,12 +1,15 @@
 //! The schedules of one partition with their next times.
 //!
 //! A change of the catalog affects only the classes with a new revision, so the others keep their timetables and times. Classes
-//! with due schedules take turns, so a class with many of them does not delay the others.
+//! with due schedules take turns, so a class with many of them does not delay the others. The classes of a team have one
+//! turn together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::catalog::{Class, Schedule};
 use oprc_types::schedules::Timetable;
+
+use crate::share_rotation::{ShareRotation, WaitingClass};
 
 /// Schedules of a partition that are decided at the same time. Each has an entry of its own in the log.
 const CONCURRENT_MAX: usize = 8;
@@ -19,13 +22,14 @@ const RETRY_MS_MAX: u64 = 16_000;
 pub(super) struct ScheduleAgenda {
     /// By the numbers of the classes.
     classes: BTreeMap<u64, ClassSchedules>,
-    /// The class that had the last turn.
-    last: u64,
+    rotation: ShareRotation,
 }
 
 /// The schedules of one revision of a class that the partition runs.
 struct ClassSchedules {
     revision: u64,
+    /// See [`Class::share_number`].
+    share: u64,
     /// Position of the class in the list of the last [`ScheduleAgenda::update`].
     position: usize,
     schedules: Vec<PlannedSchedule>,
@@ -62,6 +66,7 @@ impl ScheduleAgenda {
             };
             let planned = ClassSchedules {
                 revision: class.revision,
+                share: class.share_number(),
                 position,
                 schedules,
             };
@@ -71,29 +76,34 @@ impl ScheduleAgenda {
 
     /// The next schedules to decide, at most one of each class. Each comes with the position of its class.
     pub(super) fn next_due(&mut self, now_ms: u64) -> Vec<(usize, &mut PlannedSchedule)> {
-        let mut earlier = Vec::new();
-        let mut due = Vec::new();
+        let has_due =
+            |class: &ClassSchedules| class.schedules.iter().any(|planned| planned.is_due(now_ms));
+        let due = self.classes.iter().filter(|(_, class)| has_due(class));
+        let mut waiting: BTreeSet<_> = due
+            .map(|(id, class)| WaitingClass {
+                share: class.share,
+                class: *id,
+            })
+            .collect();
+        let mut chosen = Vec::new();
+        while chosen.len() < CONCURRENT_MAX
+            && let Some(next) = self.rotation.next_turn(&waiting)
+        {
+            waiting.remove(&next);
+            chosen.push(next.class);
+        }
+        let mut next = Vec::new();
         for (id, class) in &mut self.classes {
-            let list = if *id > self.last {
-                &mut due
-            } else {
-                &mut earlier
-            };
-            if list.len() < CONCURRENT_MAX {
-                let candidates = class
+            if chosen.contains(id) {
+                let due = class
                     .schedules
                     .iter_mut()
                     .filter(|planned| planned.is_due(now_ms));
-                let first = candidates.min_by_key(|planned| planned.due_ms);
-                list.extend(first.map(|planned| (*id, class.position, planned)));
+                let first = due.min_by_key(|planned| planned.due_ms);
+                next.extend(first.map(|planned| (class.position, planned)));
             }
         }
-        due.append(&mut earlier);
-        due.truncate(CONCURRENT_MAX);
-        self.last = due.last().map_or(self.last, |(id, ..)| *id);
-        due.into_iter()
-            .map(|(_, position, planned)| (position, planned))
-            .collect()
+        next
     }
 
     /// When the next schedule is due. `None` if none has a further time.
@@ -202,7 +212,7 @@ mod tests {
         agenda.update(&classes(1), |_, _| true);
         assert_eq!(decide(&mut agenda), [0, 1, 2, 3, 4, 5, 6, 7]);
         agenda.update(&classes(2), |_, _| true);
-        assert_eq!(decide(&mut agenda), [8, 0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!(decide(&mut agenda), [0, 1, 2, 3, 4, 5, 6, 8]);
     }
 
     #[test]
@@ -213,5 +223,18 @@ mod tests {
             assert!(!planned.is_due(4 + pause_ms) && planned.is_due(5 + pause_ms));
             assert!(planned.is_due(4), "the clock was set back");
         }
+    }
+
+    #[test]
+    fn many_classes_of_a_team_do_not_delay_another_team() {
+        let mut classes: Vec<_> = (1..=100).map(|id| class(id, 1, 32)).collect();
+        for class in &mut classes {
+            let team = if class.id == 100 { "Blue*" } else { "Red*" };
+            class.settings.access = ClassSettings::of_team(team).access;
+        }
+        let mut agenda = ScheduleAgenda::default();
+        agenda.update(&classes, |_, _| true);
+        assert_eq!(decide(&mut agenda), [0, 1, 2, 3, 4, 5, 6, 99]);
+        assert_eq!(decide(&mut agenda), [7, 8, 9, 10, 11, 12, 13, 99]);
     }
 }

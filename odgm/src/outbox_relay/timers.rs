@@ -4,16 +4,18 @@
 
 use std::time::Duration;
 
+use super::overdue_timers::{OverdueTimers, TIMERS_PER_ENTRY};
+use crate::catalog::SharedCatalog;
 use crate::clock::Sleeper;
 use crate::error::OdgmError;
 use crate::failpoint::failpoint;
 use crate::partition::handle::Partition;
-use crate::state_machine::messaging::{FireTimers, MessageOperation};
+use crate::state_machine::messaging::{FireListedTimers, FireTimers, MessageOperation};
 use crate::storage::GroupState;
 
-/// Timers that one entry fires.
-const TIMERS_PER_ENTRY: u32 = 256;
-/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per second.
+/// The log version from which on an entry can list the timers to fire.
+const LISTED_TIMERS_VERSION: u32 = 8;
+/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per second for each team.
 const FULL_ENTRY_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -21,12 +23,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 
 /// Fires the timers of a partition until the future is dropped. Run it only while this host leads the partition.
-pub(crate) async fn fire_timers(partition: &Partition) {
+pub(crate) async fn fire_timers(partition: &Partition, catalog: &SharedCatalog) {
     // No timer is due before this time: see `next_search_ms`.
     let mut from_ms = 0;
     let mut sleeper = Sleeper::default();
     loop {
-        let pause = match fire_due(partition, &mut from_ms).await {
+        let pause = match fire_due(partition, catalog, &mut from_ms).await {
             Ok(pause) => pause,
             Err(error) => {
                 tracing::warn!(group = partition.group(), %error, "cannot read the timers");
@@ -46,7 +48,11 @@ pub(crate) async fn fire_timers(partition: &Partition) {
 
 /// Fires due timers. Returns the time until the next attempt; `None` if there is no timer. A new timer may
 /// shorten it.
-async fn fire_due(partition: &Partition, from_ms: &mut u64) -> Result<Option<Duration>, OdgmError> {
+async fn fire_due(
+    partition: &Partition,
+    catalog: &SharedCatalog,
+    from_ms: &mut u64,
+) -> Result<Option<Duration>, OdgmError> {
     let Some(due_ms) = partition.state().first_timer(*from_ms)? else {
         return Ok(None);
     };
@@ -66,13 +72,42 @@ async fn fire_due(partition: &Partition, from_ms: &mut u64) -> Result<Option<Dur
             if fired >= u64::from(TIMERS_PER_ENTRY) {
                 tokio::time::sleep(FULL_ENTRY_PAUSE).await;
             }
-            Ok(Some(Duration::ZERO))
+            if catalog.teams().is_empty() || catalog.view().log_version() < LISTED_TIMERS_VERSION {
+                return Ok(Some(Duration::ZERO));
+            }
+            fire_overdue(partition, catalog, from_ms).await.map(Some)
         }
         Err(problem) => {
             tracing::debug!(group = partition.group(), %problem, "timers are delayed");
             Ok(Some(RETRY_PAUSE))
         }
     }
+}
+
+/// Fires the timers that one entry could not take, in rounds of the teams. Returns the time until the next attempt.
+async fn fire_overdue(
+    partition: &Partition,
+    catalog: &SharedCatalog,
+    from_ms: &mut u64,
+) -> Result<Duration, OdgmError> {
+    let mut overdue = OverdueTimers::new(*from_ms);
+    while let Some(round) = overdue
+        .next_round(partition.state(), &catalog.teams())
+        .await?
+    {
+        for timers in round.entries {
+            let fire = MessageOperation::FireListedTimers(FireListedTimers { timers });
+            if let Err(problem) = partition.change_messages(fire).await {
+                tracing::debug!(group = partition.group(), %problem, "timers are delayed");
+                return Ok(RETRY_PAUSE);
+            }
+        }
+        if round.is_limited {
+            tokio::time::sleep(FULL_ENTRY_PAUSE).await;
+        }
+    }
+    *from_ms = overdue.fired_until_ms();
+    Ok(Duration::ZERO)
 }
 
 /// Returns a time before which no timer is due, and none ever will be. An entry has fired timers from `from_ms` on, because the

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_types::access::Team;
 use oprc_types::error::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
@@ -39,6 +40,8 @@ const STOP_MAX: Duration = Duration::from_secs(8);
 const RETRY_PROBLEM_VERSION: u32 = 8;
 /// The log version from which on dead letters list the effects of released turns.
 const RELEASED_TURNS_VERSION: u32 = 8;
+/// The log version from which on the ids of stored outcomes are also counted by team.
+const TEAM_OUTCOMES_VERSION: u32 = 8;
 
 /// A commit to one of the log's partitions, and its caller.
 pub(super) struct QueuedCommit {
@@ -54,7 +57,7 @@ pub(super) struct QueuedCommit {
 pub(crate) struct Proposer {
     group: Arc<Group>,
     poison: Poison,
-    /// Says which log versions all hosts read.
+    /// Says which log versions all hosts read, and which teams the classes have.
     catalog: Arc<SharedCatalog>,
     queue: mpsc::Receiver<QueuedCommit>,
     /// Commits for the next entries.
@@ -191,6 +194,7 @@ impl Proposer {
     async fn propose(&self, mut entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
         let log_version = self.catalog.view().log_version().min(LOG_VERSION);
         let now_ms = self.group.now_ms();
+        let teams = self.catalog.teams();
         // The replies have this order. Commits to the same partition keep theirs.
         entry.sort_by_key(|queued| queued.partition);
         let mut callers = Vec::with_capacity(entry.len());
@@ -214,8 +218,11 @@ impl Proposer {
             if log_version < RELEASED_TURNS_VERSION {
                 commit.omit_released_turn();
             }
+            if commit.outcome.is_some() && log_version >= TEAM_OUTCOMES_VERSION {
+                commit.team = teams.of(commit.class).map_or(0, Team::number);
+            }
             callers.push(caller);
-            drop(work.permit);
+            drop((work.permit, work.team_permit));
             shares.extend(work.shares);
             if let Some(last) = partitions
                 .last_mut()

@@ -1,9 +1,11 @@
 //! Counts what replicas read and write for a commit besides its log entry. It counts towards the size of the entry, and uses
-//! the [share](super::work_shares) of the commit's class.
+//! the [share](super::work_shares) of the commit's class and team.
 
 use std::sync::Arc;
 
-use super::work_shares::{QueuedWork, WorkShare, WorkShares};
+use oprc_types::access::Team;
+
+use super::work_shares::{QueuedWork, TEAM_QUEUED_BYTES_MAX, WorkShare, WorkShares};
 use crate::commit::Change;
 use crate::error::OdgmError;
 use crate::state_machine::holds::{HeldTurns as _, HoldChange};
@@ -13,6 +15,11 @@ use crate::storage::{GroupState, Reader};
 
 /// Counted for each timer that a commit may cancel or send: each replica changes several records for it.
 const TIMER_OVERHEAD_BYTES: u64 = 512;
+/// Counted in the share of a team for each message that a commit sends, for the same reason.
+const MESSAGE_OVERHEAD_BYTES: usize = 512;
+/// Commits up to this size, with their work and messages, do not use the share of their team. The places of hosts and gateways
+/// limit their number.
+const SMALL_COMMIT_BYTES_MAX: usize = 4 * 1024;
 
 /// Counts the work of commits to one partition.
 pub(super) struct CommitWork<'p> {
@@ -21,13 +28,28 @@ pub(super) struct CommitWork<'p> {
 }
 
 impl CommitWork<'_> {
-    /// Waits until a commit may enter the proposer's queue. Returns its work in bytes, and what it has of the shares.
+    /// Waits until a commit may enter the proposer's queue. Returns its work in bytes, and what it has of the shares. `team`
+    /// returns the team of the commit's class.
     pub(super) async fn admit(
         &self,
         commit: &CommitRecord,
+        team: impl FnOnce() -> Option<Team>,
     ) -> Result<(usize, QueuedWork), OdgmError> {
         let mut work = QueuedWork::default();
         let mut bytes = self.bytes(commit, &mut work.shares)?;
+        let load = bytes + commit.bytes() + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES;
+        if load > SMALL_COMMIT_BYTES_MAX
+            && let Some(team) = team()
+        {
+            // Before the share of the class: closing that must not wait for the other classes of the team.
+            let share = self.shares.of_team(team);
+            let permits = load.min(TEAM_QUEUED_BYTES_MAX) as u32;
+            work.team_permit = share.clone().try_acquire_many_owned(permits).ok();
+            if work.team_permit.is_none() {
+                work.team_permit = share.acquire_many_owned(permits).await.ok(); // It is never closed.
+                bytes = self.bytes(commit, &mut work.shares)?; // The indexes may have changed.
+            }
+        }
         if bytes == 0 && !self.shares.has_closed() {
             return Ok((0, work));
         }
@@ -104,5 +126,59 @@ impl CommitWork<'_> {
         }
         let held = self.state.held_turn(commit.class, &commit.object)?;
         Ok(held.map_or(0, |held| held.turn.len()))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+    use oprc_types::catalog::ClassSettings;
+    use oprc_types::wire::{FieldWrite, Tag};
+
+    use super::*;
+    use crate::state_machine::messaging::OutgoingMessage;
+    use crate::testing::{TestDataDir, commit};
+
+    /// A commit of this size.
+    fn sized(class: u64, bytes: usize) -> CommitRecord {
+        let mut commit = CommitRecord {
+            class,
+            writes: vec![FieldWrite::default()],
+            ..commit("o", Tag::default(), Change::Merge, &[])
+        };
+        commit.writes[0].value = Some(vec![0; bytes - commit.bytes()].into());
+        commit
+    }
+
+    #[test]
+    fn classes_of_a_team_have_one_share_of_the_queue() {
+        let dir = TestDataDir::new();
+        let work = CommitWork {
+            state: &dir.group(1),
+            shares: &WorkShares::default(),
+        };
+        let admit = |commit: &CommitRecord, team: Option<&str>| {
+            let team = || ClassSettings::of_team(team?).team();
+            work.admit(commit, team).now_or_never().map(Result::unwrap)
+        };
+        let red = Some("Red*");
+        let half = TEAM_QUEUED_BYTES_MAX / 2;
+        let first = admit(&sized(1, half), red).unwrap();
+        assert!(admit(&sized(2, half + 1), red).is_none());
+        let second = admit(&sized(2, half), red).unwrap();
+        assert!(admit(&sized(3, SMALL_COMMIT_BYTES_MAX), red).is_some());
+        assert!(admit(&sized(3, SMALL_COMMIT_BYTES_MAX + 1), red).is_none());
+        let sending = CommitRecord {
+            sends: vec![OutgoingMessage::default(); 8],
+            ..sized(3, 100)
+        };
+        assert!(admit(&sending, red).is_none());
+        assert!(admit(&sending, Some("Blue*")).is_some() && admit(&sending, None).is_some());
+        drop((first, second));
+        assert!(
+            admit(&sized(3, 2 * half + 1), red).is_some(),
+            "a single commit may have more"
+        );
     }
 }

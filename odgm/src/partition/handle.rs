@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use oprc_types::access::Team;
 use oprc_types::error::{Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Consistency, EventPage, ReplicaStatus};
@@ -18,6 +19,7 @@ use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{
     majority_is_full, no_quorum, not_leader, read_failed, stopped_while_pending,
 };
+use super::send_limits::SendLimits;
 use super::work_shares::ClosedShare;
 use crate::commit::{Commit, CommitReply};
 use crate::error::OdgmError;
@@ -83,6 +85,7 @@ pub struct Partition {
     is_leaving: AtomicBool,
     /// Ends [`Self::follow`].
     left: CancellationToken,
+    send_limits: SendLimits,
 }
 
 impl Partition {
@@ -96,6 +99,7 @@ impl Partition {
             is_serving: watch::Sender::new(false),
             is_leaving: AtomicBool::new(false),
             left: CancellationToken::new(),
+            send_limits: SendLimits::default(),
         }
     }
 
@@ -304,10 +308,22 @@ impl Partition {
         if commit.needs_space() {
             self.check_space()?;
         }
-        let (work_bytes, work) = self.work().admit(&commit).await?;
+        let (work_bytes, work) = self
+            .work()
+            .admit(&commit, || self.team_of(commit.class))
+            .await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
-        if work.permit.is_some() && self.log.group.has_lost_quorum() {
+        let has_share = work.permit.is_some() || work.team_permit.is_some();
+        if has_share && self.log.group.has_lost_quorum() {
             return Err(no_quorum());
+        }
+        // After the share, which limits how many admitted messages are not stored yet.
+        if SendLimits::apply_to(&commit)
+            && let Some(team) = self.team_of(commit.class)
+        {
+            let teams = self.log.catalog.teams();
+            // Boxed, because it would make the future of the usual case larger.
+            Box::pin(self.send_limits.admit(&self.state, &teams, team, &commit)).await?;
         }
         let bytes = commit.bytes() + work_bytes;
         let (reply_sender, reply) = oneshot::channel();
@@ -331,6 +347,11 @@ impl Partition {
             end,
             poison: self.log.poison.clone(),
         })
+    }
+
+    /// The team of the class with this number, if it has one.
+    pub(super) fn team_of(&self, class: u64) -> Option<Team> {
+        self.log.catalog.team_of(class)
     }
 
     fn work(&self) -> CommitWork<'_> {

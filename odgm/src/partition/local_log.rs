@@ -19,6 +19,8 @@ pub(crate) struct LocalLog {
     pub(super) poison: Poison,
     pub(super) commits: mpsc::Sender<QueuedCommit>,
     pub(super) shares: WorkShares,
+    /// Says which teams the classes have.
+    pub(super) catalog: Arc<SharedCatalog>,
     /// One permit for each entry that may be pending.
     entry_permits: Arc<Semaphore>,
     entries_max: u32,
@@ -44,7 +46,7 @@ impl LocalLog {
         let proposer = Proposer::new(
             group.clone(),
             poison.clone(),
-            catalog,
+            catalog.clone(),
             queue,
             entry_permits.clone(),
             finished.clone(),
@@ -55,6 +57,7 @@ impl LocalLog {
                 poison,
                 commits,
                 shares: WorkShares::default(),
+                catalog,
                 entry_permits,
                 entries_max,
                 stop,

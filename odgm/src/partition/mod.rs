@@ -17,4 +17,5 @@ mod messages;
 mod outcomes;
 mod pending_entries;
 pub(crate) mod problems;
+mod send_limits;
 mod work_shares;

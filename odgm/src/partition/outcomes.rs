@@ -1,5 +1,6 @@
 //! The stored outcomes of a partition: their listing, and whether there is room for another one.
 
+use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 
@@ -29,14 +30,18 @@ impl Partition {
     /// run that could not commit.
     ///
     /// # Errors
-    /// `overloaded` if the class has used up its share of the space for outcomes that are stored this long.
+    /// `overloaded` if the class or its team has used up its share of the space for outcomes that are stored this long.
     pub fn check_outcome_room(&self, class: u64, retention_ms: u64) -> Result<(), Problem> {
-        let has_room = has_room(&**self.state(), class, retention_ms, self.now_ms())?;
-        if has_room {
-            Ok(())
-        } else {
-            Err(self.refuse_outcome())
+        let now_ms = self.now_ms();
+        for share in [class]
+            .into_iter()
+            .chain(self.team_of(class).map(Team::number))
+        {
+            if !has_room(&**self.state(), share, retention_ms, now_ms)? {
+                return Err(self.refuse_outcome());
+            }
         }
+        Ok(())
     }
 
     /// The problem of a call whose commit got [`crate::Rejection::TooManyOutcomes`].

@@ -3,21 +3,28 @@
 //! A small commit can make each replica read much: the timers of its object, or the fields of its indexes. The proposer takes
 //! commits in order, so thousands of such commits would delay all other classes. Therefore each class has a share of the
 //! proposer's queue, and its further commits wait outside. Commits without such work use no share.
+//!
+//! A team has a share too, which its commits need before that of their class. It also counts their size and their messages,
+//! because no gateway limits the turns of messages.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use oprc_types::access::Team;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Bytes that replicas read for the queued commits of one class, besides the commits. A single commit may cause more.
 const CLASS_WORK_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes of the queued commits of one team, with their work. A single commit may have more.
+pub(super) const TEAM_QUEUED_BYTES_MAX: usize = 1024 * 1024;
 
-/// The shares of the classes of one log.
+/// The shares of the classes and teams of one log.
 #[derive(Default)]
 pub(super) struct WorkShares {
     classes: Mutex<HashMap<u64, Weak<WorkShare>>>,
+    teams: Mutex<HashMap<Team, Weak<Semaphore>>>,
     /// Number of [`ClosedShare`]s.
     closed: AtomicUsize,
 }
@@ -36,6 +43,8 @@ pub(super) struct WorkShare {
 pub(super) struct QueuedWork {
     /// Kept until the commit leaves the queue.
     pub(super) permit: Option<OwnedSemaphorePermit>,
+    /// The same for the share of its team.
+    pub(super) team_permit: Option<OwnedSemaphorePermit>,
     /// The shares of the commit's classes. Kept until it is applied, because of [`WorkShare::largest_write`].
     pub(super) shares: Vec<Arc<WorkShare>>,
 }
@@ -62,6 +71,18 @@ impl WorkShares {
             closings: AtomicUsize::new(0),
         });
         classes.insert(class, Arc::downgrade(&share));
+        share
+    }
+
+    /// The share of a team, with a permit for each byte.
+    pub(super) fn of_team(&self, team: Team) -> Arc<Semaphore> {
+        let mut teams = self.teams.lock();
+        if let Some(share) = teams.get(&team).and_then(Weak::upgrade) {
+            return share;
+        }
+        teams.retain(|_, share| share.strong_count() > 0);
+        let share = Arc::new(Semaphore::new(TEAM_QUEUED_BYTES_MAX));
+        teams.insert(team, Arc::downgrade(&share));
         share
     }
 

@@ -78,3 +78,4 @@ pub(crate) use self::queue_depths::QueueDepths;
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;
 pub use self::timers::NamedTimer;
+pub(crate) use self::timers::TimerEntry;

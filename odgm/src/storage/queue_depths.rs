@@ -1,10 +1,14 @@
-//! How many messages a group stores, for metrics. Records are counted when asked for, up to a bound; no
+//! How many messages a group stores, for metrics and limits. Records are counted when asked for, up to a bound; no
 //! counter is kept.
+
+use oprc_types::access::ClassPatterns;
 
 use super::group_state::{GroupState, decode};
 use super::state_db::scan_through;
 use crate::error::OdgmError;
-use crate::state_machine::messaging::{MessageStore as _, OutboxRecord, ReadyKey, message_keys};
+use crate::state_machine::messaging::{
+    MessageStore as _, OutboxRecord, QueueRecord, ReadyKey, message_keys,
+};
 
 /// Numbers of stored messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,6 +56,42 @@ impl GroupState {
             timers: self.count(&message_keys::timers_prefix(), counted_max)?,
             dead: self.count(&message_keys::dead_letters_prefix(), counted_max)?,
         })
+    }
+
+    /// Counts the messages in delivery queues whose senders and receivers are both of these classes. Reads up to `queues_max`
+    /// queues.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn team_backlog(
+        &self,
+        classes: &ClassPatterns,
+        queues_max: u64,
+    ) -> Result<u64, OdgmError> {
+        let space = self.space();
+        let skip = space.message_record(&[]).len();
+        let mut queues = 0;
+        let mut messages = 0;
+        for pattern in &classes.patterns {
+            let prefix = space.message_record(&message_keys::pattern_queues_prefix(pattern));
+            let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
+            stored.seek(prefix);
+            while let Some((key, value)) = stored.item().filter(|_| queues < queues_max) {
+                let sender = message_keys::parse_sender_class(&key[skip..])
+                    .ok_or_else(|| OdgmError::corrupt("a delivery queue", "its key"))?;
+                // Otherwise another team that may send to a class could stop all messages of its team.
+                if classes.contain(&sender) {
+                    let QueueRecord { head, next } = decode(value, "a delivery queue")?;
+                    messages += next.saturating_sub(head);
+                }
+                queues += 1;
+                stored.next();
+            }
+            stored
+                .status()
+                .map_err(OdgmError::database("read the state"))?;
+        }
+        Ok(messages)
     }
 
     /// The records of the outboxes tell how many messages there are.

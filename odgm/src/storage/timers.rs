@@ -1,6 +1,9 @@
-//! The timers of an object in the state database.
+//! The timers of objects in the state database.
+
+use std::ops::Range;
 
 use super::group_state::{GroupState, decode};
+use super::state_db::scan_through;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
     Message, MessageStore as _, ReadyKey, TimerRecord, message_keys,
@@ -17,7 +20,62 @@ pub struct NamedTimer {
     pub message: Message,
 }
 
+/// A timer without its message.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TimerEntry {
+    pub(crate) key: ReadyKey,
+    /// The number of the sender's class.
+    pub(crate) class: u64,
+    /// Size of its record.
+    pub(crate) bytes: usize,
+}
+
+/// The part of a [`TimerRecord`] that [`TimerEntry`] needs. Decoding skips the message.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct TimerClass {
+    #[prost(uint64, tag = "2")]
+    class: u64,
+}
+
 impl GroupState {
+    /// The first timers in a range of keys: up to `items`, and no more after their size has reached `bytes`.
+    pub(crate) fn timer_entries(
+        &self,
+        keys: Range<ReadyKey>,
+        items: usize,
+        bytes: usize,
+    ) -> Result<Vec<TimerEntry>, OdgmError> {
+        let space = self.space();
+        let skip = space.message_record(&[]).len();
+        let prefix = space.message_record(&message_keys::timers_prefix());
+        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix));
+        stored.seek(space.message_record(&message_keys::timer(keys.start)));
+        let mut entries = Vec::new();
+        let mut total = 0;
+        while let Some((key, value)) = stored
+            .item()
+            .filter(|_| entries.len() < items && total < bytes)
+        {
+            let key = message_keys::parse_timer(&key[skip..])
+                .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
+            if key >= keys.end {
+                break;
+            }
+            let TimerClass { class } = decode(value, "a timer")?;
+            entries.push(TimerEntry {
+                key,
+                class,
+                bytes: value.len(),
+            });
+            total += value.len();
+            stored.next();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok(entries)
+    }
+
     /// Up to `limit` timers of an object whose names follow `after`, ordered by name. Timers that delete the
     /// object or a field are not listed: names of others do not begin with a zero byte.
     pub(crate) fn timers_of_object(

@@ -18,4 +18,5 @@ mod old_copies;
 mod restart;
 mod schedules;
 mod shared_logs;
+mod teams;
 mod throughput;

@@ -6,6 +6,7 @@ mod api_key;
 mod class_pattern;
 mod class_reach;
 mod scope;
+mod team;
 mod token;
 
 pub use api_key::{
@@ -14,4 +15,5 @@ pub use api_key::{
 pub use class_pattern::{ClassPattern, ClassPatterns};
 pub use class_reach::ClassReach;
 pub use scope::{Action, SCOPES_MAX, Scope, ScopeError, Scopes};
+pub use team::Team;
 pub use token::{InvalidAuthorization, Token, TokenHash, bearer_token};

@@ -5,6 +5,7 @@
 
 mod class_access;
 mod class_config;
+mod class_team;
 mod class_use;
 mod deployment_limits;
 mod partition_logs;

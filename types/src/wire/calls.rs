@@ -158,6 +158,9 @@ pub struct WaitingCaller {
     /// The id of the object; absent for a function.
     #[prost(string, optional, tag = "2")]
     pub object: Option<String>,
+    /// The number of the class's [team](crate::access::Team); 0 if it has none.
+    #[prost(fixed64, tag = "3")]
+    pub team: u64,
 }
 
 /// A request header with a text value.

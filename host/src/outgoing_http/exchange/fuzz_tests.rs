@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Request;
-use oprc_types::id::ClassName;
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::exchange;
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 use crate::outgoing_http::Timeouts;
 
 /// Sends a request to a server that answers with `response` and then closes the connection. Returns the size of the body;
@@ -37,9 +36,7 @@ fn receive(response: &[u8]) -> Option<usize> {
             let request = Request::get("/").body(body).unwrap();
             let timeouts = Timeouts::from_options(None, Instant::now() + Duration::from_mins(1));
             let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-            let place = FairPool::new(1)
-                .take(&ClassName::parse("C").unwrap())
-                .unwrap();
+            let place = FairPool::new(1).take(&Shareholder::class("C")).unwrap();
             let (response, _connection) = exchange(client, request, timeouts, permit, place)
                 .await
                 .ok()?;

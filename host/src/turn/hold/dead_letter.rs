@@ -26,6 +26,7 @@ pub(in crate::turn) fn add_dead_letter(
     let WaitingCaller {
         class: from_class,
         object,
+        ..
     } = invoke.chain.last().cloned().unwrap_or_default();
     let call = Message {
         id: invoke.invocation.clone(),

@@ -22,7 +22,7 @@ use super::lazy_hold::TurnDurability;
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 use crate::journal::{EffectList, Journal};
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
@@ -227,7 +227,8 @@ async fn run_again(
     }
     // A nested turn never waits for a place: its caller may have one, and wait for it.
     let _place = if call.invoke.chain.is_empty() {
-        Some(places.wait(&key.name).await)
+        let holder = Shareholder::new(&key.name, call.class.settings.team());
+        Some(places.wait(&holder).await)
     } else {
         None
     };

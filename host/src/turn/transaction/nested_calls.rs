@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_telemetry::trace::{TRACEPARENT, TRACESTATE, in_current_span};
+use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
@@ -138,6 +139,7 @@ impl CallingRun<'_> {
         chain.push(WaitingCaller {
             class: self.call.class.as_str().to_owned(),
             object,
+            team: self.call.team.map_or(0, Team::number),
         });
         let has_same_owner = self
             .call

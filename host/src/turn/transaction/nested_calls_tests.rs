@@ -41,6 +41,7 @@ fn call_with_callers(callers: usize) -> CallContext {
     let caller = |n| WaitingCaller {
         class: "C".into(),
         object: Some(format!("w{n}")),
+        team: 0,
     };
     CallContext {
         chain: (0..callers).map(caller).collect(),

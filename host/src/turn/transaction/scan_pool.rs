@@ -4,11 +4,12 @@
 //! of their own, which classes share.
 
 use oprc_odgm::OdgmError;
+use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use tokio::time::{Instant, timeout_at};
 
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 
 /// Scans that a host runs at the same time. One class gets half of them.
 const SCANS_MAX: usize = 2;
@@ -29,12 +30,14 @@ impl ScanPool {
     /// `overloaded` if there is no place before the deadline; what `scan` fails with.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
+        catalog: &CatalogView,
         class: &str,
         deadline: Instant,
         scan: impl FnOnce() -> Result<T, OdgmError> + Send + 'static,
     ) -> Result<T, Problem> {
         let class = ClassName::parse(class)?;
-        let place = timeout_at(deadline, self.0.wait(&class))
+        let holder = Shareholder::find(catalog, &class);
+        let place = timeout_at(deadline, self.0.wait(&holder))
             .await
             .map_err(|_| {
                 Problem::new(
@@ -60,17 +63,31 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
+    use oprc_types::catalog::{Class, ClassSettings};
     use tokio::sync::oneshot;
 
     use super::*;
 
     #[tokio::test]
-    async fn abandoned_scan_keeps_its_place_and_leaves_one_for_other_classes() {
+    async fn abandoned_scan_keeps_its_place_and_leaves_one_for_other_teams() {
+        let class = |name: &str, team| Class {
+            name: name.to_owned(),
+            settings: ClassSettings::of_team(team),
+            ..Class::default()
+        };
+        let catalog = CatalogView {
+            classes: vec![
+                class("Blue", "Blue*"),
+                class("Red1", "Red*"),
+                class("Red2", "Red*"),
+            ],
+            ..CatalogView::default()
+        };
         let pool = ScanPool::default();
         let far = Instant::now() + Duration::from_mins(1);
         let (finish, end) = mpsc::channel::<()>();
         let (announce, started) = oneshot::channel();
-        let long = pool.run("Red", far, move || {
+        let long = pool.run(&catalog, "Red1", far, move || {
             announce.send(()).unwrap();
             Ok(end.recv().is_ok())
         });
@@ -78,10 +95,10 @@ mod tests {
             _ = long => panic!("the scan has not finished"),
             _ = started => {}
         }
-        let second = pool.run("Red", Instant::now(), || Ok(2)).await;
+        let second = pool.run(&catalog, "Red2", Instant::now(), || Ok(2)).await;
         assert_eq!(second.unwrap_err().kind(), Code::Overloaded);
-        assert_eq!(pool.run("Blue", far, || Ok(3)).await.unwrap(), 3);
+        assert_eq!(pool.run(&catalog, "Blue", far, || Ok(3)).await.unwrap(), 3);
         finish.send(()).unwrap();
-        assert_eq!(pool.run("Red", far, || Ok(4)).await.unwrap(), 4);
+        assert_eq!(pool.run(&catalog, "Red2", far, || Ok(4)).await.unwrap(), 4);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, Digest};
+use oprc_types::id::Digest;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose,
 use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
 use super::process;
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 use crate::wasm::compiled_cache::{CompiledCache, CompiledCode};
 use crate::wasm::component_interface::check_header;
 use crate::wasm::component_store::ComponentStore;
@@ -106,10 +106,10 @@ impl Compiler {
     pub(in crate::wasm) async fn compile(
         &self,
         digest: &Digest,
-        class: &ClassName,
+        holder: &Shareholder,
         purpose: LoadPurpose,
     ) -> Result<CompiledCode, Problem> {
-        let mut result = self.start_or_join(*digest, class, purpose)?;
+        let mut result = self.start_or_join(*digest, holder, purpose)?;
         match result.wait_for(Option::is_some).await {
             Ok(result) => result.clone().unwrap_or_else(|| Err(stopping())),
             Err(_) => Err(stopping()),
@@ -120,7 +120,7 @@ impl Compiler {
     fn start_or_join(
         &self,
         digest: Digest,
-        class: &ClassName,
+        holder: &Shareholder,
         purpose: LoadPurpose,
     ) -> Result<CompileResult, Problem> {
         let mut compilations = self.0.compilations.lock();
@@ -130,7 +130,7 @@ impl Compiler {
         if self.0.stop.is_cancelled() {
             return Err(stopping());
         }
-        let place = self.0.places.take(class);
+        let place = self.0.places.take(holder);
         let place = place.map_err(|reached| {
             reached
                 .problem("compiling components")
@@ -140,7 +140,7 @@ impl Compiler {
         compilations.insert(digest, result.clone());
         let shared = self.0.clone();
         let compilation = async move {
-            let code = shared.compile(digest, place.class(), purpose).await;
+            let code = shared.compile(digest, place.holder(), purpose).await;
             shared.compilations.lock().remove(&digest);
             drop(place);
             let _ = sender.send(Some(code)); // fails if every caller was dropped
@@ -186,7 +186,7 @@ impl Shared {
     async fn compile(
         self: &Arc<Self>,
         digest: Digest,
-        class: &ClassName,
+        holder: &Shareholder,
         purpose: LoadPurpose,
     ) -> Result<CompiledCode, Problem> {
         let component_bytes = self.components.size(&digest)?;
@@ -197,7 +197,7 @@ impl Shared {
         let start = Instant::now();
         let code = self
             .lanes
-            .run(class, || self.run_compiler(digest, limits))
+            .run(holder, || self.run_compiler(digest, limits))
             .await;
         let ms = start.elapsed().as_millis();
         let shared = self.clone();

@@ -7,10 +7,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use oprc_types::id::ClassName;
 use tokio::time::timeout;
 
-use crate::fairness::FairPool;
+use crate::fairness::{FairPool, Shareholder};
 
 /// Compilations in the first lane; two of them can be of one class.
 const FIRST_LANE: usize = 3;
@@ -44,21 +43,21 @@ impl Lanes {
     /// the future of a compilation must end it.
     pub(super) async fn run<F: Future>(
         &self,
-        class: &ClassName,
+        holder: &Shareholder,
         start: impl Fn() -> F,
     ) -> F::Output {
         {
-            let place = self.first.wait(class).await;
+            let place = self.first.wait(holder).await;
             let mut compilation = pin!(start());
             if let Ok(result) = timeout(self.first_lane_time, &mut compilation).await {
                 return result;
             }
-            if let Ok(_place) = self.second.take(class) {
+            if let Ok(_place) = self.second.take(holder) {
                 drop(place);
                 return compilation.await;
             }
         }
-        let _place = self.second.wait(class).await;
+        let _place = self.second.wait(holder).await;
         start().await
     }
 
@@ -66,10 +65,10 @@ impl Lanes {
     #[cfg(test)]
     pub(super) async fn occupy(&self) -> Vec<crate::fairness::Share> {
         // the last place is only for a class that has none
-        let classes = (0..FIRST_LANE).filter_map(|n| ClassName::parse(&format!("Other{n}")).ok());
+        let holders = (0..FIRST_LANE).map(|n| Shareholder::class(&format!("Other{n}")));
         let mut places = Vec::new();
-        for class in classes {
-            places.push(self.first.wait(&class).await);
+        for holder in holders {
+            places.push(self.first.wait(&holder).await);
         }
         places
     }
@@ -90,8 +89,8 @@ mod tests {
     /// Compilations of one class in a lane.
     const OF_CLASS: usize = 2;
 
-    fn class(name: &str) -> ClassName {
-        ClassName::parse(name).unwrap()
+    fn class(name: &str) -> Shareholder {
+        Shareholder::class(name)
     }
 
     #[tokio::test]

@@ -294,15 +294,14 @@ mod fuzz_tests;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::id::ClassName;
 
     use super::*;
-    use crate::fairness::FairPool;
+    use crate::fairness::{FairPool, Shareholder};
 
     #[tokio::test]
     async fn response_uses_memory_of_its_class() {
         let pool = FairPool::new(1024 * 1024);
-        let mut memory = BufferMemory::new(pool.share(ClassName::parse("A").unwrap(), 0));
+        let mut memory = BufferMemory::new(pool.share(Shareholder::class("A"), 0));
         let respond = |bytes| {
             let (sender, receiver) = oneshot::channel::<HandlerResponse>();
             let body = Full::new(Bytes::from(vec![0; bytes])).map_err(|never| match never {});

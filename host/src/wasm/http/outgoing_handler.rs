@@ -181,12 +181,12 @@ impl OutgoingRequests {
             timeouts,
         } = prepared;
         let egress = self.call.egress.clone();
-        let class = self.call.charged_class();
+        let holder = self.call.shareholder();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
         async move {
             let options = SendOptions {
-                class,
+                holder,
                 destination,
                 egress,
                 timeouts,

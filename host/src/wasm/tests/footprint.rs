@@ -5,9 +5,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
 
-use super::{CallContext, CallOutput, Fixture, call_error, class, json, run};
+use super::{CallContext, CallOutput, Fixture, call_error, json, run};
 use crate::wasm::LoadedComponent;
 use crate::wasm::memory_footprint::HANDLES_MAX;
 
@@ -179,7 +180,7 @@ async fn class_with_the_largest_turns_leaves_room_for_others() {
     let problem = call_error(&component, call("run", "", 64), Code::Overloaded).await;
     assert!(problem.detail.contains("class Bench"), "{problem}");
     let other = CallContext {
-        class: class("Other"),
+        class: ClassName::parse("Other").unwrap(),
         ..call("run", "", 64)
     };
     run(&component, other).await.unwrap();

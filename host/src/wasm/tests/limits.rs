@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use oprc_types::error::{Code, Execution};
+use oprc_types::id::ClassName;
 
-use super::{CallContext, Fixture, call_error, call_json, class, guest, json, raw, run, types};
+use super::{CallContext, Fixture, call_error, call_json, guest, json, raw, run, types};
 
 fn modified(mut call: CallContext, change: impl FnOnce(&mut CallContext)) -> CallContext {
     change(&mut call);
@@ -233,7 +234,7 @@ async fn turn_past_the_share_of_its_class_is_rejected() {
     let (_fixture, component) = types().await;
     let sleeps = (0..12).map(|_| run(&component, json("sleep-for", "[200]")));
     let other = CallContext {
-        class: class("Other"),
+        class: ClassName::parse("Other").unwrap(),
         ..json("sleep-for", "[200]")
     };
     let (results, other) = tokio::join!(futures::future::join_all(sleeps), run(&component, other));

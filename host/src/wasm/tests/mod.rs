@@ -19,11 +19,12 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest};
+use oprc_types::id::Digest;
 use oprc_types::wire::PayloadForm;
 
 use super::bench::{MapObject, call, compiler_in_this_process, upload};
 use super::{CallContext, LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
+use crate::fairness::Shareholder;
 use crate::value::CallOutput;
 
 /// A runtime in its own directory.
@@ -58,8 +59,8 @@ impl Fixture {
     }
 }
 
-fn class(name: &str) -> ClassName {
-    ClassName::parse(name).unwrap()
+fn class(name: &str) -> Shareholder {
+    Shareholder::class(name)
 }
 
 fn runtime_in(dir: &std::path::Path) -> Runtime {

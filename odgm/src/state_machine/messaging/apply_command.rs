@@ -36,6 +36,10 @@ pub(crate) fn apply_command(
         MessageOperation::FireTimers(fire) => {
             Ok(MessageReply::Done(timers::fire(messages, *fire)?))
         }
+        MessageOperation::FireListedTimers(listed) => Ok(MessageReply::Done(timers::fire_listed(
+            messages,
+            &listed.timers,
+        )?)),
         MessageOperation::ChangeDeadLetters(change) => {
             Ok(MessageReply::Done(dead_letters::change(messages, change)?))
         }

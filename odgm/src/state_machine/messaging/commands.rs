@@ -1,7 +1,7 @@
 //! The log entries that change messages without a turn: deliveries between partitions, due timers,
 //! asynchronous calls and actions on dead letters. [`super::apply_command`] applies them. Tags never change.
 
-use super::message::Message;
+use super::message::{Message, ReadyKey};
 use super::records::DeadLetterKey;
 
 /// One log entry.
@@ -14,7 +14,7 @@ pub(crate) struct MessageCommand {
     #[prost(uint64, tag = "2")]
     pub(crate) now_ms: u64,
     /// `None` if this build does not know the operation.
-    #[prost(oneof = "MessageOperation", tags = "10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "MessageOperation", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
     pub(crate) operation: Option<MessageOperation>,
 }
 
@@ -46,6 +46,9 @@ pub(crate) enum MessageOperation {
     /// Decide about times of a schedule. Proposed from log version 8 on.
     #[prost(message, tag = "16")]
     RunSchedule(RunSchedule),
+    /// Send the messages of some due timers. Proposed from log version 8 on.
+    #[prost(message, tag = "17")]
+    FireListedTimers(FireListedTimers),
 }
 
 /// Messages from another group's outbox.
@@ -83,6 +86,14 @@ pub(crate) struct FireTimers {
     /// Maximum number of timers.
     #[prost(uint32, tag = "2")]
     pub(crate) limit: u32,
+}
+
+/// Names due timers. The leader lists those of each sender in order.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct FireListedTimers {
+    /// Keys without a due timer are ignored.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) timers: Vec<ReadyKey>,
 }
 
 /// Retries or deletes dead letters.

@@ -46,6 +46,9 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
             trimmed,
         });
     let fire = (number(), any::<u32>()).prop_map(|(from_ms, limit)| FireTimers { from_ms, limit });
+    let timer = (prop_oneof![number(), Just(50)], number(), 0..2_u32)
+        .prop_map(|(at_ms, index, nth)| ReadyKey { at_ms, index, nth });
+    let listed = prop::collection::vec(timer, 0..4).prop_map(|timers| FireListedTimers { timers });
     let letter = (number(), 0..2_u32).prop_map(|(index, nth)| DeadLetterKey { index, nth });
     let change = (prop::collection::vec(letter, 0..4), 0..3).prop_map(|(letters, action)| {
         ChangeDeadLetters {
@@ -76,6 +79,7 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
         trim().prop_map(MessageOperation::TrimOutbox),
         trim().prop_map(MessageOperation::ReturnOutbox),
         fire.prop_map(MessageOperation::FireTimers),
+        listed.prop_map(MessageOperation::FireListedTimers),
         change.prop_map(MessageOperation::ChangeDeadLetters),
         enqueue.prop_map(MessageOperation::Enqueue),
         run.prop_map(MessageOperation::RunSchedule),

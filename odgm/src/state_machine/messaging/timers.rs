@@ -207,6 +207,23 @@ pub(super) fn fire(
     }
 }
 
+/// Like [`fire`], for those of these timers that exist and are due.
+pub(super) fn fire_listed(
+    messages: &mut MessageTransaction<'_>,
+    timers: &[ReadyKey],
+) -> Result<u64, OdgmError> {
+    let now_ms = messages.now_ms()?;
+    let mut fired = 0;
+    for at in timers.iter().filter(|at| at.at_ms <= now_ms) {
+        let key = message_keys::timer(*at);
+        if let Some(timer) = messages.get(&key)? {
+            fire_one(messages, key, *at, &timer)?;
+            fired += 1;
+        }
+    }
+    Ok(fired)
+}
+
 /// Sends the message of a due timer, or parks it.
 fn fire_one(
     messages: &mut MessageTransaction<'_>,

@@ -23,7 +23,7 @@
 //! The **share of a class** is not fixed: a class may use up to four times the space that is free. So one
 //! class can use 4/5, two classes 4/9 each and ten classes 4/41 each, and there is always space for a class
 //! that has none yet. (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet
-//! switches", 1998.)
+//! switches", 1998.) The ids of all classes of a team also have such a share together.
 //!
 //! Bounds and shares are part of the log's meaning. Another value needs a new log version.
 

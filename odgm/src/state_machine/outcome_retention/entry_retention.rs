@@ -97,8 +97,10 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             Some(_) => id_usage(commit, &without_result(outcome)),
             None => id_usage(commit, outcome),
         };
-        if !self.fits(id, share)? {
-            return Ok(false);
+        for share in [share].into_iter().chain(share.of_team(commit.team)) {
+            if !self.fits(id, share)? {
+                return Ok(false);
+            }
         }
         match result_bytes.filter(|_| outcome.is_nested) {
             Some(bytes) => Ok(self
@@ -143,13 +145,16 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             let space = OutcomeSpace::of_id(outcome.retention_ms);
             record.id_space = space as u32;
             record.bytes = id.bytes;
-            self.add(
-                id,
-                ClassShare {
-                    class: *class,
-                    space,
-                },
-            )?;
+            record.team = commit.team;
+            let share = ClassShare {
+                class: *class,
+                space,
+            };
+            self.add(id, share)?;
+            if let Some(team) = share.of_team(record.team) {
+                let usage = &mut self.class(team)?.usage;
+                *usage = usage.plus(id);
+            }
         } else {
             record.bytes = id_usage(commit, outcome).bytes;
             self.now.outcomes += 1;
@@ -289,13 +294,15 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
     fn delete(&mut self, expiry: Expiry) -> Result<(), OdgmError> {
         let Expiry { number, record, .. } = &expiry;
         if let Some(share) = record.id_share() {
-            self.remove(
-                SpaceUsage {
-                    count: 1,
-                    bytes: record.bytes,
-                },
-                share,
-            )?;
+            let id = SpaceUsage {
+                count: 1,
+                bytes: record.bytes,
+            };
+            self.remove(id, share)?;
+            if let Some(team) = share.of_team(record.team) {
+                let usage = &mut self.class(team)?.usage;
+                *usage = usage.minus(id);
+            }
         } else {
             self.now.outcomes = self.now.outcomes.saturating_sub(1);
             self.now.bytes = self.now.bytes.saturating_sub(record.bytes);

@@ -5,7 +5,7 @@ use super::stored_outcomes::RetainedOutcomes;
 use crate::error::OdgmError;
 use crate::storage::records::{ClassShare, OutcomeSpace, SpaceUsage};
 
-/// Whether a partition probably has room for the id of another call of a class. `now_ms` is the time at which
+/// Whether a partition probably has room for the id of another call of a class, or of a team with this number. `now_ms` is the time at which
 /// the call would commit. `apply` decides; this answer saves the run of a call that could not commit.
 ///
 /// # Errors

@@ -385,3 +385,23 @@ fn ordinary_loads_fit() {
     );
     assert!(short_ids.bytes / short_ids.count >= 512 && long_ids.bytes / long_ids.count >= 512);
 }
+
+#[test]
+fn classes_of_a_team_can_use_four_fifths_of_the_ids_together() {
+    const TEAM: u64 = u64::MAX;
+    let mut model = small(10, 1 << 20, 1 << 20);
+    let of_team = |class| CommitRecord {
+        team: TEAM,
+        ..call(class, "k", HOUR, 1)
+    };
+    for class in 1..=8 {
+        assert_eq!(model.apply_at(&[of_team(class)], class, 0), [STORED]);
+    }
+    assert!(!has_room(&model, TEAM, HOUR, 0).unwrap());
+    assert_eq!(
+        model.apply_at(&[of_team(9), call(10, "k", HOUR, 1)], 9, 0),
+        [FULL, STORED]
+    );
+    model.apply_at(&[], 10, HOUR);
+    assert!(model.calls.classes.is_empty(), "all ids have expired");
+}

@@ -74,6 +74,9 @@ pub(crate) struct CommitRecord {
     /// See [`MessageEffects::released`]. From log version 8 on.
     #[prost(message, optional, boxed, tag = "25")]
     pub(crate) released: Option<Box<ReleasedCall>>,
+    /// The number of the team that the id of `outcome` also counts for; 0 for none. From log version 8 on.
+    #[prost(fixed64, tag = "26")]
+    pub(crate) team: u64,
 }
 
 impl CommitBatch {
@@ -119,6 +122,14 @@ impl CommitRecord {
         if let Some(settle) = &mut self.settle {
             settle.effects = None;
         }
+    }
+
+    /// The messages and timers of this commit and the linked ones.
+    pub(crate) fn sent_messages(&self) -> impl Iterator<Item = &OutgoingMessage> {
+        self.linked
+            .iter()
+            .chain([self])
+            .flat_map(|commit| &commit.sends)
     }
 
     /// The commits, among this and the linked ones, that may cancel or send all timers of their objects.
@@ -176,6 +187,7 @@ impl From<Commit> for CommitRecord {
             hold: commit.hold,
             linked: commit.linked.into_iter().map(Self::from).collect(),
             released: commit.messages.released,
+            team: 0,
         }
     }
 }

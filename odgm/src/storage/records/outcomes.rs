@@ -53,6 +53,9 @@ pub(crate) struct ExpiryRecord {
     /// The size of a result that is stored apart.
     #[prost(uint64, tag = "7")]
     pub(crate) result_bytes: u64,
+    /// The number of the team that the id also counts for; 0 for none.
+    #[prost(fixed64, tag = "8")]
+    pub(crate) team: u64,
 }
 
 /// The space that all stored outcomes of a partition use, and the clock by which they expire.
@@ -125,11 +128,21 @@ pub(crate) enum OutcomeSpace {
     NestedResults = 5,
 }
 
-/// What one class uses of a space.
+/// What one class uses of a space. With the number of a team as `class`, what its classes use together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClassShare {
     pub(crate) class: u64,
     pub(crate) space: OutcomeSpace,
+}
+
+impl ClassShare {
+    /// The share of a team in the same space. `None` if `team` is 0.
+    pub(crate) fn of_team(self, team: u64) -> Option<Self> {
+        (team != 0).then_some(Self {
+            class: team,
+            ..self
+        })
+    }
 }
 
 impl OutcomeSpace {

@@ -1,0 +1,50 @@
+//! The party that a share belongs to.
+
+use std::fmt;
+
+use oprc_types::access::Team;
+use oprc_types::catalog::CatalogView;
+use oprc_types::id::ClassName;
+
+/// Has one share of each pool. A key with `deploy` for some classes cannot create further shareholders.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Shareholder {
+    /// A class without a team.
+    Class(ClassName),
+    /// All classes of a team.
+    Team(Team),
+    /// All classes that are not deployed. A sender of messages can invent any number of them.
+    Undeployed,
+}
+
+impl Shareholder {
+    /// The shareholder of a class with this team.
+    pub(crate) fn new(class: &ClassName, team: Option<Team>) -> Self {
+        team.map_or_else(|| Self::Class(class.clone()), Self::Team)
+    }
+
+    /// The shareholder of a class by the catalog.
+    pub(crate) fn find(catalog: &CatalogView, class: &ClassName) -> Self {
+        match catalog.class(class.as_str()) {
+            Some(deployed) => Self::new(class, deployed.settings.team()),
+            None => Self::Undeployed,
+        }
+    }
+
+    /// A class without a team.
+    #[cfg(test)]
+    #[allow(clippy::unwrap_used)]
+    pub(crate) fn class(name: &str) -> Self {
+        Self::Class(ClassName::parse(name).unwrap())
+    }
+}
+
+impl fmt::Display for Shareholder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Class(class) => write!(f, "class {class}"),
+            Self::Team(_) => f.write_str("the team of the class"),
+            Self::Undeployed => f.write_str("a class that is not deployed"),
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Back pressure on the teams that send messages from a partition.
+//!
+//! No gateway limits the turns of messages, and each can send thousands more. The leader therefore rejects a commit of a team
+//! with `overloaded` in two cases. A message whose turn is rejected waits, and does not lose an attempt.
+//!
+//! - **Window.** An outbox is delivered in order, so the messages of one team delay those of all others. A team may fill a new
+//!   window only after the one before the last has left the outbox.
+//! - **Backlog.** Too many messages among the team's classes wait in this partition. Messages run where they wait, so this ends
+//!   their exponential growth. The team can still send at a low rate, because the turns that reduce the backlog may need to. Its
+//!   storage quota limits what remains.
+//!
+//! The state is only in the leader's memory. A new leader begins with empty windows, and counts again.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_types::access::Team;
+use oprc_types::error::{Code, Execution, Problem};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::catalog::ClassTeams;
+use crate::error::OdgmError;
+use crate::state_machine::holds::HoldChange;
+use crate::state_machine::messaging::OutboxRecord;
+use crate::storage::GroupState;
+use crate::storage::records::CommitRecord;
+
+/// Size of a window for one receiving partition. The last commit in it may exceed this.
+const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// A message counts with at least this size, because the relay also limits the number of messages in a batch.
+const MESSAGE_BYTES_MIN: usize = 1024;
+/// Waiting messages from which on the calls of a team are throttled.
+const CALL_BACKLOG_MAX: u64 = 65_536;
+/// The same for the turns of messages. It is higher, so that the messages of calls can send several each.
+const MESSAGE_BACKLOG_MAX: u64 = 4 * CALL_BACKLOG_MAX;
+/// The backlog is counted after the team has sent this many messages. Counting reads a record for each delivery queue.
+const COUNT_AFTER_MESSAGES: u64 = 8_192;
+/// A backlog that throttles commits is also counted after this time.
+const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+/// A throttled team can send one message in this time.
+const THROTTLE_STEP: Duration = Duration::from_millis(4);
+/// It can be ahead of this rate by this time, and by one commit.
+const THROTTLE_BURST: Duration = Duration::from_secs(1);
+/// When a caller may retry after a full window.
+const WINDOW_RETRY_MS: u64 = 200;
+
+/// What the teams have sent from one partition.
+#[derive(Default)]
+pub(super) struct SendLimits(Arc<Mutex<HashMap<Team, TeamSends>>>);
+
+#[derive(Default)]
+struct TeamSends {
+    /// By receiving partition.
+    windows: HashMap<u64, Window>,
+    /// The waiting messages at the last count.
+    backlog: u64,
+    counted_at: Option<Instant>,
+    sent_since_count: u64,
+    /// When the messages that were sent despite a full backlog are within the throttled rate.
+    throttled_until: Option<Instant>,
+    /// The partitions whose windows the end of a held turn may have exceeded.
+    overfull: BTreeSet<u64>,
+}
+
+#[derive(Default)]
+struct Window {
+    bytes: usize,
+    /// The number of the last message in the outbox when this window began.
+    begun_after: u64,
+}
+
+/// What a commit sends.
+#[derive(Default)]
+struct Demand {
+    /// Bytes for each other partition.
+    bytes: BTreeMap<u64, usize>,
+    messages: u64,
+    /// The backlog from which on the commit is throttled. `None` if it does not add to the backlog.
+    backlog_max: Option<u64>,
+}
+
+impl Demand {
+    fn of(commit: &CommitRecord, own_group: u64) -> Self {
+        let mut demand = Self::default();
+        // Timers of expiry only delete something.
+        let calls = commit
+            .sent_messages()
+            .filter(|sent| !sent.message.is_expiry() && sent.message.expired_field().is_none());
+        for sent in calls {
+            demand.messages += 1;
+            if sent.to_group != own_group {
+                *demand.bytes.entry(sent.to_group).or_default() +=
+                    sent.bytes().max(MESSAGE_BYTES_MIN);
+            }
+        }
+        // A turn that replaces its message by another one is never throttled, so that chains of messages drain.
+        demand.backlog_max = match commit.settle {
+            Some(_) => (demand.messages > 1).then_some(MESSAGE_BACKLOG_MAX),
+            None => (demand.messages > 0).then_some(CALL_BACKLOG_MAX),
+        };
+        demand
+    }
+}
+
+impl SendLimits {
+    /// Whether [`Self::admit`] is needed for a commit of a team.
+    pub(super) fn apply_to(commit: &CommitRecord) -> bool {
+        matches!(commit.hold, Some(HoldChange::Begin(_))) || commit.sent_messages().next().is_some()
+    }
+
+    /// Counts the messages of a team's commit.
+    ///
+    /// # Errors
+    /// `overloaded` if the team must not send them now.
+    pub(super) async fn admit(
+        &self,
+        state: &Arc<GroupState>,
+        teams: &ClassTeams,
+        team: Team,
+        commit: &CommitRecord,
+    ) -> Result<(), Problem> {
+        let must_count = self
+            .0
+            .lock()
+            .entry(team)
+            .or_default()
+            .begin_count(Instant::now());
+        if must_count && let Some(classes) = teams.patterns(team).cloned() {
+            let state = state.clone();
+            let sends = self.0.clone();
+            // The thread stores the number, because it goes on if the caller disconnects.
+            let count = tokio::task::spawn_blocking(move || {
+                let backlog = state.team_backlog(&classes, MESSAGE_BACKLOG_MAX)?;
+                sends.lock().entry(team).or_default().backlog = backlog;
+                Ok::<_, OdgmError>(())
+            });
+            if let Ok(counted) = count.await {
+                counted?;
+            }
+        }
+        let demand = Demand::of(commit, state.space().group);
+        let outbox = |to_group| state.outbox(to_group);
+        self.0.lock().entry(team).or_default().admit(
+            demand,
+            commit.hold.as_ref(),
+            &outbox,
+            Instant::now(),
+        )
+    }
+}
+
+/// Reads the bounds of the outbox for a partition.
+type OutboxReader<'r> = &'r dyn Fn(u64) -> Result<OutboxRecord, OdgmError>;
+
+impl TeamSends {
+    /// Returns whether the caller is to count the backlog now.
+    fn begin_count(&mut self, now: Instant) -> bool {
+        let is_old = self.counted_at.is_none_or(|at| now >= at + COUNT_INTERVAL);
+        let is_due = self.sent_since_count >= COUNT_AFTER_MESSAGES
+            || (self.backlog >= CALL_BACKLOG_MAX && is_old);
+        if is_due {
+            self.counted_at = Some(now);
+            self.sent_since_count = 0;
+        }
+        is_due
+    }
+
+    fn admit(
+        &mut self,
+        demand: Demand,
+        hold: Option<&HoldChange>,
+        outbox: OutboxReader<'_>,
+        now: Instant,
+    ) -> Result<(), Problem> {
+        let begins_hold = matches!(hold, Some(HoldChange::Begin(_)));
+        // The end of a held turn cannot be rejected. So the next hold waits in its place.
+        let ends_hold = matches!(hold, Some(HoldChange::End(_)));
+        let is_throttled = demand.backlog_max.is_some_and(|max| self.backlog >= max);
+        let must_wait =
+            (is_throttled && !ends_hold) || (begins_hold && self.backlog >= CALL_BACKLOG_MAX);
+        if must_wait
+            && self
+                .throttled_until
+                .is_some_and(|until| until > now + THROTTLE_BURST)
+        {
+            return Err(backlog_is_full(self.backlog));
+        }
+        if begins_hold {
+            self.renew_windows(&self.overfull.clone(), outbox)?;
+            self.overfull.clear();
+        }
+        let receivers = demand.bytes.keys().copied().collect();
+        match self.renew_windows(&receivers, outbox) {
+            Err(_) if ends_hold => self.overfull.extend(receivers),
+            renewed => renewed?,
+        }
+        self.sent_since_count += demand.messages;
+        for (to_group, bytes) in demand.bytes {
+            self.windows.entry(to_group).or_default().bytes += bytes;
+        }
+        if is_throttled {
+            let from = self.throttled_until.map_or(now, |until| until.max(now));
+            self.throttled_until = Some(from + THROTTLE_STEP * demand.messages as u32);
+        }
+        Ok(())
+    }
+
+    /// Replaces the full windows for these partitions by new ones.
+    fn renew_windows(
+        &mut self,
+        receivers: &BTreeSet<u64>,
+        outbox: OutboxReader<'_>,
+    ) -> Result<(), Problem> {
+        for to_group in receivers {
+            let window = self.windows.entry(*to_group).or_default();
+            if window.bytes < WINDOW_BYTES {
+                continue;
+            }
+            let outbox = outbox(*to_group)?;
+            if outbox.trimmed < window.begun_after {
+                let detail = format!(
+                    "the turn cannot send messages: partition {to_group} has not accepted the last {} MiB of its team yet",
+                    WINDOW_BYTES >> 20
+                );
+                return Err(overloaded(detail, WINDOW_RETRY_MS));
+            }
+            *window = Window {
+                bytes: 0,
+                begun_after: outbox.last,
+            };
+        }
+        Ok(())
+    }
+}
+
+fn backlog_is_full(backlog: u64) -> Problem {
+    let detail = format!(
+        "the turn cannot send messages or call others now: {backlog} messages of its team wait in the object's partition; \
+         from {CALL_BACKLOG_MAX} on, the team can send {} per second",
+        1_000 / THROTTLE_STEP.as_millis()
+    );
+    overloaded(detail, THROTTLE_BURST.as_millis() as u64)
+        .hint("see what waits: oprc calls inbox CLASS")
+}
+
+fn overloaded(detail: String, retry_after_ms: u64) -> Problem {
+    Problem::new(Code::Overloaded, detail)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(retry_after_ms)
+}
+
+#[cfg(test)]
+#[path = "send_limits_tests.rs"]
+mod tests;

@@ -1,0 +1,107 @@
+//! The messages and timers of a team do not delay those of others.
+
+use std::time::Duration;
+
+use oprc_odgm::{
+    Commit, CommitReply, NewRevision, Odgm, OutgoingMessage, Partition, ReadyEntry, ReadyKey,
+};
+use oprc_types::catalog::{Class, ClassSettings};
+use oprc_types::error::{Code, Problem};
+use tokio::time::{sleep, timeout};
+
+use crate::common::hosts::TIMEOUT;
+use crate::common::messages::{outgoing, sending, with};
+use crate::common::{open, operation, revision};
+
+async fn deploy(host: &Odgm, name: &str, settings: ClassSettings) -> Class {
+    let revision = NewRevision {
+        settings,
+        ..revision(name, "one")
+    };
+    host.catalog()
+        .deploy(revision, &operation())
+        .await
+        .unwrap()
+        .class
+}
+
+/// Commits messages for a new object of a class.
+async fn send(
+    partition: &Partition,
+    class: &Class,
+    object: &str,
+    sends: Vec<OutgoingMessage>,
+) -> Result<(), Problem> {
+    let commit = Commit {
+        class: class.id,
+        revision: class.revision,
+        ..with(partition, object, sending(sends))
+    };
+    let reply = partition.commit(commit).await?;
+    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_cannot_fill_an_outbox() {
+    const UNREACHABLE_GROUP: u64 = 9_999;
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let window = || vec![outgoing("s", "r", UNREACHABLE_GROUP, &"x".repeat(1 << 20)); 4];
+    for name in ["Red1", "Red2"] {
+        let red = deploy(&host, name, ClassSettings::of_team("Red*")).await;
+        send(&partition, &red, name, window()).await.unwrap();
+    }
+    let one = || vec![outgoing("s", "r", UNREACHABLE_GROUP, "x")];
+    let red = deploy(&host, "Red3", ClassSettings::of_team("Red*")).await;
+    let problem = send(&partition, &red, "red", one()).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::Overloaded, "{problem}");
+    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    send(&partition, &blue, "blue", one()).await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn overdue_timers_of_teams_all_fire_in_order() {
+    const TIMERS: usize = 600;
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let mut classes = Vec::new();
+    for name in ["Red", "Blue"] {
+        classes.push(deploy(&host, name, ClassSettings::of_team(name)).await);
+    }
+    let due_ms = partition.now_ms() + 300;
+    for class in &classes {
+        let timer = |n: usize| OutgoingMessage {
+            due_ms,
+            ..outgoing(&class.name, &n.to_string(), partition.group(), "")
+        };
+        let timers = (0..TIMERS).map(timer).collect();
+        send(&partition, class, &class.name, timers).await.unwrap();
+    }
+    let ready = || {
+        partition
+            .ready_entries(ReadyKey::default(), usize::MAX)
+            .unwrap()
+    };
+    let all_fired = async {
+        while ready().len() < 2 * TIMERS {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(TIMEOUT, all_fired).await.unwrap();
+    let read = |entry: ReadyEntry| partition.ready_message(entry.key).unwrap().unwrap().message;
+    let messages: Vec<_> = ready().into_iter().map(read).collect();
+    for class in &classes {
+        let own = messages
+            .iter()
+            .filter(|sent| sent.from_object == class.name);
+        assert!(
+            own.map(|sent| sent.object.parse::<usize>().unwrap())
+                .eq(0..TIMERS)
+        );
+    }
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}

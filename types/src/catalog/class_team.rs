@@ -1,0 +1,46 @@
+//! The team of a class, whose shares of hosts and logs the class uses.
+
+use super::class_access::ClassAccess;
+use super::settings::ClassSettings;
+use super::view::Class;
+use crate::access::{ClassPatterns, ClassReach, Team};
+
+impl ClassSettings {
+    /// The classes that the deploying key can deploy. `None` if these are all, or if the cluster has no authentication.
+    pub fn team_classes(&self) -> Option<&ClassPatterns> {
+        self.access.as_ref()?.reach.as_ref()?.deployable.as_ref()
+    }
+
+    /// The team that has deployed the class. `None` if the class has shares of its own.
+    pub fn team(&self) -> Option<Team> {
+        self.team_classes().map(Team::of)
+    }
+
+    /// Default settings of a class that a key with only the scope `deploy:PATTERN` has deployed. For tests of other crates.
+    #[doc(hidden)]
+    pub fn of_team(pattern: &str) -> Self {
+        let classes = ClassPatterns {
+            patterns: vec![pattern.to_owned()],
+        };
+        let reach = ClassReach {
+            callable: classes.clone(),
+            readable: classes.clone(),
+            deployable: Some(classes),
+        };
+        let access = ClassAccess {
+            reach: Some(reach),
+            ..ClassAccess::default()
+        };
+        Self {
+            access: Some(access),
+            ..Self::default()
+        }
+    }
+}
+
+impl Class {
+    /// The number of its team, or its own if it has none. Classes with the same number have one share together.
+    pub fn share_number(&self) -> u64 {
+        self.settings.team().map_or(self.id, Team::number)
+    }
+}

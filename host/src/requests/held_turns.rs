@@ -93,7 +93,7 @@ pub(crate) async fn change(
     let repeats_calls = request.repeats_calls;
     match request.action() {
         HeldTurnAction::Retry => {
-            operator_actions::retry(turns, &partition, key, &held, repeats_calls)?
+            operator_actions::retry(turns, &partition, key, &held, repeats_calls)?;
         }
         HeldTurnAction::RetryLatest => {
             operator_actions::retry_latest(turns, &partition, key, &held, repeats_calls, deadline)

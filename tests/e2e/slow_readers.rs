@@ -46,16 +46,7 @@ async fn stalled_client(server: &Server, window_bytes: u32) -> StalledH2Client {
 
 /// A request for a response of this number of bytes.
 fn blob(server: &Server, class: &Class, bytes: usize) -> Request<Bytes> {
-    blob_of(server, class, "o", bytes)
-}
-
-/// A request for a large result of the given object. The calls of one object run one at a time.
-fn blob_of(server: &Server, class: &Class, object: &str, bytes: usize) -> Request<Bytes> {
-    let uri = format!(
-        "{}{}/invoke/blob",
-        server.url(),
-        class.object(object).path()
-    );
+    let uri = format!("{}{}/invoke/blob", server.url(), class.object("o").path());
     Request::post(uri)
         .header("content-type", "application/json")
         .header("accept", "application/octet-stream")
@@ -66,9 +57,16 @@ fn blob_of(server: &Server, class: &Class, object: &str, bytes: usize) -> Reques
 
 /// The same with a text, which the host produces much faster than a list of bytes.
 fn text(server: &Server, class: &Class, bytes: usize) -> Request<Bytes> {
-    let path = class.object("o").path();
+    text_of(server, class, "o", bytes)
+}
+
+/// A request for a large text of the given object. The calls of one object run one at a time.
+fn text_of(server: &Server, class: &Class, object: &str, bytes: usize) -> Request<Bytes> {
+    let path = class.object(object).path();
+    let bytes = bytes - 2; // the quotes
     Request::post(format!("{}{path}/invoke/letters", server.url()))
         .header("content-type", "application/json")
+        .header("x-request-timeout-ms", 60_000)
         .body(json!({ "bytes": bytes }).to_string().into())
         .expect("the request is valid")
 }
@@ -229,7 +227,7 @@ async fn fill(server: &Server, class: &Class) -> Vec<(StalledH2Client, Response<
         let requests = (0..6).map(|n| async move {
             let mut stalled_client = stalled_client(server, 0).await;
             let answer = stalled_client
-                .head_of(blob_of(server, class, &format!("o{n}"), 5 * MIB))
+                .head_of(text_of(server, class, &format!("o{n}"), 5 * MIB))
                 .await;
             (stalled_client, answer.expect("it is answered"))
         });
@@ -317,7 +315,7 @@ fn response_memory_has_a_ceiling() {
         for n in 0..10 {
             requests.push(
                 stalled_client
-                    .ask(blob_of(&server, &class, &format!("o{n}"), 5 * MIB))
+                    .ask(text_of(&server, &class, &format!("o{n}"), 5 * MIB))
                     .await
                     .expect("the request is sent"),
             );

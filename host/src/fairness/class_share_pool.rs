@@ -168,6 +168,13 @@ impl Usage {
         let free = (size.shared - self.shared).checked_sub(units);
         free.is_some_and(|free| self.held(holder) + units <= size.factor * (free + 1))
     }
+
+    /// The most units for which [`Self::has_room`] is true, or 0.
+    fn room(&self, size: PoolSize, holder: &Shareholder) -> usize {
+        let free = size.shared - self.shared;
+        let allowed = (size.factor * (free + 1)).saturating_sub(self.held(holder));
+        free.min(allowed / (size.factor + 1))
+    }
 }
 
 impl Share {
@@ -194,6 +201,17 @@ impl Share {
             held: usage.held(&self.holder),
             max: size.shared,
         })
+    }
+
+    /// Takes up to this many units more, and at most half of what the class could take. Its other tasks need the rest.
+    pub(crate) fn grow_up_to(&mut self, units: usize) {
+        let Inner { size, usage, .. } = &*self.pool.0;
+        let room = usage.lock().room(*size, &self.holder);
+        let units = units.min(room / 2);
+        if units > 0 {
+            // fails only if others have just taken the room
+            let _ = self.grow(units);
+        }
     }
 
     /// Creates another empty share for the same task.

@@ -138,3 +138,16 @@ async fn dropped_request_does_not_delay_the_next_one() {
         "classes that no longer wait are forgotten"
     );
 }
+
+#[test]
+fn share_of_any_size_leaves_half_of_the_room_of_its_class() {
+    let pool = FairPool::new(80);
+    let mut share = pool.share(class("A"), 0);
+    for (wanted, total) in [(8, 8), (100, 24), (100, 32)] {
+        share.grow_up_to(wanted);
+        assert_eq!(share.units(), total);
+    }
+    assert_eq!(take_all(&pool, "A").len(), 8);
+    share.grow_up_to(100);
+    assert_eq!(share.units(), 36, "the other units were returned");
+}

@@ -18,6 +18,7 @@
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
 mod argument_memory;
+mod engine_cost;
 mod error;
 mod json_reader;
 mod json_to_wit;
@@ -29,6 +30,7 @@ mod tests;
 mod wit_to_json;
 mod wit_types;
 
+pub(crate) use engine_cost::{allocations, list_overhead};
 pub(crate) use json_reader::is_json;
 pub(crate) use signature::{CallOutput, Signature, bytes_output, function_error, too_large};
 pub(crate) use wit_to_json::list_bytes;

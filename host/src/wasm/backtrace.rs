@@ -9,8 +9,8 @@ use wasmtime::WasmBacktrace;
 
 /// Bytes that a backtrace shows of the name of a module or function. The engine limits the number of frames.
 const NAME_BYTES_MAX: usize = 256;
-/// A longer name is not demangled.
-const MANGLED_BYTES_MAX: usize = 4_096;
+/// The compiler truncates a longer name of a function. It cannot be demangled then.
+pub(super) const MANGLED_BYTES_MAX: usize = 4_096;
 
 /// Returns a heading and one line for each frame. Only Rust names are demangled.
 pub(super) fn format_backtrace(backtrace: &WasmBacktrace) -> String {
@@ -31,14 +31,11 @@ pub(super) fn format_backtrace(backtrace: &WasmBacktrace) -> String {
 }
 
 fn function_name(name: &str) -> String {
-    if name.len() > MANGLED_BYTES_MAX {
-        return truncated(name);
-    }
     truncated(rustc_demangle::demangle(name))
 }
 
 /// Formats `name` up to [`NAME_BYTES_MAX`], and marks a longer one with `...`.
-fn truncated(name: impl fmt::Display) -> String {
+pub(super) fn truncated(name: impl fmt::Display) -> String {
     let mut writer = NameWriter(String::new());
     if write!(writer, "{name}").is_err() {
         writer.0.push_str("...");
@@ -89,6 +86,7 @@ mod tests {
         let name = function_name(&mangled(MANGLED_BYTES_MAX));
         assert!(name.starts_with("shop::aaa"), "{name}");
         assert_eq!(name.len(), NAME_BYTES_MAX + "...".len());
-        assert!(function_name(&mangled(MANGLED_BYTES_MAX + 1)).starts_with("_ZN4shop"));
+        let cut = &mangled(MANGLED_BYTES_MAX + 1)[..MANGLED_BYTES_MAX];
+        assert!(function_name(cut).starts_with("_ZN4shop"));
     }
 }

@@ -41,8 +41,14 @@ impl StoreData {
         let outcome = self.access.call(&self.call, callee, deadline).await;
         self.pending_callee = None;
         Ok(match outcome? {
-            CallOutcome::Returned(payload) => Ok(payload.into()),
-            CallOutcome::Failed(problem) => Err(guest_error(problem)),
+            CallOutcome::Returned(payload) => {
+                self.count_buffers(payload.len())?;
+                Ok(payload.into())
+            }
+            CallOutcome::Failed(problem) => {
+                self.count_buffers(problem.error.len())?;
+                Err(guest_error(problem))
+            }
         })
     }
 }

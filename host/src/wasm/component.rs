@@ -22,10 +22,13 @@ use super::error_mapping;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::overload::no_memory;
+use super::result_memory::ResultKind;
 use super::store_data;
 use super::store_data::StoreData;
 use crate::fairness::Share;
-use crate::value::{CallOutput, bytes_output, function_error, is_json, list_bytes, too_large};
+use crate::value::{
+    CallOutput, allocations, bytes_output, function_error, is_json, list_bytes, too_large,
+};
 
 /// The types of a method take up to about this many bytes for each byte of their text.
 const SIGNATURE_FACTOR: usize = 16;
@@ -236,14 +239,12 @@ impl LoadedComponent {
             Err(problem) => return (Err(problem), access),
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
-        let work = self.execute(&mut run.store, plan, &call);
-        let output =
-            cpu_time_and_deadline::run(pin!(work), &run.execution_time, run.deadline).await;
-        let (result, access) = run.end(output);
-        (
-            result.and_then(|output| check_result_size(output, &call)),
-            access,
-        )
+        let output = {
+            let work = pin!(self.execute(&mut run.store, plan, &call));
+            let work = pin!(self.limits.long_steps.run(work, &call));
+            cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
+        };
+        run.end(output)
     }
 
     /// Creates the instance of a turn. Its memory is counted before the engine allocates it.
@@ -266,8 +267,9 @@ impl LoadedComponent {
     ) -> wasmtime::Result<CallOutput> {
         store.data_mut().count_buffers(0)?; // what earlier runs of the turn have left
         let instance = self.instantiate(store).await?;
-        match plan {
+        let output = match plan {
             CallPlan::Handler(index) => {
+                store.data_mut().result.expect(ResultKind::Bytes, 2);
                 let invoke = instance
                     .get_typed_func::<(&str, &[u8]), (Result<Vec<u8>, HandlerError>,)>(
                         &mut *store,
@@ -277,35 +279,70 @@ impl LoadedComponent {
                     .call_async(&mut *store, (call.method.as_str(), &call.payload))
                     .await?;
                 match result {
-                    Ok(bytes) => Ok(handler_output(bytes, call.accept)),
+                    Ok(bytes) => handler_output(bytes, call.accept),
                     Err(HandlerError::UnknownMethod) => {
-                        Err(unknown_method(call, "none of that name").into())
+                        return Err(unknown_method(call, "none of that name").into());
                     }
-                    Err(HandlerError::Failed(text)) => Err(handler_error(&text).into()),
+                    Err(HandlerError::Failed(text)) => return Err(handler_error(&text).into()),
                 }
             }
             CallPlan::Bytes(export, bytes) => {
+                store.data_mut().result.expect(ResultKind::Bytes, 1);
                 let func =
                     instance.get_typed_func::<(&[u8],), (Vec<u8>,)>(&mut *store, &export.index)?;
                 let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
-                Ok(bytes_output(result, call.accept))
+                bytes_output(result, call.accept)
             }
             CallPlan::Values(export, arguments, _share) => {
-                let func = instance.get_func(&mut *store, export.index);
-                let func = func
-                    .ok_or_else(|| Problem::new(Code::Internal, "the instance lacks an export"))?;
-                let mut results =
-                    vec![Val::Bool(false); usize::from(export.signature.result.is_some())];
-                func.call_async(&mut *store, &arguments, &mut results)
-                    .await?;
-                Ok(export.signature.encode_result(
-                    results.first(),
-                    call.accept,
-                    payload_bytes_max(call),
-                )?)
+                let result = call_with_values(store, instance, export, &arguments).await?;
+                let bytes_max = payload_bytes_max(call);
+                export
+                    .signature
+                    .encode_result(result.as_ref(), call.accept, bytes_max)?
             }
-        }
+        };
+        let output = check_result_size(output, call)?;
+        // the output waits for the commit of the turn
+        let output_bytes = output.payload.as_ref().map_or(0, Bytes::len);
+        store.data_mut().count_buffers(output_bytes)?;
+        Ok(output)
     }
+}
+
+/// Calls a function of any type, and returns its result if it has one.
+async fn call_with_values(
+    store: &mut Store<StoreData>,
+    instance: Instance,
+    export: &ExportedFunction,
+    arguments: &[Val],
+) -> wasmtime::Result<Option<Val>> {
+    let func = instance
+        .get_func(&mut *store, export.index)
+        .ok_or_else(|| Problem::new(Code::Internal, "the instance lacks an export"))?;
+    let signature = &export.signature;
+    // no type has this value
+    let no_result = || Val::Tuple(Vec::new());
+    let mut result = signature.result.as_ref().map(|ty| {
+        let allocations = allocations(arguments, signature.params.iter().map(|(_, ty)| ty));
+        store
+            .data_mut()
+            .result
+            .expect(ResultKind::of(ty), allocations);
+        no_result()
+    });
+    let called = func
+        .call_async(store, arguments, result.as_mut_slice())
+        .await;
+    let Err(error) = called else {
+        return Ok(result);
+    };
+    // If the class has no memory to wait for `post-return`, the result is still valid. The instance needs no cleanup.
+    let code = error.downcast_ref::<Problem>().map(Problem::kind);
+    if code == Some(Code::Overloaded) && result.as_ref().is_some_and(|value| *value != no_result())
+    {
+        return Ok(result);
+    }
+    Err(error)
 }
 
 /// Returns the result of a generic handler unchanged. Its form is JSON if the caller accepts JSON and the bytes are JSON.

@@ -62,12 +62,12 @@ impl ExecutionTime {
     }
 }
 
-fn nanos(time: Duration) -> u64 {
+pub(super) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The processor time of this thread since its start, in nanoseconds.
-fn thread_nanos() -> u64 {
+pub(super) fn thread_nanos() -> u64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     // never negative, and no thread lives for 500 years
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()

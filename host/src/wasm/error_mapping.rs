@@ -7,12 +7,17 @@ use wasmtime_wasi::I32Exit;
 use super::backtrace::format_backtrace;
 use super::memory_limiter::MemoryLimiter;
 use super::overload::{busy, no_memory};
+use super::result_memory::ResultMemory;
 
 /// The engine's message if one call passed too much data between guest and host. The error has no type of its own.
 const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";
 
 /// Returns the problem of a failed run. Problems from limits and imports are returned unchanged.
-pub(super) fn to_problem(error: &wasmtime::Error, memory: &MemoryLimiter) -> Problem {
+pub(super) fn to_problem(
+    error: &wasmtime::Error,
+    memory: &MemoryLimiter,
+    result: &ResultMemory,
+) -> Problem {
     if let Some(problem) = error.downcast_ref::<Problem>() {
         return problem.clone();
     }
@@ -32,6 +37,11 @@ pub(super) fn to_problem(error: &wasmtime::Error, memory: &MemoryLimiter) -> Pro
     }
     let cause = error.root_cause().to_string();
     if cause.contains(HOSTCALL_FUEL_TEXT) {
+        // the failure of an import has a backtrace
+        if result.is_reduced && !error.is::<WasmBacktrace>() {
+            return busy("the result exceeds what the class has left of its fair share of the memory on this host")
+                .hint("return less at once, or give the host more memory");
+        }
         let detail = "the function passed too much data in one call to or from the host";
         return Problem::new(Code::PayloadTooLarge, detail)
             .hint("pass less at once, or raise payload_kib for a larger result");

@@ -12,6 +12,7 @@ use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
 use super::grid_access::ObjectAccess;
+use super::long_steps::LongSteps;
 use super::overload::no_place;
 use super::stdio;
 use super::store_data::{StoreData, new_store};
@@ -27,6 +28,7 @@ pub(super) struct RuntimeLimits {
     pub(super) places: FairPool,
     /// The memory for guests, in bytes.
     pub(super) memory: FairPool,
+    pub(super) long_steps: Arc<LongSteps>,
     pub(super) http_client: HttpClient,
 }
 
@@ -108,7 +110,7 @@ impl<'p> InstanceRun<'p> {
             (Some(misuse), _) => Err(misuse),
             (None, Some(Ok(value))) => Ok(value),
             (None, Some(Err(error))) => Err(limit_error_size(
-                error_mapping::to_problem(&error, &data.memory),
+                error_mapping::to_problem(&error, &data.memory, &data.result),
                 &self.call,
             )),
             (None, None) => Err(timeout_problem(

@@ -7,6 +7,7 @@ use oprc_types::id::FieldKey;
 use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::Field;
 
+use super::buffer_memory::BufferMemory;
 use super::grid_access::ObjectAccess;
 use super::store_data::StoreData;
 
@@ -16,6 +17,7 @@ const VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The fields of the bound object, for one call of an import.
 pub(super) struct ObjectFields<'a> {
     access: &'a mut dyn ObjectAccess,
+    buffers: &'a mut BufferMemory,
     /// The import, for error messages.
     operation: &'static str,
 }
@@ -48,8 +50,10 @@ impl StoreData {
         &mut self,
         operation: &'static str,
     ) -> Result<ObjectFields<'_>, Problem> {
+        self.bound_object(operation)?;
         Ok(ObjectFields {
-            access: self.bound_object(operation)?,
+            access: &mut *self.access,
+            buffers: &mut self.buffers,
             operation,
         })
     }
@@ -59,7 +63,9 @@ impl StoreData {
 impl ObjectFields<'_> {
     /// A field's value.
     pub(super) fn get(&mut self, name: &str) -> Result<Option<Bytes>, Problem> {
-        self.access.get(&field_key(name, self.operation)?)
+        let value = self.access.get(&field_key(name, self.operation)?)?;
+        self.count_result(value.as_ref().map_or(0, Bytes::len))?;
+        Ok(value)
     }
 
     /// The values of several fields, in the order of `names`. At most 1,000 names and 16 MiB of values.
@@ -77,6 +83,7 @@ impl ObjectFields<'_> {
             })?;
             values.push(value.map(Vec::from));
         }
+        self.count_result(VALUES_BYTES_MAX - left)?;
         Ok(values)
     }
 
@@ -130,7 +137,9 @@ impl ObjectFields<'_> {
         limit: usize,
     ) -> Result<(Vec<Field>, bool), Problem> {
         check_range(prefix, after, FIELD_KEY_BYTES_MAX, self.operation)?;
-        self.access.list(prefix, after, limit)
+        let (fields, more) = self.access.list(prefix, after, limit)?;
+        self.count_result(fields_bytes(&fields))?;
+        Ok((fields, more))
     }
 
     /// Adds `delta` to a number and returns the sum. The number is decimal text; a missing field counts as 0.
@@ -151,6 +160,11 @@ impl ObjectFields<'_> {
         })?;
         self.access.set(key, sum.to_string().into())?;
         Ok(sum)
+    }
+
+    /// Counts a result for the guest; see [`StoreData::count_buffers`].
+    fn count_result(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.buffers.reserve(self.access.buffered_bytes() + bytes)
     }
 
     /// Nothing interrupts the host during a call, so a call has a limited number of reads.
@@ -205,4 +219,12 @@ fn decimal(value: &[u8]) -> Option<i64> {
 fn not_a_number(key: &FieldKey, value: &[u8]) -> String {
     let shown = String::from_utf8_lossy(&value[..value.len().min(32)]);
     format!("field {key:?} holds {shown:?}, which is not a decimal s64")
+}
+
+/// Returns the size of all keys and values.
+pub(super) fn fields_bytes(fields: &[Field]) -> usize {
+    let bytes = fields
+        .iter()
+        .map(|field| field.key.len() + field.value.len());
+    bytes.sum()
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::bindings::oprc::odgm::types::ObjectRef;
 use super::bindings::oprc::odgm::{context, events, fields, objects, triggers, types};
 use super::call_imports::NestedCallResult;
-use super::object_fields::{check_range, field_key, misuse};
+use super::object_fields::{check_range, field_key, fields_bytes, misuse};
 use super::store_data::StoreData;
 use crate::journal::Clock;
 
@@ -162,6 +162,7 @@ impl objects::Host for StoreData {
             self.access.wait_committed(self.deadline).await?;
         }
         let value = objects.read(&class, &id, &key, self.deadline).await?;
+        self.count_buffers(value.as_deref().map_or(0, <[u8]>::len))?;
         Ok(value.map(Vec::from))
     }
 
@@ -208,6 +209,10 @@ impl objects::Host for StoreData {
             fields,
             after,
         } = query;
+        // the turn can wait with the query before it is checked
+        let texts = conditions.iter().chain(&fields).chain([&order]);
+        let texts_bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+        self.count_buffers(texts_bytes + after.as_ref().map_or(0, Vec::len))?;
         let query = ObjectQuery {
             conditions,
             order,
@@ -219,6 +224,8 @@ impl objects::Host for StoreData {
             self.access.wait_committed(self.deadline).await?;
         }
         let page = objects.find(&class, query, limit, self.deadline).await?;
+        let found = page.items.iter().map(|found| fields_bytes(&found.fields));
+        self.count_buffers(found.sum())?;
         let last = page.items.last().filter(|_| page.more);
         let next = last.map(|last| last.position.to_vec());
         Ok(objects::FoundPage {

@@ -7,8 +7,12 @@ use wasmtime::component::{HasData, Resource, ResourceTable};
 use wasmtime_wasi::p2::DynPollable;
 use wasmtime_wasi::p2::bindings::io::poll::{Host, HostPollable};
 
+use super::object_fields::misuse;
 use super::store_data::StoreData;
 use crate::journal::Journal;
+
+/// Entries in the list of one poll. A guest can repeat a pollable, and the host needs memory for each entry while it waits.
+const POLLABLES_MAX: usize = 4_096;
 
 /// The pollables of one turn.
 pub(super) struct RecordedPoll<'a> {
@@ -51,6 +55,10 @@ impl RecordedPoll<'_> {
 
 impl Host for RecordedPoll<'_> {
     async fn poll(&mut self, pollables: Vec<Resource<DynPollable>>) -> wasmtime::Result<Vec<u32>> {
+        if pollables.len() > POLLABLES_MAX {
+            let what = format!("{} pollables; allowed are {POLLABLES_MAX}", pollables.len());
+            return Err(misuse("poll.poll", &what).into());
+        }
         // A poll of a single thing has only one result.
         let Some(journal) = self.journal.clone().filter(|_| pollables.len() > 1) else {
             return Host::poll(self.table, pollables).await;
@@ -153,6 +161,17 @@ mod tests {
         async fn is_ready(&mut self, index: usize) -> bool {
             let pollable = Resource::new_borrow(self.pollables[index]);
             self.io().ready(pollable).await.unwrap()
+        }
+    }
+
+    #[tokio::test]
+    async fn poll_past_the_limit_ends_the_turn() {
+        let mut run = Run::new(Journal::new([0; 32]));
+        run.signals[0].send_replace(true);
+        for (count, is_allowed) in [(POLLABLES_MAX, true), (POLLABLES_MAX + 1, false)] {
+            let pollables = (0..count).map(|_| Resource::new_borrow(run.pollables[0]));
+            let pollables = pollables.collect();
+            assert_eq!(run.io().poll(pollables).await.is_ok(), is_allowed);
         }
     }
 

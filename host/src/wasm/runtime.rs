@@ -29,6 +29,7 @@ use super::http::add_head_responses;
 use super::instance_run::RuntimeLimits;
 use super::keyvalue;
 use super::loaded_components::LoadedComponents;
+use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::no_memory_to_load;
 use super::recorded_poll::HasRecordedPoll;
@@ -132,6 +133,7 @@ impl Runtime {
             ticker: Arc::new(ticker),
             places,
             memory: guest_memory(),
+            long_steps: Arc::new(LongSteps::new()),
             http_client: HttpClient::new(),
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;

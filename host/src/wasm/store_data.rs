@@ -27,6 +27,7 @@ use super::grid_access::ObjectAccess;
 use super::http::{HttpState, resource_bytes};
 use super::memory_footprint::HANDLES_MAX;
 use super::memory_limiter::MemoryLimiter;
+use super::result_memory::{COPY_BYTES, ResultMemory, VALUE_BYTES};
 use super::stdio::{GuestOutput, guest_logger};
 use crate::fairness::Share;
 use crate::journal::{MonotonicClock, WallClock};
@@ -36,11 +37,6 @@ use crate::outgoing_http::HttpClient;
 const RESOURCES_MAX: usize = 1_024;
 /// Random bytes that one call of a guest may return.
 const RANDOM_BYTES_MAX: u64 = 64 * 1024;
-/// Host memory that the arguments of one import may take. It is enough for the largest write and the largest payload. Nothing
-/// interrupts the host while it copies and checks them.
-const IMPORT_BYTES: usize = 40 * MIB;
-/// The engine's cost of each item of a list without a typed function. A byte of a payload costs as much.
-const VALUE_BYTES: usize = 48;
 /// The hook interrupts a guest at this many ticks without an interrupt. At the first one, the engine usually does.
 const MISSED_TICKS_MAX: u32 = 2;
 
@@ -53,6 +49,7 @@ pub(super) struct StoreData {
     pub(super) deadline: Instant,
     pub(super) memory: MemoryLimiter,
     pub(super) buffers: BufferMemory,
+    pub(super) result: ResultMemory,
     /// The nested call that the turn waits for.
     pub(super) pending_callee: Option<String>,
     execution_time: Arc<ExecutionTime>,
@@ -94,6 +91,8 @@ pub(super) fn new_store(
     let limits = call.limits;
     let bytes_max = usize_of(limits.memory_mib).saturating_mul(MIB);
     let buffers = BufferMemory::new(share.another());
+    let payload_bytes_max = usize_of(limits.payload_kib).saturating_mul(KIB);
+    let result = ResultMemory::new(share.another(), payload_bytes_max);
     let memory = MemoryLimiter::new(bytes_max, share);
     let mut table = ResourceTable::new();
     table.set_max_capacity(RESOURCES_MAX);
@@ -103,6 +102,7 @@ pub(super) fn new_store(
         deadline,
         memory,
         buffers,
+        result,
         pending_callee: None,
         execution_time: Arc::clone(execution_time),
         last_tick: current_tick(),
@@ -120,7 +120,7 @@ pub(super) fn new_store(
     store.call_hook_async(LimitsHook);
     store.set_epoch_deadline(1);
     store.epoch_deadline_callback(|mut store| {
-        store.data_mut().check_processor_time()?;
+        store.data_mut().prepare_yield()?;
         Ok(UpdateDeadline::Yield(1))
     });
     store
@@ -128,8 +128,8 @@ pub(super) fn new_store(
 
 /// Applies the limits at each transition between guest and host, which includes built-ins such as `resource.new`.
 ///
-/// The engine interrupts a guest only at function entries, loops and bulk operations. A guest that returns from a deep recursion
-/// passes none of them, and can call imports for minutes. So the hook also checks the time, and yields.
+/// The engine interrupts a guest only at function entries, loops and bulk operations. A guest that calls imports in a row
+/// passes none of them, and can do so for minutes. So the hook also checks the time, and yields.
 struct LimitsHook;
 
 impl CallHookHandler<StoreData> for LimitsHook {
@@ -166,19 +166,20 @@ fn apply_limits(
 ) -> Result<NextStep, Problem> {
     match hook {
         CallHook::CallingHost => {
-            store.set_hostcall_fuel(IMPORT_BYTES);
+            store.set_hostcall_fuel(COPY_BYTES);
             if store.data_mut().is_interrupt_overdue() {
-                store.data_mut().check_processor_time()?;
+                store.data_mut().prepare_yield()?;
                 return Ok(NextStep::Yield);
             }
         }
         CallHook::ReturningFromHost => store.data_mut().count_buffers(0)?,
         // the host reads the result next
         CallHook::ReturningFromWasm => {
-            let bytes_max = store.data().result_bytes_max();
-            store.set_hostcall_fuel(bytes_max);
+            let StoreData { result, memory, .. } = store.data_mut();
+            let fuel = result.leave_guest(memory.bytes());
+            store.set_hostcall_fuel(fuel);
         }
-        CallHook::CallingWasm => {}
+        CallHook::CallingWasm => store.data_mut().result.enter_guest(),
     }
     Ok(NextStep::Continue)
 }
@@ -238,27 +239,24 @@ impl StoreData {
         self.missed_ticks >= MISSED_TICKS_MAX
     }
 
-    /// Records an interrupt. Fails with `cpu-limit` if the turn has used its processor time.
-    fn check_processor_time(&mut self) -> Result<(), Problem> {
+    /// Records an interrupt, after which other tasks run.
+    ///
+    /// # Errors
+    /// `cpu-limit` if the turn has used its processor time, and those of [`ResultMemory::count_copy`].
+    fn prepare_yield(&mut self) -> Result<(), Problem> {
         self.missed_ticks = 0;
         let cpu_ms = self.call.limits.cpu_ms;
         if self.execution_time.used() <= Duration::from_millis(cpu_ms) {
-            return Ok(());
+            return self.result.count_copy();
         }
         let detail = format!("the function exceeded its processor time of {cpu_ms} ms");
         let hint = "raise cpu_ms in the manifest, or do less in one call";
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))
     }
 
-    /// Returns the limit on the host memory of the result. A result is larger than the guest's memory only if its items
-    /// overlap, so this memory limits it too.
-    fn result_bytes_max(&self) -> usize {
-        let payload = usize_of(self.call.limits.payload_kib).saturating_mul(KIB);
-        let items = payload.min(self.memory.bytes());
-        IMPORT_BYTES.saturating_add(items.saturating_mul(VALUE_BYTES))
-    }
-
     /// Counts what the host stores for the run, and `more` bytes. Called after each import.
+    ///
+    /// An import also counts a large result: the host keeps it while the guest's `realloc` runs, which can take the whole turn.
     ///
     /// # Errors
     /// Those of [`BufferMemory::reserve`].

@@ -12,8 +12,11 @@ use std::{fs, io, thread};
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
 use serde::{Deserialize, Serialize};
 use wasmtime::Engine;
+use wasmtime::component::__internal::wasmtime_environ::wasmparser::{BinaryReaderError, Validator};
 
+use super::address_map::restore_offsets;
 use super::config::CompileLimits;
+use super::rewriter::RewrittenComponent;
 use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
 use crate::wasm::memory_footprint::Footprint;
@@ -97,16 +100,29 @@ fn compile(request: &str) -> Result<Vec<u8>, CommandError> {
     machine_code(&engine, &component).map_err(CommandError::Invalid)
 }
 
-/// Compiles a component for `engine`, and appends its [`Footprint`] to the code. Uses all processors.
+/// Rewrites a component, compiles it for `engine`, and appends its [`Footprint`] to the code. Uses all processors.
 ///
 /// # Errors
 /// The reason why it is not valid.
 pub(super) fn machine_code(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, String> {
     let reason = |error| error_chain(&error);
-    let mut code = engine.precompile_component(component).map_err(reason)?;
-    let footprint = Footprint::measure(engine, component, &code).map_err(reason)?;
+    let rewritten = rewrite(engine, component).map_err(|error| error.to_string())?;
+    let mut code = engine
+        .precompile_component(&rewritten.bytes)
+        .map_err(reason)?;
+    if rewritten.is_changed() {
+        // a failure only shifts the offsets in backtraces
+        let _ = restore_offsets(&mut code, &rewritten);
+    }
+    let footprint = Footprint::measure(engine, &rewritten.bytes, &code).map_err(reason)?;
     code.extend(footprint.to_bytes());
     Ok(code)
+}
+
+/// Validates first: the rewriter relies on it, and errors have the offsets of the deployed file.
+fn rewrite(engine: &Engine, component: &[u8]) -> Result<RewrittenComponent, BinaryReaderError> {
+    Validator::new_with_features(engine.get_wasm_features()).validate_all(component)?;
+    RewrittenComponent::new(component)
 }
 
 /// Applies the limits to this process, and gives it a low priority.

@@ -23,6 +23,7 @@ use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _}
 use super::outgoing_handler::headers_bytes;
 use super::received_response::ReceivedResponse;
 use crate::value::too_large;
+use crate::wasm::backtrace::truncated;
 use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::component::{LoadedComponent, subject, unbox};
@@ -138,9 +139,11 @@ impl LoadedComponent {
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
         let bytes_max = payload_bytes_max(&call);
-        let work = self.handle(&mut run.store, handler, request, bytes_max);
-        let response =
-            cpu_time_and_deadline::run(pin!(work), &run.execution_time, run.deadline).await;
+        let response = {
+            let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
+            let work = pin!(self.limits.long_steps.run(work, &call));
+            cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
+        };
         run.end(response)
     }
 
@@ -205,8 +208,9 @@ async fn read_response(
     let response = match receiver.await {
         Ok(Ok(response)) => response,
         Ok(Err(code)) => {
+            let code = truncated(format_args!("{code:?}")); // it can have megabytes of text
             return Err(handler_failed(&format!(
-                "the HTTP handler set an error as its response: {code:?}"
+                "the HTTP handler set an error as its response: {code}"
             )));
         }
         Err(_) => {
@@ -316,6 +320,19 @@ mod tests {
         let failed = read_response(respond(900 * 1024), usize::MAX, &mut memory, &target).await;
         let problem = failed.unwrap_err();
         assert_eq!(problem.kind(), Code::Overloaded);
+    }
+
+    #[tokio::test]
+    async fn text_of_an_error_response_is_truncated() {
+        let share = FairPool::new(1).share(Shareholder::class("A"), 0);
+        let mut memory = BufferMemory::new(share);
+        let (sender, receiver) = oneshot::channel::<HandlerResponse>();
+        let error = ErrorCode::InternalError(Some("x".repeat(100_000)));
+        assert!(sender.send(Err(error)).is_ok());
+        let target = ReceivedResponse::default();
+        let failed = read_response(receiver, usize::MAX, &mut memory, &target).await;
+        let detail = failed.unwrap_err().detail;
+        assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
     }
 
     #[test]

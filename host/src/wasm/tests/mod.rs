@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod compilation;
+mod copies;
 mod deploy;
 mod files;
 mod footprint;

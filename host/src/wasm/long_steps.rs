@@ -1,0 +1,184 @@
+//! Keeps the long steps of guests away from the threads that serve other calls, Raft and the network.
+//!
+//! A step is one poll of a turn. An interrupt ends most steps within a tick, but not a large `memory.copy`, or the engine's copy
+//! of a large value. These take up to a second, and the host does not know that before. So after a long step, all turns of the
+//! class or its team run on spare threads for [`PENALTY_FACTOR`] times as long. The operating system can preempt those.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::num::NonZeroUsize;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::ready;
+use std::thread::available_parallelism;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
+
+use super::call_context::CallContext;
+use super::cpu_time_and_deadline::{nanos, thread_nanos};
+use super::epoch_ticker::TICK;
+use crate::fairness::{FairPool, Shareholder};
+
+/// The processor time from which a step is long.
+const LONG_STEP: Duration = TICK.saturating_mul(3);
+/// Long steps of a class take about one part in this many of the time of a runtime thread.
+const PENALTY_FACTOR: u32 = 20;
+
+thread_local! {
+    /// When this thread last read its processor time, and the result.
+    static LAST_READING: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
+}
+
+/// Measures the steps of all turns of a host, and decides where they run.
+#[derive(Debug)]
+pub(super) struct LongSteps {
+    /// One class can have one for each processor.
+    spare_threads: FairPool,
+    created: Instant,
+    /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
+    penalty_ends: Mutex<HashMap<Shareholder, u64>>,
+    /// The latest of them. After it, a step needs no lock.
+    last_penalty_end: AtomicU64,
+}
+
+impl LongSteps {
+    pub(super) fn new() -> Self {
+        let processors = available_parallelism().map_or(1, NonZeroUsize::get);
+        Self {
+            spare_threads: FairPool::new(2 * processors),
+            created: Instant::now(),
+            penalty_ends: Mutex::default(),
+            last_penalty_end: AtomicU64::new(0),
+        }
+    }
+
+    /// Runs the `work` of a turn. It has a spare thread only during a step, and never while it waits.
+    pub(super) fn run<F: Future>(
+        &self,
+        mut work: Pin<&mut F>,
+        call: &CallContext,
+    ) -> impl Future<Output = F::Output> {
+        let mut waiting = None;
+        poll_fn(move |cx| {
+            let now = Instant::now();
+            if waiting.is_none() && !self.needs_spare_thread(call, now) {
+                return self.measure(call, now, || work.as_mut().poll(cx));
+            }
+            let wait = waiting.get_or_insert_with(|| {
+                Box::pin(async move { self.spare_threads.wait(&call.shareholder()).await })
+            });
+            let _thread = ready!(wait.as_mut().poll(cx));
+            waiting = None;
+            // this thread becomes the spare one, and another one takes over its tasks
+            block_in_place(|| self.measure(call, Instant::now(), || work.as_mut().poll(cx)))
+        })
+    }
+
+    fn needs_spare_thread(&self, call: &CallContext, now: Instant) -> bool {
+        let now = nanos(now - self.created);
+        if now >= self.last_penalty_end.load(Ordering::Relaxed) {
+            return false;
+        }
+        let holder = call.shareholder();
+        let end = self.penalty_ends.lock().get(&holder).copied();
+        end.is_some_and(|end| now < end)
+            && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
+    }
+
+    fn add_penalty(&self, holder: Shareholder, step: Duration) {
+        let now = nanos(self.created.elapsed());
+        let end = now + nanos(step * PENALTY_FACTOR);
+        let mut ends = self.penalty_ends.lock();
+        ends.retain(|_, end| *end > now);
+        let latest = ends.entry(holder).or_default();
+        *latest = end.max(*latest);
+        self.last_penalty_end.fetch_max(end, Ordering::Relaxed);
+    }
+
+    /// Runs a step that begins at `start`, and extends the penalty if it is long.
+    fn measure<T>(&self, call: &CallContext, start: Instant, step: impl FnOnce() -> T) -> T {
+        let before = recent_thread_nanos(start);
+        let output = step();
+        if start.elapsed() >= LONG_STEP {
+            // on a busy machine, the thread may not have run
+            let used = Duration::from_nanos(thread_nanos().saturating_sub(before));
+            if used >= LONG_STEP {
+                self.add_penalty(call.shareholder(), used);
+            }
+        }
+        output
+    }
+}
+
+/// Returns the processor time of this thread as of at most one tick ago. Reading it is a system call, which small turns avoid.
+fn recent_thread_nanos(now: Instant) -> u64 {
+    match LAST_READING.get() {
+        Some((read, used)) if now - read < TICK => used,
+        _ => {
+            let used = thread_nanos();
+            LAST_READING.set(Some((now, used)));
+            used
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::mpsc;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::wasm::bench::call;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn step_with_much_processor_time_moves_only_its_class() {
+        let steps = LongSteps::new();
+        let [slow, other] = ["A", "B"].map(|class| call(class, "m").unwrap());
+        let start = Instant::now();
+        steps.measure(&slow, start, || std::thread::sleep(2 * LONG_STEP));
+        assert!(!steps.needs_spare_thread(&slow, start));
+        steps.measure(&slow, Instant::now(), || {
+            let end = thread_nanos() + nanos(LONG_STEP + TICK);
+            while thread_nanos() < end {
+                std::hint::spin_loop();
+            }
+        });
+        let during = start + LONG_STEP * PENALTY_FACTOR;
+        assert!(steps.needs_spare_thread(&slow, during));
+        assert!(!steps.needs_spare_thread(&other, during));
+        assert!(!steps.needs_spare_thread(&slow, start + Duration::from_hours(1)));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_during_a_step_on_a_spare_thread() {
+        let turn = async {
+            let threads = FairPool::new(2);
+            let steps = LongSteps {
+                spare_threads: threads.clone(),
+                ..LongSteps::new()
+            };
+            let call = call("A", "m").unwrap();
+            steps.add_penalty(call.shareholder(), Duration::from_hours(1));
+            // blocks the only worker until another task has run
+            let work = pin!(async {
+                let (sender, receiver) = mpsc::channel();
+                tokio::spawn(async move { sender.send(()) });
+                receiver.recv_timeout(Duration::from_mins(1))
+            });
+            let taken = threads.take(&call.shareholder()).unwrap();
+            let mut run = pin!(steps.run(work, &call));
+            assert!(run.as_mut().now_or_never().is_none(), "it needs a thread");
+            drop(taken);
+            run.await.unwrap();
+            assert_eq!(threads.usage().in_use, 0);
+        };
+        tokio::spawn(turn).await.unwrap();
+    }
+}

@@ -1,0 +1,133 @@
+//! Counts the host's copy of a result for the class.
+//!
+//! The engine copies a result out of the guest at once. Only its "fuel" limits the copy: the bytes of strings, and
+//! [`VALUE_BYTES`] for each value. Then it runs the guest's `post-return` function, which can take until the end of the turn.
+//!
+//! The size is unknown until both have ended, so the host counts the largest one that is possible. It counts the part beyond
+//! [`UNCOUNTED_BYTES`] before the copy, and the rest before the turn lets others run. So each thread has at most one uncounted copy.
+
+use oprc_types::error::Problem;
+use oprc_types::limits::MIB;
+
+use super::overload::no_memory;
+use crate::fairness::Share;
+use crate::value::{WitType, list_overhead};
+
+/// The fuel for the arguments of one import, or for a result without lists. It is enough for the largest write and the largest
+/// payload. Nothing interrupts the host while it copies and checks them.
+pub(super) const COPY_BYTES: usize = 40 * MIB;
+/// The engine's cost of each item of a list without a typed function. A byte of a payload costs as much.
+pub(super) const VALUE_BYTES: usize = 48;
+/// The memory that a copy can always have, however little the class has left.
+const UNCOUNTED_BYTES: usize = 96 * MIB;
+/// Text can be twice as long in UTF-8 as in the guest's encoding.
+const TEXT_OVERHEAD: usize = 2;
+const _: () = assert!(COPY_BYTES * TEXT_OVERHEAD <= UNCOUNTED_BYTES);
+
+/// What a result consists of. That decides how large its copy can be.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ResultKind {
+    /// The bytes or the text of a typed function.
+    Bytes,
+    /// Values without lists.
+    Values,
+    /// Values with lists, which take up to `overhead` bytes for each unit of fuel.
+    Lists { overhead: usize },
+}
+
+impl ResultKind {
+    /// Returns the kind of a result that the engine copies as values.
+    pub(super) fn of(ty: &WitType) -> Self {
+        list_overhead(ty).map_or(Self::Values, |overhead| Self::Lists { overhead })
+    }
+}
+
+/// The memory for the result of one run.
+#[derive(Debug)]
+pub(super) struct ResultMemory {
+    share: Share,
+    payload_bytes_max: usize,
+    /// `None` until a function with a result is called.
+    kind: Option<ResultKind>,
+    /// The calls of the guest's `realloc` that come before that function. The engine does not say which function it calls.
+    allocations_left: usize,
+    /// Calls of the guest that have not returned. An import calls `realloc` for its result.
+    depth: usize,
+    /// The largest size of the copy. 0 before the function returns.
+    bytes: usize,
+    /// The copy got less fuel than the limits of the class allow, because the class has too little memory left.
+    pub(super) is_reduced: bool,
+}
+
+impl ResultMemory {
+    /// `share` is an empty one.
+    pub(super) fn new(share: Share, payload_bytes_max: usize) -> Self {
+        Self {
+            share,
+            payload_bytes_max,
+            kind: None,
+            allocations_left: 0,
+            depth: 0,
+            bytes: 0,
+            is_reduced: false,
+        }
+    }
+
+    /// Announces the call of a function whose arguments take at least this many `allocations`. If they take more, the result is
+    /// counted too early.
+    pub(super) fn expect(&mut self, kind: ResultKind, allocations: usize) {
+        self.kind = Some(kind);
+        self.allocations_left = allocations;
+    }
+
+    /// Notes that the host calls the guest.
+    pub(super) fn enter_guest(&mut self) {
+        self.depth += 1;
+    }
+
+    /// Notes that the guest returns, and has `memory_bytes`. Returns the fuel for its result.
+    pub(super) fn leave_guest(&mut self, memory_bytes: usize) -> usize {
+        self.depth -= 1;
+        let Some(kind) = self.kind.filter(|_| self.depth == 0) else {
+            return 0;
+        };
+        if self.allocations_left > 0 {
+            self.allocations_left -= 1;
+            return 0;
+        }
+        match kind {
+            ResultKind::Bytes => self.reserve(COPY_BYTES.min(memory_bytes), TEXT_OVERHEAD),
+            ResultKind::Values => self.reserve(COPY_BYTES, TEXT_OVERHEAD),
+            ResultKind::Lists { overhead } => {
+                // a result is larger than the guest's memory only if its items overlap
+                let items = self.payload_bytes_max.min(memory_bytes);
+                self.reserve(COPY_BYTES + items * VALUE_BYTES, overhead)
+            }
+        }
+    }
+
+    /// Reserves the memory for up to `fuel`, and returns the fuel that it is enough for.
+    fn reserve(&mut self, fuel: usize, overhead: usize) -> usize {
+        let wanted = fuel * overhead;
+        let missing = wanted.saturating_sub(UNCOUNTED_BYTES + self.share.units());
+        if missing > 0 {
+            self.share.grow_up_to(missing);
+        }
+        self.bytes = wanted.min(UNCOUNTED_BYTES + self.share.units());
+        self.is_reduced = self.bytes < wanted;
+        self.bytes / overhead
+    }
+
+    /// Counts the whole copy, if there is one. Called before the turn lets others run.
+    ///
+    /// # Errors
+    /// `overloaded` if the class has its fair share of the memory.
+    pub(super) fn count_copy(&mut self) -> Result<(), Problem> {
+        let missing = self.bytes.saturating_sub(self.share.units());
+        if missing == 0 {
+            return Ok(());
+        }
+        let grown = self.share.grow(missing);
+        grown.map_err(|reached| no_memory(&reached))
+    }
+}

@@ -1,0 +1,159 @@
+//! What the host copies from and for a guest counts for its class, while the guest keeps the host from freeing it.
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use oprc_types::error::Code;
+use oprc_types::limits::{KIB, MIB};
+
+use super::hostile::unlimited;
+use super::{Fixture, MapObject, call_error, class, run};
+use crate::fairness::Share;
+use crate::wasm::{CallContext, LoadedComponent};
+
+/// The memory of the components in this file.
+const GUEST_BYTES: usize = 32 * 64 * KIB;
+
+/// A component whose method `run` has this signature. Its memory has a list of 64 KiB of zeros at the address 0.
+fn component(signature: &str, core_params: &str, body: &str, post_return: &str) -> String {
+    format!(
+        r#"(component
+            (core module $m
+                (memory (export "memory") 32)
+                (data (i32.const 0) "\00\00\01\00\00\00\01\00")
+                (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 1024))
+                (func (export "run") (param {core_params}) (result i32) {body} (i32.const 0))
+                (func (export "post") (param i32) {post_return}))
+            (core instance $i (instantiate $m))
+            (alias core export $i "memory" (core memory $bytes))
+            (alias core export $i "realloc" (core func $realloc))
+            (alias core export $i "post" (core func $post))
+            (func (export "run") {signature}
+                (canon lift (core func $i "run") (memory $bytes) (realloc $realloc) (post-return $post))))"#
+    )
+}
+
+const SPIN: &str = "(loop (br 0))";
+
+/// Returns the memory that the class uses after its turn was interrupted many times.
+fn memory_of_spinning(
+    fixture: &Fixture,
+    component: &LoadedComponent,
+    call: CallContext,
+    object: MapObject,
+) -> usize {
+    let mut turn = component.call(call, object).boxed();
+    // more often than the turn passes a check before it spins
+    for _ in 0..40 {
+        let ended = (&mut turn).now_or_never();
+        assert!(ended.is_none(), "{:?}", ended.map(|(result, _)| result));
+    }
+    fixture.runtime.usage().memory_bytes
+}
+
+/// Takes memory until the class has between 8 and 16 MiB left.
+fn fill_share(component: &LoadedComponent) -> Share {
+    let mut share = component.limits.memory.share(class("Bench"), 0);
+    while share.another().grow(16 * MIB).is_ok() {
+        share.grow(8 * MIB).unwrap();
+    }
+    share
+}
+
+#[tokio::test]
+async fn result_counts_while_post_return_runs() {
+    let fixture = Fixture::new();
+    for (signature, core_params, body, bytes) in [
+        ("(result string)", "", "", 80 * MIB),
+        ("(result (list u32))", "", "", 88 * MIB),
+        (
+            r#"(param "a" (list u8)) (result (list u8))"#,
+            "i32 i32",
+            r#"["AA=="]"#,
+            2 * GUEST_BYTES,
+        ),
+    ] {
+        let text = component(signature, core_params, "", SPIN);
+        let component = fixture.load_text(&text).await.unwrap();
+        let used = memory_of_spinning(&fixture, &component, unlimited(body), MapObject::default());
+        assert_eq!(used - GUEST_BYTES, bytes, "{signature}");
+        assert_eq!(fixture.runtime.usage().memory_bytes, 0);
+    }
+}
+
+#[tokio::test]
+async fn result_does_not_count_before_the_method_returns() {
+    let fixture = Fixture::new();
+    let params = r#"(param "a" (list string)) (param "b" (option (tuple string (list u8))))"#;
+    let arguments = r#"["", "\u00e9"], ["x", "AAAA"]"#;
+    // the parameters are 7 core values, and more than 16 are passed in memory
+    for (numbers, core_params) in [(9, 16), (10, 1)] {
+        let tuple = "u8 ".repeat(numbers);
+        let signature = format!(r#"{params} (param "c" (tuple {tuple})) (result (list u8))"#);
+        let core_params = "i32 ".repeat(core_params);
+        let body = format!("[{arguments}, {:?}]", vec![0; numbers]);
+        let text = component(&signature, &core_params, SPIN, "");
+        let spinning = fixture.load_text(&text).await.unwrap();
+        let used = memory_of_spinning(&fixture, &spinning, unlimited(&body), MapObject::default());
+        assert!(used < GUEST_BYTES + MIB, "{numbers}: {used}");
+        let text = component(&signature, &core_params, "", "");
+        let returning = fixture.load_text(&text).await.unwrap();
+        run(&returning, unlimited(&body)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn class_without_memory_gets_its_result_and_no_time_in_post_return() {
+    let fixture = Fixture::new();
+    let text = component("(result (list u8))", "", "", SPIN);
+    let component = fixture.load_text(&text).await.unwrap();
+    let _full = fill_share(&component);
+    let mut call = unlimited("");
+    call.limits.cpu_ms = 10_000;
+    let output = run(&component, call).await.unwrap();
+    assert!(output.payload.unwrap().len() > 64 * KIB);
+}
+
+#[tokio::test]
+async fn large_result_needs_memory_of_its_class() {
+    let fixture = Fixture::new();
+    // the engine counts 96 bytes for each item, and they take 240
+    let body = "(i32.store (i32.const 4) (i32.const 250000))";
+    let text = component("(result (list (tuple u8)))", "", body, "");
+    let component = fixture.load_text(&text).await.unwrap();
+    let full = fill_share(&component);
+    call_error(&component, unlimited(""), Code::Overloaded).await;
+    drop(full);
+    run(&component, unlimited("")).await.unwrap();
+}
+
+/// Its method reads the field `k` 16 times at once. Its allocator never returns.
+const READER: &str = r#"(component
+    (import "oprc:odgm/fields@0.1.0" (instance $fields
+        (export "get-many" (func (param "keys" (list string)) (result (list (option (list u8))))))))
+    (core module $memory
+        (memory (export "memory") 32)
+        (data (i32.const 0) "k")
+        (func (export "realloc") (param i32 i32 i32 i32) (result i32) (loop (br 0)) (i32.const 0)))
+    (core instance $memory (instantiate $memory))
+    (alias core export $memory "memory" (core memory $bytes))
+    (alias core export $memory "realloc" (core func $realloc))
+    (core func $get (canon lower (func $fields "get-many") (memory $bytes) (realloc $realloc)))
+    (core module $m
+        (import "host" "get" (func $get (param i32 i32 i32)))
+        (import "host" "memory" (memory 1))
+        (data (i32.const 8) "KEYS")
+        (func (export "run") (call $get (i32.const 8) (i32.const 16) (i32.const 256))))
+    (core instance $i (instantiate $m
+        (with "host" (instance (export "get" (func $get)) (export "memory" (memory $bytes))))))
+    (func (export "run") (canon lift (core func $i "run"))))"#;
+
+#[tokio::test]
+async fn result_of_an_import_counts_while_the_guest_allocates_for_it() {
+    let fixture = Fixture::new();
+    let text = READER.replace("KEYS", &r"\00\00\00\00\01\00\00\00".repeat(16));
+    let component = fixture.load_text(&text).await.unwrap();
+    let mut object = MapObject::default();
+    object.map.insert("k".into(), Bytes::from(vec![0; MIB]));
+    let used = memory_of_spinning(&fixture, &component, unlimited(""), object);
+    assert!(used - GUEST_BYTES > 15 * MIB, "{used}");
+}

@@ -101,6 +101,13 @@ groups:
           summary: "The disk of {{ $labels.instance }} is almost full, and the host accepts only reads and deletions"
           description: "Delete data, give the host more space, or add a host."
 
+      - alert: OprcTeamOverQuota
+        expr: max by (instance) (oprc_odgm_teams_over_quota) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A team exceeds its storage quota on {{ $labels.instance }}, and its classes accept only reads and deletions"
+          description: "`oprc status` names the team. Delete its data, or raise --team-quota-mib."
+
       - alert: OprcPartitionHalted
         expr: max by (instance) (oprc_odgm_groups_halted) > 0
         labels: { severity: critical }

@@ -8,7 +8,7 @@ const LAG_MAX = 10_000;
 /** A list of the alerts, most urgent first. */
 export function alerts(cluster) {
   const found = [...ofHosts(cluster.nodes), ...ofLogs(cluster)];
-  found.push(...[...cluster.warnings, ...cluster.suspended].map((text) => ['warning', text]));
+  found.push(...[...cluster.warnings, ...cluster.suspended, ...(cluster.exceeded_quotas ?? [])].map((text) => ['warning', text]));
   if (!found.length) return h('p', { class: 'answer good' }, 'No alerts about hosts and replicas. For calls, see ', link('Failures', 'failures'), '.');
   const tones = ['bad', 'warning'];
   found.sort(([one], [other]) => tones.indexOf(one) - tones.indexOf(other));

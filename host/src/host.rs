@@ -143,7 +143,11 @@ impl Host {
         ));
         host.spawn(publish(mesh.event_publisher().await?, odgm.clone()));
         host.spawn(preload::run(odgm.clone(), classes, runtime.clone()));
-        host.spawn(gc::run(odgm.clone(), runtime));
+        host.spawn(gc::run(odgm.clone(), runtime.clone()));
+        host.tasks.spawn(
+            odgm.clone()
+                .watch_team_storage(move |digest| runtime.disk_bytes(digest), host.stop.clone()),
+        );
         // before the leaders, because their announcements name the cluster
         mesh.announce_catalog(odgm.catalog().view());
         host.spawn(announce_catalog(mesh.clone(), odgm.clone()));

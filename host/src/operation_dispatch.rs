@@ -114,8 +114,7 @@ impl Server {
                 Answer::Deployed(self.preview(request, deadline).await?)
             }
             Op::PutChunk(chunk) => {
-                self.odgm.check_disk_space()?;
-                Answer::ChunkStored(self.deployer.runtime.components().put(chunk).await?)
+                Answer::ChunkStored(deploy::upload(&self.deployer, chunk).await?)
             }
             Op::ReadChunk(read) => Answer::ChunkRead(self.deployer.fetcher.read_chunk(read).await?),
             Op::FetchComponent(fetch) => {
@@ -271,10 +270,11 @@ impl Server {
     }
 
     fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {
-        self.turns
-            .metrics
-            .calls
-            .recent_calls(&self.odgm.catalog().view(), &address.class)
+        let calls = &self.turns.metrics.calls;
+        ClassStatistics {
+            storage: self.odgm.team_storage(&address.class),
+            ..calls.recent_calls(&self.odgm.catalog().view(), &address.class)
+        }
     }
 
     fn read_catalog(&self, read: ReadCatalog) -> Result<CatalogRead, Problem> {
@@ -308,6 +308,7 @@ impl Server {
             verifications: self.odgm.verifications(),
             quarantined: self.odgm.quarantined_replicas(),
             disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
+            exceeded_teams: self.odgm.exceeded_teams(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             halted: self

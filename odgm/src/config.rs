@@ -47,6 +47,8 @@ pub struct OdgmConfig {
     pub database_files_max: usize,
     /// Free disk space below which the host accepts only deletions. `None` for a twentieth of the disk.
     pub disk_reserve_bytes: Option<u64>,
+    /// Disk space that each team can use on this host. `None` for a quarter of the disk.
+    pub team_quota_bytes: Option<u64>,
     /// A checkpoint is due after this number of log bytes, of all groups together.
     pub checkpoint_bytes: u64,
     /// A checkpoint is also due after this number of log entries, of all groups together.
@@ -72,6 +74,7 @@ impl OdgmConfig {
             write_buffer_mib: 64,
             database_files_max: 512,
             disk_reserve_bytes: None,
+            team_quota_bytes: None,
             checkpoint_bytes: 24 * MIB_U64,
             checkpoint_entries: 20_000,
             entries_in_flight: 2,

@@ -41,6 +41,7 @@ mod share_rotation;
 mod startup;
 mod state_machine;
 mod storage;
+mod team_storage;
 #[cfg(test)]
 mod testing;
 mod wrong_clock_handover;

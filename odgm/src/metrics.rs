@@ -3,6 +3,7 @@
 //! There may be thousands of groups. So most metrics are sums over the host or over each grid, and only a
 //! limited number of partitions has series of its own.
 
+use std::cmp::Reverse;
 use std::fmt;
 use std::sync::Arc;
 
@@ -20,11 +21,14 @@ use crate::storage::QueueDepths;
 const COUNTED_MAX: u64 = 100_000;
 /// The same for one kind in one partition.
 const COUNTED_IN_PARTITION_MAX: u64 = 10_000;
+/// Teams that have series of their own: those that use the most disk space.
+const TEAM_SERIES_MAX: usize = 100;
 
 impl MetricSource for Odgm {
     fn encode(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
         self.encode_log(encoder)?;
         self.encode_state(encoder)?;
+        self.encode_teams(encoder)?;
         self.encode_queries(encoder)?;
         encode_groups(&self.groups(), encoder)?;
         encoder.counter(
@@ -177,6 +181,28 @@ impl Odgm {
         let reads = reads.map(|(kind, count)| ([("kind", kind)], count.get()));
         let help = "Index rows and objects that were read for them.";
         encoder.counters("oprc_odgm_query_reads", help, reads)
+    }
+
+    fn encode_teams(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
+        let state = &self.context.store.state;
+        let mut teams = state.teams.all();
+        teams.sort_by_key(|team| Reverse(team.used_bytes));
+        let largest = teams.iter().take(TEAM_SERIES_MAX);
+        encoder.gauges(
+            "oprc_odgm_team_storage_bytes",
+            "Disk space that a team uses on this host.",
+            largest.map(|team| ([("team", team.team.as_str())], team.used_bytes)),
+        )?;
+        encoder.gauge(
+            "oprc_odgm_team_quota_bytes",
+            "Disk space that each team can use on this host.",
+            state.disk.team_quota_bytes().min(i64::MAX.unsigned_abs()),
+        )?;
+        encoder.gauge(
+            "oprc_odgm_teams_over_quota",
+            "Teams whose classes accept only reads and deletions on this host.",
+            teams.iter().filter(|team| team.is_exceeded()).count() as u64,
+        )
     }
 
     fn encode_disk(&self, encoder: &mut Encoder<'_>) -> fmt::Result {

@@ -137,6 +137,7 @@ mod sigkill;
 mod slow_clients;
 mod slow_readers;
 mod stored_outcomes;
+mod team_quota;
 mod tenant_isolation;
 mod terminal_escaping;
 mod test_server;

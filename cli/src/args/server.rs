@@ -127,6 +127,15 @@ pub(crate) struct StoreArgs {
         hide_short_help = true
     )]
     pub(crate) disk_reserve_mib: Option<u64>,
+    /// Disk space of this host for each team whose key can deploy only some classes, in MiB [default: a quarter of the disk]
+    #[arg(
+        long,
+        env = "OPRC_TEAM_QUOTA_MIB",
+        value_name = "MIB",
+        value_parser = clap::value_parser!(u64).range(1..),
+        hide_short_help = true
+    )]
+    pub(crate) team_quota_mib: Option<u64>,
     /// Logs that the partitions of the shared grid use at first; takes effect when the cluster is created
     ///
     /// One log commits the calls of all its partitions together. `oprc partition split` adds logs. With 0, each partition

@@ -1,6 +1,6 @@
 //! `oprc classes`, `oprc describe` and `oprc versions`.
 
-use oprc_types::limits::LIMIT_SETTINGS;
+use oprc_types::limits::{LIMIT_SETTINGS, MIB_U64};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -64,8 +64,37 @@ struct Description {
     #[serde(default)]
     schedules: Vec<Schedule>,
     suspension: Option<Suspension>,
+    /// From the statistics of the class.
+    #[serde(skip)]
+    storage: Option<TeamStorage>,
     #[serde(flatten)]
     methods: Methods,
+}
+
+/// The statistics of a class, as far as they are shown.
+#[derive(Debug, Deserialize)]
+struct Statistics {
+    storage: Option<TeamStorage>,
+}
+
+/// The disk space that the team of a class uses on one host.
+#[derive(Debug, Deserialize)]
+struct TeamStorage {
+    used_bytes: u64,
+    quota_bytes: u64,
+}
+
+impl TeamStorage {
+    fn text(&self) -> String {
+        let used_mib = self.used_bytes.div_ceil(MIB_U64);
+        let quota_mib = self.quota_bytes / MIB_U64;
+        let effect = if self.used_bytes > self.quota_bytes {
+            ": only reads and deletions"
+        } else {
+            ""
+        };
+        format!("{used_mib} of {quota_mib} MiB{effect}")
+    }
 }
 
 /// What an administrator has suspended of the class.
@@ -206,6 +235,9 @@ impl Description {
                 .join(", "),
         );
         self.add_access(&mut add);
+        if let Some(storage) = &self.storage {
+            add("team storage", storage.text());
+        }
         for Index {
             name,
             fields,
@@ -304,10 +336,18 @@ pub(crate) async fn versions(args: ClassArgs) -> Result<(), Failure> {
 pub(crate) async fn describe(args: ClassArgs) -> Result<(), Failure> {
     let client = Client::new(&args.client)?;
     let response = client.get(&["classes", args.class.as_str()], &[]).await?;
-    match args.client.output {
-        Format::Json => output::json_text(&response.body),
-        Format::Table => output::line(&client.parse::<Description>(&response.body)?.text()),
+    if args.client.output == Format::Json {
+        return output::json_text(&response.body);
     }
+    let mut description: Description = client.parse(&response.body)?;
+    if description.reach.is_some() {
+        let path = ["classes", args.class.as_str(), "statistics"];
+        // an older server has no statistics
+        if let Ok(response) = client.get(&path, &[]).await {
+            description.storage = client.parse::<Statistics>(&response.body)?.storage;
+        }
+    }
+    output::line(&description.text())
 }
 
 fn show(client: &Client, format: Format, page: &Page) -> Result<(), Failure> {

@@ -31,6 +31,9 @@ pub(crate) struct Cluster {
     /// Read-only classes and quarantined methods.
     #[serde(default)]
     pub(crate) suspended: Vec<String>,
+    /// Teams that exceed their storage quota.
+    #[serde(default)]
+    exceeded_quotas: Vec<String>,
 }
 
 /// A host.
@@ -216,6 +219,7 @@ pub(crate) async fn run(args: ClientArgs) -> Result<(), Failure> {
     let cluster: Cluster = client.parse(&response.body)?;
     output::line(&text(&cluster))?;
     let warnings = cluster.warnings.iter().chain(&cluster.suspended);
+    let warnings = warnings.chain(&cluster.exceeded_quotas);
     warnings.for_each(|warning| message::print(&format!("warning: {warning}")));
     Ok(())
 }

@@ -133,6 +133,7 @@ pub(super) fn store_config(store: StoreArgs) -> OdgmConfig {
         block_cache_mib: store.block_cache_mib as usize,
         logs: store.logs,
         disk_reserve_bytes: store.disk_reserve_bytes(),
+        team_quota_bytes: store.team_quota_mib.map(|mib| mib.saturating_mul(1 << 20)),
         ..OdgmConfig::new(store.data_dir)
     }
 }

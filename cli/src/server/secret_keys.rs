@@ -43,6 +43,7 @@ mod tests {
             secrets_key_file,
             block_cache_mib: 1,
             disk_reserve_mib: None,
+            team_quota_mib: None,
             logs: 0,
         }
     }

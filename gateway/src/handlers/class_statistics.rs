@@ -32,6 +32,20 @@ pub(crate) struct StatisticsDocument {
     items: Vec<MethodStatisticsDocument>,
     /// Hosts that did not respond in time, so that their calls are missing.
     missing: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    storage: Option<StorageDocument>,
+}
+
+/// The disk space of the class's team, on the host with the least of the quota left. Absent if the class has no team.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "TeamStorage")]
+struct StorageDocument {
+    /// The classes that the team's key can deploy, separated by commas.
+    team: String,
+    /// An estimate for all classes and components of the team.
+    used_bytes: u64,
+    /// With more than this, the host accepts only reads and deletions for these classes.
+    quota_bytes: u64,
 }
 
 /// The calls of one method.
@@ -179,12 +193,24 @@ pub(crate) async fn read(
     let build = move || {
         let document = StatisticsDocument {
             interval_ms: STATISTICS_INTERVAL_MS,
+            storage: fullest_storage(&hosts),
             items: merge(hosts),
             missing,
         };
         Ok(json(StatusCode::OK, &document)?)
     };
     context.describe(build).await
+}
+
+fn fullest_storage(hosts: &[ClassStatistics]) -> Option<StorageDocument> {
+    let measured = hosts.iter().filter_map(|host| host.storage.as_ref());
+    let fullest =
+        measured.max_by_key(|host| i128::from(host.used_bytes) - i128::from(host.quota_bytes))?;
+    Some(StorageDocument {
+        team: fullest.team.clone(),
+        used_bytes: fullest.used_bytes,
+        quota_bytes: fullest.quota_bytes,
+    })
 }
 
 /// Adds up the calls that the hosts have measured.
@@ -227,6 +253,7 @@ mod tests {
         };
         ClassStatistics {
             methods: vec![method],
+            storage: None,
         }
     }
 

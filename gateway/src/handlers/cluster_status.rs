@@ -45,6 +45,8 @@ pub(crate) struct ClusterDocument {
     warnings: Vec<String>,
     /// Read-only classes and quarantined methods, each with the command that ends this.
     suspended: Vec<String>,
+    /// Teams that exceed their storage quota, for each host on which they do.
+    exceeded_quotas: Vec<String>,
 }
 
 /// A host.
@@ -271,7 +273,21 @@ fn cluster_document(
         spare_hosts: redundancy.spare_hosts,
         warnings: redundancy.warnings(),
         suspended: view.suspension_warnings(),
+        exceeded_quotas: exceeded_quotas(reported),
     }
+}
+
+fn exceeded_quotas(reported: &HashMap<NodeId, NodeStatus>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (node, status) in reported {
+        for team in &status.exceeded_teams {
+            warnings.push(format!(
+                "{team} on host {node}, so its writes fail: delete data, or raise --team-quota-mib"
+            ));
+        }
+    }
+    warnings.sort();
+    warnings
 }
 
 /// The logs by number. `partitions` are those of all grids.

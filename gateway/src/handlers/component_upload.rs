@@ -4,6 +4,7 @@
 
 use bytes::{Bytes, BytesMut};
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::access::ClassPatterns;
 use oprc_types::error::Code;
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
@@ -112,7 +113,7 @@ pub(crate) struct UploadedComponent {
 
 impl UploadedComponent {
     /// Sends the component to `host` and returns its digest. Stops early if the host already has the
-    /// component.
+    /// component. `deployable` are the classes that the uploader can deploy; `None` for all.
     ///
     /// # Errors
     /// The host's error for the chunk that it rejected.
@@ -120,6 +121,7 @@ impl UploadedComponent {
         &self,
         state: &GatewayState,
         host: NodeId,
+        deployable: Option<ClassPatterns>,
         deadline: Instant,
     ) -> Result<Digest, ApiError> {
         let upload = Uuid::now_v7().simple().to_string();
@@ -131,6 +133,7 @@ impl UploadedComponent {
                 offset,
                 data: chunk.data.clone(),
                 upload: upload.clone(),
+                deployable: deployable.clone(),
             };
             offset += chunk.data.len() as u64;
             let operation = |_| Op::PutChunk(put.clone());

@@ -179,7 +179,12 @@ async fn deploy_on(
         .check_settings(&request.manifest.settings)?;
     let digest = request
         .component
-        .send(context.state, host, deadline)
+        .send(
+            context.state,
+            host,
+            context.caller.deployable_classes(),
+            deadline,
+        )
         .await
         .map_err(|error| {
             match error.problem().kind() {

@@ -19,8 +19,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
-    Answer, AuditedOperation, ClassAddress, Deploy, DeployCanary, Deployed, FetchComponent, Op,
-    PreviewDeployment, RemoveClass, Revision, Rollback,
+    Answer, AuditedOperation, ChunkStored, ClassAddress, Deploy, DeployCanary, Deployed,
+    FetchComponent, Op, PreviewDeployment, PutChunk, RemoveClass, Revision, Rollback,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -43,6 +43,30 @@ pub(crate) struct DeployContext {
     pub(crate) runtime: Runtime,
     pub(crate) fetcher: ComponentFetcher,
     pub(crate) secret_keys: SecretKeys,
+}
+
+/// Stores a chunk of an uploaded component. The component counts for the storage quota of its team, even if no deployment
+/// follows.
+///
+/// # Errors
+/// `disk-full` because of the disk or the quota, and the errors of the component store.
+pub(crate) async fn upload(host: &DeployContext, chunk: PutChunk) -> Result<ChunkStored, Problem> {
+    host.odgm.check_disk_space()?;
+    let Some(team) = chunk.deployable.clone() else {
+        return host.runtime.components().put(chunk).await;
+    };
+    host.odgm.check_team_component(&team)?;
+    let digest = Digest::from_bytes(&chunk.digest)?;
+    let size = chunk.size;
+    if chunk.offset.saturating_add(chunk.data.len() as u64) == size {
+        // The store completes the component even if the client disconnects now.
+        host.odgm.add_team_component(&team, digest, size);
+    }
+    let stored = host.runtime.components().put(chunk).await?;
+    if stored.complete {
+        host.odgm.add_team_component(&team, digest, size);
+    }
+    Ok(stored)
 }
 
 /// Deploys a component as a new revision of its class.
@@ -184,13 +208,17 @@ pub(crate) async fn roll_back(
         check_reach(&class, target, scopes)?;
         version = Some(target.version); // exactly the one that was checked
     }
+    let deployable = scopes.as_ref().and_then(Scopes::deployable_classes);
+    if let Some(team) = &deployable {
+        // all hosts store the compiled code of this version again
+        host.odgm.check_team_component(team)?;
+    }
     // the catalog here may lag, so an unknown version is for the catalog's leader to decide
     if let Ok(target) = target {
         load_and_replicate(host, &class, &target, deadline)
             .await
             .map_err(|problem| problem.on("roll back", &class))?;
     }
-    let deployable = scopes.as_ref().and_then(Scopes::deployable_classes);
     catalog
         .rollback(&class, version, deployable, now_ms(), operation)
         .await

@@ -163,6 +163,7 @@ impl Shared {
                 offset,
                 data,
                 upload: "fetch".to_owned(),
+                deployable: None,
             };
             if self.components.put(chunk).await?.complete {
                 return Ok(());

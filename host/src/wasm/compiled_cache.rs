@@ -102,6 +102,11 @@ impl CompiledCache {
         self.path(digest).is_file()
     }
 
+    /// Returns the size of the file for the component; 0 if there is none.
+    pub(super) fn size(&self, digest: &Digest) -> u64 {
+        fs::metadata(self.path(digest)).map_or(0, |file| file.len())
+    }
+
     /// Finds and verifies the code of a component. Returns `None` if there is none, and deletes damaged code.
     pub(super) fn get(&self, digest: &Digest) -> Option<CompiledCode> {
         let path = self.path(digest);

@@ -44,7 +44,7 @@ const REPLICATE_COMPONENTS_MS: u64 = 60_000;
 /// recorded in the audit log, as the given operation, by the same log entry. Without an effect they are not recorded.
 pub struct Catalog {
     group: Arc<Group>,
-    shared: Arc<SharedCatalog>,
+    pub(super) shared: Arc<SharedCatalog>,
     peers: PeerClient,
     commands: CommandRouter,
 }

@@ -40,6 +40,7 @@ mod shared_catalog;
 #[cfg(test)]
 mod shared_logs_tests;
 mod state;
+pub(crate) mod teams;
 #[cfg(test)]
 pub(crate) mod test_catalog;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use oprc_types::catalog::{INDEXES_VERSION, Index};
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::wire::ObjectEntry;
 
 use super::index_rotation::{IndexRotation, IndexStep, PendingClass};
@@ -38,6 +38,7 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
     };
     let mut views = catalog.watch();
     let mut is_changed = true;
+    let mut refused_steps = 0;
     loop {
         if is_changed {
             views.mark_unchanged();
@@ -51,9 +52,17 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
             continue;
         };
         match take_step(partition, class, pending).await {
-            Ok(true) => {}
+            Ok(true) => refused_steps = 0,
             Ok(false) => rotation.finish(class),
+            // The classes of a team that exceeds its storage quota must not delay the others.
+            Err(problem)
+                if problem.kind() == Code::DiskFull
+                    && refused_steps < rotation.pending_classes() =>
+            {
+                refused_steps += 1;
+            }
             Err(problem) => {
+                refused_steps = 0;
                 tracing::debug!(group = partition.group(), class, %problem, "indexes are built later");
                 let _ = tokio::time::timeout(RETRY, views.clone().changed()).await; // Either way it continues.
             }
@@ -113,7 +122,7 @@ async fn build_next(partition: &Partition, class: u64) -> Result<bool, Problem> 
     let Some(index) = indexes.items.iter().find(|index| !index.is_built) else {
         return Ok(false);
     };
-    partition.check_space()?;
+    partition.check_class_space(class)?;
     let state = partition.state();
     let (found, more) =
         partition

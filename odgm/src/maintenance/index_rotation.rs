@@ -96,6 +96,11 @@ impl IndexRotation {
         Some((class, self.pending.get_mut(&class)?))
     }
 
+    /// The number of classes whose indexes may be incomplete.
+    pub(super) fn pending_classes(&self) -> usize {
+        self.pending.len()
+    }
+
     /// Records that the indexes of a class are complete.
     pub(super) fn finish(&mut self, class: u64) {
         if let Some(pending) = self.pending.remove(&class) {

@@ -168,7 +168,7 @@ async fn run(
         ScheduleDecision::Run(through_ms) => (through_ms, Some(message(class, schedule))),
         ScheduleDecision::Skip(through_ms) => (through_ms, None),
     };
-    partition.check_space()?;
+    partition.check_class_space(class.id)?;
     let decision = RunSchedule {
         class: class.id,
         name: schedule.name.clone(),

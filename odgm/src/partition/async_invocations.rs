@@ -28,7 +28,8 @@ impl Partition {
         calls_max: u64,
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
-        self.check_space()?;
+        let class = message.async_invocation.as_ref().map(|call| call.class);
+        self.check_class_space(class.unwrap_or_default())?;
         let call = EnqueueInvocation {
             message,
             calls_max,

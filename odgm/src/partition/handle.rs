@@ -300,6 +300,15 @@ impl Partition {
         }
     }
 
+    /// Like [`Self::check_space`], for new data of a class. Also checks the storage quota of its team.
+    ///
+    /// # Errors
+    /// `disk-full`
+    pub(crate) fn check_class_space(&self, class: u64) -> Result<(), Problem> {
+        self.check_space()?;
+        self.state.db().teams.check_class(class)
+    }
+
     async fn submit_record(&self, commit: CommitRecord) -> Result<PendingCommit, Problem> {
         self.check_replica()?;
         if self.log.group.has_lost_quorum() {
@@ -308,6 +317,7 @@ impl Partition {
         if commit.needs_space() {
             self.check_space()?;
         }
+        self.state.db().teams.check_commit(&commit)?;
         let (work_bytes, work) = self
             .work()
             .admit(&commit, || self.team_of(commit.class))

@@ -5,7 +5,9 @@
 //!   fields.
 //! - If the disk has too little space, deletions must free some. The host accepts no new data then, so `RocksDB` would merge
 //!   nothing by itself.
+//! - The same holds for a team that exceeds its storage quota.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -81,6 +83,34 @@ fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmErr
             }
             state.db.compact_range_opt(start, Some(end), &options);
             start = Some(end);
+        }
+    }
+    Ok(())
+}
+
+/// Frees the space of deleted and overwritten data in these ranges. Blocks.
+pub(crate) fn free_ranges(
+    state: &StateDb,
+    ranges: impl Iterator<Item = Range<Vec<u8>>>,
+    stop: &CancellationToken,
+) -> Result<(), OdgmError> {
+    state.flush_through(state.sequence())?;
+    let files = state
+        .db
+        .live_files()
+        .map_err(OdgmError::database("list the files of the state"))?;
+    let ends: BTreeSet<Vec<u8>> = files.into_iter().filter_map(|file| file.end_key).collect();
+    let mut options = CompactOptions::default();
+    options.set_exclusive_manual_compaction(false);
+    for range in ranges.filter(|range| state.estimate_bytes(range) > 0) {
+        let mut start = &range.start;
+        // In steps of about one file, so that a shutdown need not wait for the whole range.
+        for end in ends.range(range.clone()).chain([&range.end]) {
+            if stop.is_cancelled() {
+                return Ok(());
+            }
+            state.db.compact_range_opt(Some(start), Some(end), &options);
+            start = end;
         }
     }
     Ok(())

@@ -20,6 +20,8 @@ const LAST_RESERVE_DIVISOR: u64 = 4;
 const WARNING_FACTOR: u64 = 2;
 /// A host accepts writes again when it has this part of the limit more, so that it does not change its mind all the time.
 const MARGIN_DIVISOR: u64 = 10;
+/// By default, the storage quota of a team is this part of the disk.
+const TEAM_QUOTA_DIVISOR: u64 = 4;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the space on the disk permits.
@@ -72,6 +74,8 @@ pub(crate) struct DiskSpace {
     dir: PathBuf,
     /// `None` for a part of the disk.
     reserve_bytes: Option<u64>,
+    /// `None` for a part of the disk.
+    team_quota_bytes: Option<u64>,
     /// The last measurement.
     space: Mutex<FreeSpace>,
     level: Mutex<Level>,
@@ -86,11 +90,27 @@ impl DiskSpace {
         let space = Self {
             dir,
             reserve_bytes,
+            team_quota_bytes: None,
             space: Mutex::new(unknown),
             level: Mutex::default(),
         };
         space.measure();
         space
+    }
+
+    /// Sets the storage quota of teams; `None` for a part of the disk.
+    pub(super) fn with_team_quota(mut self, bytes: Option<u64>) -> Self {
+        self.team_quota_bytes = bytes;
+        self
+    }
+
+    /// The space that each team can use. The default follows the size of the disk, which can grow while the host runs.
+    pub(crate) fn team_quota_bytes(&self) -> u64 {
+        self.team_quota_bytes.unwrap_or_else(|| {
+            let total = statvfs(&self.dir).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+            // no limit if the file system does not tell
+            total.ok().filter(|total| *total > 0).unwrap_or(u64::MAX) / TEAM_QUOTA_DIVISOR
+        })
     }
 
     /// Measures the space until `stop` is cancelled.

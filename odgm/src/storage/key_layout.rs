@@ -227,9 +227,14 @@ impl KeySpace {
         key
     }
 
+    /// The inputs of the turns that hold objects of a class.
+    pub(crate) fn class_turn_inputs_prefix(self, class: u64) -> Vec<u8> {
+        self.group_record_of_class(TURN_INPUTS, class)
+    }
+
     /// All inputs of the turn that holds an object.
     pub(crate) fn turn_inputs_prefix(self, class: u64, object: &str) -> Vec<u8> {
-        let mut key = self.group_record_of_class(TURN_INPUTS, class);
+        let mut key = self.class_turn_inputs_prefix(class);
         push_text(&mut key, object);
         key
     }

@@ -54,6 +54,8 @@ pub(crate) mod state_key;
 mod state_machine_io;
 mod store;
 mod stored_outcomes;
+pub(crate) mod team_quota;
+pub(crate) mod team_usage;
 mod timers;
 mod verification_state;
 

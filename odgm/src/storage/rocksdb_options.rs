@@ -106,7 +106,11 @@ impl SharedOptions {
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_pin_top_level_index_and_filter(true);
         options.set_block_based_table_factory(&table);
+        // A shortened key in the index can lie behind the class of its block. Estimates for storage quotas would then miss
+        // the last value of each class. The binding has no method for this option; a test in `team_usage.rs` checks it.
         options
+            .get_options_from_string("block_based_table_factory={index_shortening=kNoShortening}")
+            .unwrap_or(options)
     }
 }
 

@@ -22,6 +22,7 @@ use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
 use super::object_cache::ObjectCache;
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
+use super::team_quota::TeamQuotas;
 use crate::error::OdgmError;
 
 /// The open state database.
@@ -43,6 +44,8 @@ pub(crate) struct StateDb {
     pub(super) objects: Arc<ObjectCache>,
     /// The disk that also has the log.
     pub(crate) disk: DiskSpace,
+    /// What teams use of this disk.
+    pub(crate) teams: TeamQuotas,
 }
 
 impl StateDb {
@@ -72,6 +75,7 @@ impl StateDb {
             dense_deletions: DenseDeletions::default(),
             objects: Arc::new(ObjectCache::new()),
             disk,
+            teams: TeamQuotas::default(),
         })
     }
 
@@ -128,7 +132,7 @@ impl StateDb {
     }
 
     /// Bytes that are not in table files yet.
-    pub(super) fn buffered_bytes(&self) -> u64 {
+    pub(crate) fn buffered_bytes(&self) -> u64 {
         rocksdb_options::buffered_bytes(&self.db)
     }
 

@@ -95,7 +95,10 @@ impl CallMetrics {
             .filter(|method| !method.intervals.is_empty())
             .collect();
         methods.sort_unstable_by(|one, other| one.method.cmp(&other.method));
-        ClassStatistics { methods }
+        ClassStatistics {
+            methods,
+            storage: None,
+        }
     }
 
     /// Records a size in bytes for a class.

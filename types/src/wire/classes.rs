@@ -32,6 +32,9 @@ pub struct PutChunk {
     /// Distinguishes concurrent uploads of the same component.
     #[prost(string, tag = "5")]
     pub upload: String,
+    /// The classes that the uploader can deploy; absent for all. The component counts for the storage quota of this team.
+    #[prost(message, optional, tag = "6")]
+    pub deployable: Option<ClassPatterns>,
 }
 
 /// A chunk was stored.

@@ -24,6 +24,7 @@ mod objects;
 mod operations;
 mod queries;
 mod statistics;
+mod team_storage;
 mod timers;
 mod trace;
 mod transactions;
@@ -77,6 +78,7 @@ pub use objects::{
 pub use operations::{Answer, AuditedRequest, Op};
 pub use queries::{Condition, ConditionOperator, QueryCount, QueryMatch, QueryObjects, QueryPage};
 pub use statistics::{CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics};
+pub use team_storage::TeamStorage;
 pub use timers::{CancelTimer, ListTimers, Timer, TimerPage};
 pub use trace::Trace;
 pub use transactions::{

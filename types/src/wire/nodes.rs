@@ -1,6 +1,6 @@
 //! State of hosts, leaders and the catalog.
 
-use super::{QuarantinedReplica, Verification};
+use super::{QuarantinedReplica, TeamStorage, Verification};
 use crate::catalog::{CatalogView, NodeState};
 
 /// Reads the catalog and the leaders.
@@ -136,6 +136,9 @@ pub struct NodeStatus {
     /// Why it accepts only deletions; empty if its disk has enough space.
     #[prost(string, tag = "27")]
     pub disk_shortage: String,
+    /// The teams that exceed their storage quota on it.
+    #[prost(message, repeated, tag = "28")]
+    pub exceeded_teams: Vec<TeamStorage>,
     /// Its release of oprc, such as `0.1.0`; empty for a build from before this field.
     #[prost(string, tag = "40")]
     pub version: String,

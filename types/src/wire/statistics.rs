@@ -1,11 +1,16 @@
 //! The calls of a class in the last hour, as one host has measured them.
 
+use super::team_storage::TeamStorage;
+
 /// The calls of a class's methods on one host.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ClassStatistics {
     /// One for each method that was called, ordered by name.
     #[prost(message, repeated, tag = "1")]
     pub methods: Vec<MethodStatistics>,
+    /// The disk space that the team of the class uses on this host; absent if the class has no team.
+    #[prost(message, optional, tag = "2")]
+    pub storage: Option<TeamStorage>,
 }
 
 /// The calls of one method.

@@ -210,6 +210,7 @@ pub(super) fn statistics() -> ClassStatistics {
     };
     ClassStatistics {
         methods: vec![method],
+        storage: None,
     }
 }
 

@@ -23,6 +23,7 @@ fn chunk(whole: &[u8], offset: usize, length: usize) -> PutChunk {
         offset: offset as u64,
         data: Bytes::copy_from_slice(&whole[offset..offset + length]),
         upload: "u".into(),
+        deployable: None,
     }
 }
 

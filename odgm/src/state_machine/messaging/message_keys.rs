@@ -143,6 +143,11 @@ pub(crate) fn timer_totals(class: u64, object: &str) -> Vec<u8> {
     key
 }
 
+/// The beginning of the keys of the totals of all objects. The number of the class follows.
+pub(crate) fn timer_totals_prefix() -> Vec<u8> {
+    TIMER_TOTALS.to_vec()
+}
+
 /// The last time of a schedule that was decided.
 pub(crate) fn schedule(class: u64, name: &str) -> Vec<u8> {
     let mut key = class_schedules_prefix(class);

@@ -1,0 +1,256 @@
+//! Refuses new data of teams that use more than their quota of this host's disk.
+//!
+//! The classes that keys with the same `deploy` scopes have deployed are a team. `team_storage.rs` measures teams in the
+//! background, so `apply` counts nothing, and hosts need not agree. While no team exceeds its quota, a check reads one flag.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use oprc_types::access::ClassPatterns;
+use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::Digest;
+use oprc_types::wire::TeamStorage;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::records::CommitRecord;
+use crate::commit::Change;
+use crate::state_machine::holds::HoldChange;
+
+/// Beyond this multiple of the quota, a host also refuses [`Growth::Cleanup`].
+const CLEANUP_FACTOR: u64 = 2;
+/// Separates the patterns in the name of a team.
+pub(crate) const PATTERN_SEPARATOR: &str = ",";
+
+/// The name of the team whose key can deploy these classes.
+pub(crate) fn team_name(deployable: &ClassPatterns) -> String {
+    deployable.patterns.join(PATTERN_SEPARATOR)
+}
+
+/// The name of the team that has deployed a class; `None` if its deployer can deploy all classes.
+pub(crate) fn team_of(class: &Class) -> Option<String> {
+    class.settings.team_classes().map(team_name)
+}
+
+/// Why an operation needs space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Growth {
+    /// It stores new data.
+    Data,
+    /// A team may need it to delete data: the stored outcome of a deletion, the message of its trigger, or a new component.
+    Cleanup,
+}
+
+/// The usage of all teams on this host.
+#[derive(Default)]
+pub(crate) struct TeamQuotas {
+    is_any_exceeded: AtomicBool,
+    usage: Mutex<Usage>,
+    /// A check reads the teams of classes from the catalog. Otherwise a new class would be free until the next measurement.
+    catalog: OnceLock<watch::Receiver<Arc<CatalogView>>>,
+    /// The stored components that each team has uploaded since the start, whether or not a class uses them.
+    uploads: Mutex<BTreeMap<String, BTreeSet<Digest>>>,
+}
+
+#[derive(Default)]
+struct Usage {
+    /// `None` before the first measurement.
+    quota_bytes: Option<u64>,
+    bytes_by_team: BTreeMap<String, u64>,
+    /// The revision of the catalog that the next two fields are from.
+    revision: u64,
+    team_by_class: HashMap<u64, String>,
+    class_by_name: HashMap<String, u64>,
+}
+
+impl TeamQuotas {
+    /// Sets the source of the classes. Until then, no class has a team.
+    pub(crate) fn follow(&self, catalog: watch::Receiver<Arc<CatalogView>>) {
+        self.catalog.get_or_init(|| catalog);
+    }
+
+    /// Replaces the last measurement.
+    pub(crate) fn set_usage(&self, quota_bytes: u64, bytes_by_team: BTreeMap<String, u64>) {
+        let mut usage = self.usage.lock();
+        let is_exceeded = |bytes: Option<&u64>| bytes.is_some_and(|bytes| *bytes > quota_bytes);
+        for (team, bytes) in &bytes_by_team {
+            let before = usage.bytes_by_team.get(team);
+            match (is_exceeded(before), is_exceeded(Some(bytes))) {
+                (false, true) => tracing::warn!(
+                    team,
+                    bytes,
+                    quota_bytes,
+                    "a team exceeds its storage quota: its classes accept only reads and deletions"
+                ),
+                (true, false) => tracing::info!(team, "a team is within its storage quota again"),
+                _ => {}
+            }
+        }
+        let is_any_exceeded = is_exceeded(bytes_by_team.values().max());
+        usage.quota_bytes = Some(quota_bytes);
+        usage.bytes_by_team = bytes_by_team;
+        self.is_any_exceeded
+            .store(is_any_exceeded, Ordering::Relaxed);
+    }
+
+    /// The usage of a team; `None` if it was not measured yet.
+    pub(crate) fn get(&self, team: &str) -> Option<TeamStorage> {
+        self.usage.lock().get(team)
+    }
+
+    /// The usage of all teams, ordered by name.
+    pub(crate) fn all(&self) -> Vec<TeamStorage> {
+        let usage = self.usage.lock();
+        let teams = usage.bytes_by_team.keys();
+        teams.filter_map(|team| usage.get(team)).collect()
+    }
+
+    /// Counts a component for the team that has uploaded it, until the host deletes it.
+    pub(crate) fn add_upload(&self, team: String, digest: Digest, bytes: u64) {
+        let mut uploads = self.uploads.lock();
+        if uploads.entry(team.clone()).or_default().insert(digest) {
+            // Uploads can be faster than measurements.
+            *self.usage.lock().bytes_by_team.entry(team).or_default() += bytes;
+        }
+    }
+
+    /// Forgets the uploaded components that are no longer stored, and returns the others by team.
+    pub(crate) fn stored_uploads(
+        &self,
+        is_stored: impl Fn(&Digest) -> bool,
+    ) -> BTreeMap<String, BTreeSet<Digest>> {
+        // Uploads must not wait while all files are checked.
+        let known = self.uploads.lock().clone();
+        let digests = known.into_values().flatten();
+        let deleted: BTreeSet<Digest> = digests.filter(|digest| !is_stored(digest)).collect();
+        let mut uploads = self.uploads.lock();
+        uploads.retain(|_, digests| {
+            digests.retain(|digest| !deleted.contains(digest) || is_stored(digest));
+            !digests.is_empty()
+        });
+        uploads.clone()
+    }
+
+    /// Checks that a team may use more space.
+    ///
+    /// # Errors
+    /// `disk-full`, with usage and quota.
+    pub(crate) fn check_team(&self, team: &str, growth: Growth) -> Result<(), Problem> {
+        self.usage.lock().check_team(team, growth)
+    }
+
+    /// Checks that a class may store new data.
+    ///
+    /// # Errors
+    /// `disk-full`, with usage and quota.
+    pub(crate) fn check_class(&self, class: u64) -> Result<(), Problem> {
+        self.check(|usage| usage.check_class(class, Growth::Data))
+    }
+
+    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds. The end of a turn that
+    /// called others always may, because that turn must be finished.
+    ///
+    /// # Errors
+    /// `disk-full`, with usage and quota.
+    pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        if matches!(commit.hold, Some(HoldChange::End(_))) {
+            return Ok(());
+        }
+        self.check(|usage| {
+            let mut commits = commit.linked.iter().chain([commit]);
+            commits.try_for_each(|commit| usage.check_commit(commit))
+        })
+    }
+
+    fn check(&self, check: impl FnOnce(&Usage) -> Result<(), Problem>) -> Result<(), Problem> {
+        if !self.is_any_exceeded.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let mut usage = self.usage.lock();
+        if let Some(catalog) = self.catalog.get() {
+            let view = catalog.borrow().clone();
+            usage.read_classes(&view);
+        }
+        check(&usage)
+    }
+}
+
+impl Usage {
+    fn get(&self, team: &str) -> Option<TeamStorage> {
+        Some(TeamStorage {
+            used_bytes: *self.bytes_by_team.get(team)?,
+            quota_bytes: self.quota_bytes?,
+            team: team.to_owned(),
+        })
+    }
+
+    fn read_classes(&mut self, view: &CatalogView) {
+        if self.revision == view.revision {
+            return;
+        }
+        self.revision = view.revision;
+        self.team_by_class.clear();
+        self.class_by_name.clear();
+        for class in &view.classes {
+            if let Some(team) = team_of(class) {
+                self.team_by_class.insert(class.id, team);
+                self.class_by_name.insert(class.name.clone(), class.id);
+            }
+        }
+    }
+
+    fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        let Some(growth) = growth(commit) else {
+            return Ok(());
+        };
+        let receivers = commit
+            .sends
+            .iter()
+            .filter_map(|outgoing| self.class_by_name.get(&outgoing.message.class));
+        let mut classes = [&commit.class].into_iter().chain(receivers);
+        classes.try_for_each(|class| self.check_class(*class, growth))
+    }
+
+    fn check_class(&self, class: u64, growth: Growth) -> Result<(), Problem> {
+        let team = self.team_by_class.get(&class);
+        team.map_or(Ok(()), |team| self.check_team(team, growth))
+    }
+
+    fn check_team(&self, team: &str, growth: Growth) -> Result<(), Problem> {
+        let Some(storage) = self.get(team).filter(TeamStorage::is_exceeded) else {
+            return Ok(());
+        };
+        let accepted = if storage.used_bytes > storage.quota_bytes.saturating_mul(CLEANUP_FACTOR) {
+            "reads, and deletions of whole objects and classes"
+        } else if growth == Growth::Data {
+            "reads and deletions"
+        } else {
+            return Ok(());
+        };
+        let detail = format!("{storage} on this host, which accepts only {accepted} from it");
+        Err(Problem::new(Code::DiskFull, detail)
+            .with_execution(Execution::NotRun)
+            .hint(
+                "delete objects, dead letters or classes of the team (oprc rm CLASS --purge); unused components count for \
+                 about an hour; an operator can raise --team-quota-mib on the hosts",
+            ))
+    }
+}
+
+/// Why a commit needs space; `None` if it stores nothing, or no more than it deletes.
+fn growth(commit: &CommitRecord) -> Option<Growth> {
+    let existed = commit.base.version > 0;
+    let creates_object = !existed && !matches!(commit.change(), Change::Keep | Change::Delete);
+    if commit.needs_space() || creates_object {
+        return Some(Growth::Data);
+    }
+    let deletes_record = commit.settle.is_some() || (existed && commit.change() == Change::Delete);
+    let adds_records = !commit.sends.is_empty() || (commit.outcome.is_some() && !deletes_record);
+    adds_records.then_some(Growth::Cleanup)
+}
+
+#[cfg(test)]
+#[path = "team_quota_tests.rs"]
+mod tests;

@@ -1,0 +1,156 @@
+//! What a host accepts from a team at its quota and past it.
+
+#![allow(clippy::unwrap_used)]
+
+use oprc_types::access::Scopes;
+use oprc_types::id::ClassName;
+use oprc_types::limits::MIB_U64;
+use oprc_types::wire::Tag;
+
+use super::*;
+use crate::commit::CommitOutcome;
+use crate::state_machine::messaging::{OutgoingMessage, SettleMessage};
+use crate::testing::commit;
+
+const QUOTA: u64 = 10 * MIB_U64;
+const EXISTING: Tag = Tag {
+    incarnation: 1,
+    version: 1,
+};
+
+fn class(id: u64, name: &str, scope: &str) -> Class {
+    let mut class = Class {
+        id,
+        name: name.to_owned(),
+        ..Class::default()
+    };
+    let name = ClassName::parse(name).unwrap();
+    let scopes = Scopes::from_words([scope]);
+    class.settings.limit_to(&scopes, &name).unwrap();
+    class
+}
+
+/// Class 1 is of the team `Shop*`, which uses `bytes`. Class 2 is of another team, and class 3 of none.
+fn quotas(bytes: u64) -> (TeamQuotas, watch::Sender<Arc<CatalogView>>) {
+    let catalog = watch::Sender::new(Arc::new(CatalogView {
+        revision: 1,
+        classes: vec![
+            class(1, "ShopOrder", "deploy:Shop*"),
+            class(2, "PayAccount", "deploy:Pay*"),
+            class(3, "ShopAudit", "deploy"),
+        ],
+        ..CatalogView::default()
+    }));
+    let quotas = TeamQuotas::default();
+    quotas.follow(catalog.subscribe());
+    quotas.set_usage(QUOTA, [("Shop*".into(), bytes), ("Pay*".into(), 0)].into());
+    (quotas, catalog)
+}
+
+/// Whether the commit is accepted at the quota, one byte past it, at twice the quota, and one byte past that.
+fn accepted(commit: &CommitRecord) -> [bool; 4] {
+    [QUOTA, QUOTA + 1, 2 * QUOTA, 2 * QUOTA + 1]
+        .map(|bytes| quotas(bytes).0.check_commit(commit).is_ok())
+}
+
+const DATA: [bool; 4] = [true, false, false, false];
+const CLEANUP: [bool; 4] = [true, true, true, false];
+const ALWAYS: [bool; 4] = [true; 4];
+
+fn call(base: Tag, change: Change, writes: &[(&str, Option<&str>)]) -> CommitRecord {
+    CommitRecord {
+        outcome: Some(CommitOutcome::default()),
+        ..commit("o", base, change, writes)
+    }
+}
+
+fn write(class: u64) -> CommitRecord {
+    CommitRecord {
+        class,
+        ..call(EXISTING, Change::Merge, &[("k", Some("v"))])
+    }
+}
+
+fn sending(mut commit: CommitRecord, receiver: &str) -> CommitRecord {
+    let mut outgoing = OutgoingMessage::default();
+    outgoing.message.class = receiver.to_owned();
+    commit.sends.push(outgoing);
+    commit
+}
+
+#[test]
+fn new_data_is_refused_past_the_quota() {
+    assert_eq!(accepted(&write(1)), DATA);
+    assert_eq!(accepted(&call(Tag::default(), Change::Merge, &[])), DATA);
+    let problem = quotas(QUOTA + 1).0.check_class(1).unwrap_err();
+    assert_eq!(problem.kind(), Code::DiskFull);
+    let expected = "team Shop* uses 11 MiB of its storage quota of 10 MiB";
+    assert!(problem.detail.starts_with(expected), "{problem}");
+    assert!(problem.hint.contains("--team-quota-mib"));
+}
+
+#[test]
+fn deletions_that_store_something_are_refused_past_twice_the_quota() {
+    let deletion = call(EXISTING, Change::Delete, &[]);
+    assert_eq!(accepted(&deletion), ALWAYS);
+    assert_eq!(accepted(&sending(deletion, "ShopOrder")), CLEANUP);
+    let field = call(EXISTING, Change::Merge, &[("k", None)]);
+    assert_eq!(accepted(&field), CLEANUP);
+    let absent = call(Tag::default(), Change::Delete, &[]);
+    assert_eq!(accepted(&absent), CLEANUP);
+}
+
+#[test]
+fn messages_are_settled_and_held_turns_finished_past_the_quota() {
+    let settlement = CommitRecord {
+        settle: Some(SettleMessage::default()),
+        ..call(Tag::default(), Change::Keep, &[])
+    };
+    assert_eq!(accepted(&settlement), ALWAYS);
+    let end = CommitRecord {
+        hold: Some(HoldChange::End(1)),
+        ..write(1)
+    };
+    assert_eq!(accepted(&end), ALWAYS);
+}
+
+#[test]
+fn other_classes_are_refused_only_if_they_add_to_the_team() {
+    for class in [2, 3] {
+        assert_eq!(accepted(&sending(write(class), "PayAccount")), ALWAYS);
+        assert_eq!(accepted(&sending(write(class), "ShopOrder")), DATA);
+        let atomic = CommitRecord {
+            linked: vec![write(1)],
+            ..write(class)
+        };
+        assert_eq!(accepted(&atomic), DATA);
+    }
+}
+
+#[test]
+fn new_class_is_refused_before_the_next_measurement() {
+    let (quotas, catalog) = quotas(QUOTA + 1);
+    assert!(quotas.check_class(4).is_ok());
+    catalog.send_replace(Arc::new(CatalogView {
+        revision: 2,
+        classes: vec![class(4, "ShopNew", "deploy:Shop*")],
+        ..CatalogView::default()
+    }));
+    assert!(quotas.check_class(4).is_err());
+}
+
+#[test]
+fn upload_counts_at_once_and_until_it_is_deleted() {
+    let (quotas, _catalog) = quotas(0);
+    let check = || quotas.check_team("Shop*", Growth::Cleanup);
+    let first = Digest::of(b"first");
+    let second = Digest::of(b"second");
+    quotas.add_upload("Shop*".into(), first, 2 * QUOTA);
+    quotas.add_upload("Shop*".into(), first, 2 * QUOTA);
+    assert!(check().is_ok());
+    quotas.add_upload("Shop*".into(), second, 1);
+    assert!(check().is_err());
+    let stored = quotas.stored_uploads(|digest| *digest == second);
+    assert_eq!(stored, [("Shop*".to_owned(), [second].into())].into());
+    assert!(quotas.stored_uploads(|_| false).is_empty());
+}

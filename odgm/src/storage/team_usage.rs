@@ -1,0 +1,255 @@
+//! Estimates the disk space that classes use in one partition. All functions block.
+//!
+//! Most records have their class in the key, so `RocksDB` estimates their size from the indexes of its files. The estimate
+//! is after compression. It includes deleted data until a compaction, and nothing that is only in memory. Timers and
+//! outboxes are not ordered by class. Events are left out, because the event log has a fixed limit.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use oprc_types::access::ClassPattern;
+use prost::Message as _;
+
+use super::group_state::{GroupState, decode};
+use super::key_encoding::{prefix_end, take_number};
+use super::state_db::{StateDb, scan_through};
+use crate::error::OdgmError;
+use crate::state_machine::messaging::{Message, MessageStore as _, TimerTotals, message_keys};
+
+/// The keys from `start` up to `end`.
+pub(crate) type KeyRange = Range<Vec<u8>>;
+
+/// The end of a text in a key.
+const TEXT_END_BYTES: usize = 2;
+
+impl StateDb {
+    /// Estimates the size of a range in the table files.
+    pub(crate) fn estimate_bytes(&self, range: &KeyRange) -> u64 {
+        let range = rocksdb::Range::new(&range.start, &range.end);
+        self.db.get_approximate_sizes(&[range]).iter().sum()
+    }
+}
+
+impl GroupState {
+    /// The objects, indexes, stored outcomes and held turns of a class.
+    pub(crate) fn class_ranges(&self, class: u64) -> impl Iterator<Item = KeyRange> + use<> {
+        let space = self.space();
+        let prefixes = [
+            space.class_prefix(class),
+            space.class_index_rows_prefix(class),
+            space.class_outcomes_prefix(class),
+            space.class_results_prefix(class),
+            space.class_held_turns_prefix(class),
+            space.class_turn_inputs_prefix(class),
+        ];
+        prefixes.into_iter().filter_map(prefix_range)
+    }
+
+    /// The waiting messages and the dead letters for all names that a pattern matches. They exist without a class too, and
+    /// outlast its purge.
+    pub(crate) fn message_ranges(
+        &self,
+        receivers: &ClassPattern,
+    ) -> impl Iterator<Item = KeyRange> + use<> {
+        let space = self.space();
+        let (name, open_bytes) = match receivers.as_str().strip_suffix('*') {
+            Some(beginning) => (beginning, TEXT_END_BYTES),
+            None => (receivers.as_str(), 0),
+        };
+        let prefixes = [
+            message_keys::receiver_messages_prefix(name, None),
+            message_keys::class_dead_letters_prefix(name),
+        ];
+        prefixes.into_iter().filter_map(move |prefix| {
+            prefix_range(space.message_record(&prefix[..prefix.len() - open_bytes]))
+        })
+    }
+
+    /// Returns the size of the timers of each class, before compression. Reads one record for each object with timers.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn timer_bytes(&self) -> Result<HashMap<u64, u64>, OdgmError> {
+        const TOTALS: &str = "the totals of timers";
+        let space = self.space();
+        let prefix = space.message_record(&message_keys::timer_totals_prefix());
+        let mut options = scan_through(prefix.clone());
+        options.fill_cache(false);
+        let mut stored = self.db.db.raw_iterator_opt(options);
+        stored.seek(&prefix);
+        let mut bytes_by_class = HashMap::new();
+        while let Some((key, value)) = stored.item() {
+            let class = take_number(&mut &key[prefix.len()..])
+                .ok_or_else(|| OdgmError::corrupt(TOTALS, "its key"))?;
+            *bytes_by_class.entry(class).or_default() +=
+                decode::<TimerTotals>(value, TOTALS)?.bytes;
+            stored.next();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok(bytes_by_class)
+    }
+
+    /// Estimates the size of the messages in the outboxes, by the name of the sending class. Reads one message for every
+    /// `sample_bytes` of an outbox, and counts these bytes for its sender.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn outbox_bytes(
+        &self,
+        sample_bytes: u64,
+    ) -> Result<HashMap<String, u64>, OdgmError> {
+        let mut bytes_by_sender = HashMap::new();
+        for to in self.outbox_receivers()? {
+            let outbox = self.outbox(to)?;
+            let numbers = outbox.trimmed + 1..outbox.last + 1;
+            let bytes = self.estimate_outbox(to, &numbers);
+            let samples = bytes.div_ceil(sample_bytes);
+            for sample in 0..samples {
+                let step = bytes / samples;
+                let number = self.message_at(to, &numbers, sample * step + step / 2);
+                let key = message_keys::outbox_message(to, number);
+                // The relay may have deleted it meanwhile.
+                let Some(stored) = self.get(&key)? else {
+                    continue;
+                };
+                let message = Message::decode(stored.as_slice())
+                    .map_err(|error| OdgmError::corrupt("a message", error.to_string()))?;
+                *bytes_by_sender.entry(message.from_class).or_default() += step;
+            }
+        }
+        Ok(bytes_by_sender)
+    }
+
+    fn estimate_outbox(&self, to: u64, numbers: &Range<u64>) -> u64 {
+        let space = self.space();
+        let key = |number| space.message_record(&message_keys::outbox_message(to, number));
+        self.db
+            .estimate_bytes(&(key(numbers.start)..key(numbers.end)))
+    }
+
+    /// Returns the number of the message at an offset in an outbox. A sample by number would miss a few large messages
+    /// among many small ones.
+    fn message_at(&self, to: u64, numbers: &Range<u64>, offset_bytes: u64) -> u64 {
+        let mut candidates = numbers.clone();
+        while candidates.end - candidates.start > 1 {
+            let middle = candidates.start.midpoint(candidates.end);
+            if self.estimate_outbox(to, &(numbers.start..middle)) > offset_bytes {
+                candidates.end = middle;
+            } else {
+                candidates.start = middle;
+            }
+        }
+        candidates.start
+    }
+}
+
+fn prefix_range(prefix: Vec<u8>) -> Option<KeyRange> {
+    let end = prefix_end(prefix.clone())?;
+    Some(prefix..end)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use oprc_types::id::Digest;
+    use oprc_types::limits::MIB_U64;
+
+    use super::*;
+    use crate::raft::LOG_VERSION;
+    use crate::state_machine::messaging::{OutgoingMessage, send};
+    use crate::testing::{TestDataDir, message_entry};
+
+    const GROUP: u64 = 5;
+    const LARGE_BYTES: u64 = MIB_U64 / 4;
+
+    /// A message whose payload cannot be compressed.
+    fn outgoing(from: &str, to: &str, payload_bytes: u64) -> OutgoingMessage {
+        let random = |number: u64| Digest::of(&number.to_be_bytes()).as_bytes().to_vec();
+        let payload: Vec<u8> = (0..payload_bytes / 32).flat_map(random).collect();
+        let message = Message {
+            from_class: from.into(),
+            from_object: "s".into(),
+            class: to.into(),
+            object: "r".into(),
+            payload: payload.into(),
+            ..Message::default()
+        };
+        OutgoingMessage {
+            message,
+            to_group: GROUP,
+            ..OutgoingMessage::default()
+        }
+    }
+
+    /// Stores the messages in a table file, each as one of the class with its number.
+    fn store(group: &GroupState, sent: &[(u64, OutgoingMessage)]) {
+        message_entry(group, 1, 1_000, |messages| {
+            messages.log_version = LOG_VERSION;
+            for (class, outgoing) in sent {
+                send(messages, *class, outgoing).unwrap();
+            }
+        });
+        group.db.flush_through(group.db.sequence()).unwrap();
+    }
+
+    /// The number of large messages that is nearest to a size.
+    fn large_messages(bytes: u64) -> u64 {
+        (bytes + LARGE_BYTES / 2) / LARGE_BYTES
+    }
+
+    #[test]
+    fn waiting_messages_count_for_the_patterns_of_their_receivers() {
+        let dir = TestDataDir::new();
+        let group = dir.group(GROUP);
+        let receivers = ["Pay", "Shop", "Shop", "ShopOrder"];
+        store(
+            &group,
+            &receivers.map(|to| (1, outgoing("S", to, LARGE_BYTES))),
+        );
+        let counted = ["Shop*", "Shop", "Pay*"].map(|pattern| {
+            let ranges = group.message_ranges(&ClassPattern::parse(pattern).unwrap());
+            large_messages(ranges.map(|range| group.db.estimate_bytes(&range)).sum())
+        });
+        assert_eq!(counted, [3, 2, 1]);
+    }
+
+    #[test]
+    fn timers_count_for_their_senders() {
+        let dir = TestDataDir::new();
+        let group = dir.group(GROUP);
+        let timer = OutgoingMessage {
+            due_ms: 9_000,
+            ..outgoing("S", "R", LARGE_BYTES)
+        };
+        store(&group, &[1, 2, 2].map(|class| (class, timer.clone())));
+        let bytes = group.timer_bytes().unwrap();
+        assert_eq!([1, 2].map(|class| large_messages(bytes[&class])), [1, 2]);
+    }
+
+    #[test]
+    fn few_large_messages_in_an_outbox_count_for_their_sender() {
+        let dir = TestDataDir::new();
+        let group = dir.group(GROUP);
+        let message = |number: u64| {
+            let message = match number % 100 {
+                37 => outgoing("Large", "R", LARGE_BYTES),
+                _ => outgoing("Small", "R", 0),
+            };
+            let to_group = GROUP + 1;
+            (
+                1,
+                OutgoingMessage {
+                    to_group,
+                    ..message
+                },
+            )
+        };
+        store(&group, &(0..400).map(message).collect::<Vec<_>>());
+        let bytes = group.outbox_bytes(LARGE_BYTES / 4).unwrap();
+        let counted =
+            ["Large", "Small"].map(|class| large_messages(bytes.get(class).copied().unwrap_or(0)));
+        assert_eq!(counted, [4, 0]);
+    }
+}

@@ -1,0 +1,284 @@
+//! Measures the disk space that each team uses on this host, for `storage/team_quota.rs`. Also frees the space of deleted
+//! data while a team exceeds its quota, so that the refusal of its writes ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use oprc_types::access::{ClassPattern, ClassPatterns};
+use oprc_types::error::Problem;
+use oprc_types::id::Digest;
+use oprc_types::limits::MIB_U64;
+use oprc_types::wire::TeamStorage;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::catalog::teams::TeamClasses;
+use crate::error::OdgmError;
+use crate::node::Odgm;
+use crate::storage::team_quota::{Growth, PATTERN_SEPARATOR, team_name, team_of};
+use crate::storage::team_usage::KeyRange;
+use crate::storage::{GroupState, StateDb, compaction};
+
+/// The shortest pause between two measurements.
+const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The shortest pause between two compactions for teams that exceed their quota.
+const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// The pause after a measurement or compaction is this much longer than it took.
+const PAUSE_FACTOR: u32 = 20;
+/// The longest pause, unless the work itself took longer.
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// A measurement does not wait for the end of its pause if the disk has lost this part of the quota. It also begins with a
+/// flush if more than this is only in memory.
+const UNMEASURED_DIVISOR: u64 = 16;
+/// One message of an outbox stands for this part of the quota, and for at least 1 MiB.
+const OUTBOX_SAMPLE_DIVISOR: u64 = 256;
+/// A smaller component counts as this large, so that the quota also limits the number of files.
+const COMPONENT_BYTES_MIN: u64 = 64 * 1024;
+
+/// A team, with everything that counts for it.
+struct Team {
+    name: String,
+    /// The classes that its key can deploy. No pattern covers another one.
+    patterns: Vec<ClassPattern>,
+    classes: TeamClasses,
+}
+
+/// A partition on this host.
+struct StoredPartition {
+    state: Arc<GroupState>,
+    grid: String,
+}
+
+impl Odgm {
+    /// Enforces the storage quota of teams until `stop` is cancelled. `component_bytes` returns the size of the files of a
+    /// component, or 0 if this host has none. It may block.
+    pub async fn watch_team_storage(
+        self: Arc<Self>,
+        component_bytes: impl Fn(&Digest) -> u64 + Clone + Send + 'static,
+        stop: CancellationToken,
+    ) {
+        self.state_db().teams.follow(self.catalog.watch());
+        // Two loops, because a compaction can take minutes.
+        let measurements = async {
+            while !stop.is_cancelled() {
+                let free_bytes = self.state_db().disk.free_bytes();
+                let component_bytes = component_bytes.clone();
+                let measure = move |odgm: &Self| odgm.measure_teams(&component_bytes);
+                let pause = run_blocking(&self, measure).await;
+                stop.run_until_cancelled(self.pause_measurements(pause, free_bytes))
+                    .await;
+            }
+        };
+        let compactions = async {
+            while !stop.is_cancelled() {
+                let stopped = stop.clone();
+                let compact = move |odgm: &Self| odgm.compact_exceeded_teams(&stopped);
+                let pause = run_blocking(&self, compact).await;
+                stop.run_until_cancelled(sleep(pause.max(COMPACTION_PAUSE_MIN)))
+                    .await;
+            }
+        };
+        tokio::join!(measurements, compactions);
+    }
+
+    /// The usage of the team of a class; `None` if the class has no team, or the team was not measured yet.
+    pub fn team_storage(&self, class: &str) -> Option<TeamStorage> {
+        let team = team_of(self.catalog.view().class(class)?)?;
+        self.state_db().teams.get(&team)
+    }
+
+    /// The teams that exceed their quota on this host, ordered by name.
+    pub fn exceeded_teams(&self) -> Vec<TeamStorage> {
+        let mut teams = self.state_db().teams.all();
+        teams.retain(TeamStorage::is_exceeded);
+        teams
+    }
+
+    /// Checks that the team that can deploy these classes may store another component.
+    ///
+    /// # Errors
+    /// `disk-full` beyond twice the quota. Up to there, the team can deploy code that deletes data.
+    pub fn check_team_component(&self, deployable: &ClassPatterns) -> Result<(), Problem> {
+        let teams = &self.state_db().teams;
+        teams.check_team(&team_name(deployable), Growth::Cleanup)
+    }
+
+    /// Counts an uploaded component for the team that can deploy these classes, until this host deletes it.
+    pub fn add_team_component(&self, deployable: &ClassPatterns, digest: Digest, bytes: u64) {
+        let teams = &self.state_db().teams;
+        let bytes = bytes.max(COMPONENT_BYTES_MIN);
+        teams.add_upload(team_name(deployable), digest, bytes);
+    }
+
+    fn state_db(&self) -> &StateDb {
+        &self.context.store.state
+    }
+
+    /// Waits for `pause`, or until the disk has much less than `free_bytes`. A team with many classes makes measurements
+    /// slow, and must not gain much by that.
+    async fn pause_measurements(&self, pause: Duration, free_bytes: u64) {
+        let disk = &self.state_db().disk;
+        let free_bytes_min =
+            free_bytes.saturating_sub(disk.team_quota_bytes() / UNMEASURED_DIVISOR);
+        let begun = Instant::now();
+        loop {
+            sleep(MEASUREMENT_PAUSE_MIN).await;
+            if begun.elapsed() >= pause || disk.free_bytes() < free_bytes_min {
+                return;
+            }
+        }
+    }
+
+    fn measure_teams(&self, component_bytes: &impl Fn(&Digest) -> u64) -> Result<(), OdgmError> {
+        let db = self.state_db();
+        let quota_bytes = db.disk.team_quota_bytes();
+        let uploads = db
+            .teams
+            .stored_uploads(|digest| component_bytes(digest) > 0);
+        let teams = self.teams(uploads);
+        let stored_bytes = |digest: &Digest| match component_bytes(digest) {
+            0 => 0,
+            bytes => bytes.max(COMPONENT_BYTES_MIN),
+        };
+        let mut bytes: Vec<u64> = teams
+            .iter()
+            .map(|team| team.classes.components.iter().map(stored_bytes).sum())
+            .collect();
+        if !teams.is_empty() {
+            if db.buffered_bytes() > quota_bytes / UNMEASURED_DIVISOR {
+                db.flush_through(db.sequence())?;
+            }
+            for partition in self.stored_partitions() {
+                partition.add_usage(&teams, quota_bytes, &mut bytes)?;
+            }
+        }
+        let names = teams.into_iter().map(|team| team.name);
+        db.teams.set_usage(quota_bytes, names.zip(bytes).collect());
+        Ok(())
+    }
+
+    fn compact_exceeded_teams(&self, stop: &CancellationToken) -> Result<(), OdgmError> {
+        let exceeded = self.exceeded_teams();
+        if exceeded.is_empty() {
+            return Ok(());
+        }
+        let mut teams = self.teams(BTreeMap::new());
+        teams.retain(|team| exceeded.iter().any(|storage| storage.team == team.name));
+        let partitions = self.stored_partitions();
+        let ranges = partitions
+            .iter()
+            .flat_map(|partition| teams.iter().flat_map(|team| partition.ranges(team)));
+        compaction::free_ranges(self.state_db(), ranges, stop)
+    }
+
+    /// The teams with classes or `uploads`. Those that exceed their quota stay, because messages outlast a purge.
+    fn teams(&self, uploads: BTreeMap<String, BTreeSet<Digest>>) -> Vec<Team> {
+        let mut teams = self.catalog.teams();
+        for (name, uploaded) in uploads {
+            teams.entry(name).or_default().components.extend(uploaded);
+        }
+        for storage in self.exceeded_teams() {
+            teams.entry(storage.team).or_default();
+        }
+        let team = |(name, classes): (String, TeamClasses)| Team {
+            patterns: distinct_patterns(&name),
+            name,
+            classes,
+        };
+        teams.into_iter().map(team).collect()
+    }
+
+    fn stored_partitions(&self) -> Vec<StoredPartition> {
+        let view = self.catalog.view();
+        let partitions = self.partitions();
+        let stored = partitions.iter().filter_map(|partition| {
+            Some(StoredPartition {
+                grid: view.grid_of(partition.group())?.name.clone(),
+                state: partition.state().clone(),
+            })
+        });
+        stored.collect()
+    }
+}
+
+impl StoredPartition {
+    fn classes<'t>(&self, team: &'t Team) -> &'t [u64] {
+        let classes = team.classes.by_grid.get(&self.grid);
+        classes.map_or(&[], Vec::as_slice)
+    }
+
+    fn ranges(&self, team: &Team) -> Vec<KeyRange> {
+        let classes = self.classes(team).iter();
+        let of_classes = classes.flat_map(|class| self.state.class_ranges(*class));
+        let patterns = team.patterns.iter();
+        let of_messages = patterns.flat_map(|pattern| self.state.message_ranges(pattern));
+        of_classes.chain(of_messages).collect()
+    }
+
+    /// Adds what each team uses in this partition to its element of `bytes`.
+    fn add_usage(
+        &self,
+        teams: &[Team],
+        quota_bytes: u64,
+        bytes: &mut [u64],
+    ) -> Result<(), OdgmError> {
+        let timers = self.state.timer_bytes()?;
+        let sample_bytes = (quota_bytes / OUTBOX_SAMPLE_DIVISOR).max(MIB_U64);
+        let outboxes = self.state.outbox_bytes(sample_bytes)?;
+        for (team, bytes) in teams.iter().zip(bytes) {
+            for range in self.ranges(team) {
+                *bytes += self.state.db().estimate_bytes(&range);
+            }
+            for class in self.classes(team) {
+                *bytes += timers.get(class).copied().unwrap_or(0);
+            }
+            for (sender, sent_bytes) in &outboxes {
+                if team.patterns.iter().any(|pattern| pattern.matches(sender)) {
+                    *bytes += sent_bytes;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs `work` on a thread that may block, and returns the pause that it has earned.
+async fn run_blocking(
+    odgm: &Arc<Odgm>,
+    work: impl FnOnce(&Odgm) -> Result<(), OdgmError> + Send + 'static,
+) -> Duration {
+    let begun = Instant::now();
+    let odgm = odgm.clone();
+    match tokio::task::spawn_blocking(move || work(&odgm)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "cannot measure or free the disk space of teams"),
+        Err(error) => tracing::warn!(%error, "the task for the disk space of teams has panicked"),
+    }
+    let duration = begun.elapsed();
+    (duration * PAUSE_FACTOR).min(PAUSE_MAX).max(duration)
+}
+
+/// The patterns in the name of a team, without those that another one covers.
+fn distinct_patterns(team: &str) -> Vec<ClassPattern> {
+    let patterns = team.split(PATTERN_SEPARATOR);
+    let all: Vec<_> = patterns.filter_map(ClassPattern::parse).collect();
+    let is_covered = |pattern: &ClassPattern| {
+        all.iter()
+            .any(|other| other != pattern && other.covers(pattern))
+    };
+    let distinct = all.iter().filter(|pattern| !is_covered(pattern));
+    distinct.cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn covered_patterns_do_not_count_twice() {
+        let patterns = distinct_patterns("Audit,Shop,Shop*,ShopOrder*");
+        let texts: Vec<_> = patterns.iter().map(ClassPattern::as_str).collect();
+        assert_eq!(texts, ["Audit", "Shop*"]);
+    }
+}

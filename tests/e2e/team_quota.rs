@@ -1,0 +1,125 @@
+//! A team that exceeds its storage quota stops only its own writes and uploads.
+
+use bytes::Bytes;
+use oprc_tests::metrics::Metrics;
+use oprc_tests::{Class, Http, Kind, Server, eventually, guests};
+use oprc_types::error::Code;
+use oprc_types::id::Digest;
+use serde_json::{Map, Value, json};
+
+use crate::authorization::close;
+
+const QUOTA_MIB: usize = 4;
+const MIB: usize = 1 << 20;
+
+async fn team_token(root: &Http, team: &str) -> String {
+    let scopes = ["deploy", "invoke", "read"].map(|action| format!("{action}:{team}*"));
+    let key = json!({ "name": team.to_lowercase(), "scopes": scopes });
+    let made = root.post("/api/v1/keys").json(&key).send().await;
+    made.expect(201).json()["token"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+/// Fields with half a MiB more than the quota. The database compresses each of them apart, so they can be equal.
+fn large_fields() -> Value {
+    let digests = (0..1_024_u32).map(|number| Digest::of(&number.to_be_bytes()).to_string());
+    let text: String = digests.collect();
+    let count = (QUOTA_MIB * MIB + MIB / 2) / text.len();
+    let fields = (0..count).map(|number| (format!("k{number}"), json!(text)));
+    fields.collect::<Map<_, _>>().into()
+}
+
+/// The counter with a custom section of twice the quota.
+fn large_component() -> Bytes {
+    let size = 2 * QUOTA_MIB * MIB;
+    let mut component = guests::counter().to_vec();
+    component.push(0);
+    // LEB128
+    component.extend([0, 7, 14].map(|shift| (size >> shift) as u8 | 0x80));
+    component.push((size >> 21) as u8);
+    component.resize(component.len() + size, 0);
+    component.into()
+}
+
+async fn increment(class: &Class) -> u16 {
+    let reply = class
+        .object("o")
+        .invoke("increment", json!({ "by": 1 }))
+        .await;
+    reply.status
+}
+
+async fn data_past_the_quota_stops_only_its_team(server: &Server, root: &Http, blue: &Class) {
+    let token = team_token(root, "Red").await;
+    let red = root.with_key(&token);
+    let manifest = "[class.limits]\npayload_kib = 16384";
+    let full = Class::deploy(&red, "Red", guests::counter(), manifest).await;
+    let other = Class::deploy(&red, "Red", guests::counter(), "").await;
+    let unlimited = Class::deploy(root, "Red", guests::counter(), "").await;
+    let large = full.object("large");
+    large.put(&large_fields()).send().await.expect(201);
+    eventually("the team's writes are refused", || async {
+        (increment(&other).await == 507).then_some(())
+    })
+    .await;
+
+    let call = other.object("o").method("increment");
+    let call = call
+        .json(&json!({ "by": 1 }))
+        .header("prefer", "respond-async");
+    let problem = call.send().await.problem(Code::DiskFull).to_string();
+    for part in ["team Red* uses", "quota of 4 MiB", "--team-quota-mib"] {
+        assert!(problem.contains(part), "{problem}");
+    }
+    assert_eq!(increment(blue).await, 200);
+    assert_eq!(increment(&unlimited).await, 200);
+    large.field("GET", "k0").send().await.expect(200);
+    let described = server
+        .cli_with(&["describe", &other.name], &[("OPRC_KEY", &token)], None)
+        .await
+        .ok();
+    assert!(described.contains("of 4 MiB: only reads"), "{described}");
+    let cluster = root.get("/api/v1/cluster").send().await.expect(200).json();
+    let warnings = cluster["exceeded_quotas"].to_string();
+    assert!(
+        warnings.contains("Red*") && !warnings.contains("Blue*"),
+        "{warnings}"
+    );
+    let metrics = Metrics::of(root).await;
+    assert_eq!(metrics.sum("oprc_odgm_teams_over_quota", &[]), 1);
+
+    large.delete().send().await.expect(204);
+    eventually("the team can write again", || async {
+        (increment(&other).await == 200).then_some(())
+    })
+    .await;
+}
+
+async fn dry_runs_count_for_their_team(root: &Http, blue: &Class) {
+    let green = root.with_key(&team_token(root, "Green").await);
+    let dry_run = |component: Bytes| {
+        let call = green.put("/api/v1/classes/Green?dry_run=true");
+        call.body("application/wasm", component).send()
+    };
+    dry_run(large_component()).await.expect(200);
+    eventually("the team's uploads are refused", || async {
+        (dry_run(guests::counter()).await.status == 507).then_some(())
+    })
+    .await;
+    Class::deploy(&blue.http, "Blue", guests::counter(), "").await;
+}
+
+#[test]
+fn team_past_its_quota_stops_only_itself() {
+    oprc_tests::run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let root = close(&server, &["--team-quota-mib", &QUOTA_MIB.to_string()]).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let blue = root.with_key(&team_token(&root, "Blue").await);
+        let blue = Class::deploy(&blue, "Blue", guests::counter(), "").await;
+        data_past_the_quota_stops_only_its_team(&server, &root, &blue).await;
+        dry_runs_count_for_their_team(&root, &blue).await;
+    });
+}

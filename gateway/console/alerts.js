@@ -31,9 +31,10 @@ function ofLogs({ catalog, partitions }) {
   return [...groups].flatMap(([name, { leader, replicas, verification }]) => [
     !leader && ['bad', `There is no leader of ${name}, so requests to it fail.`],
     ['differs', 'undecided'].includes(verification?.result) && ['bad', `The replicas of ${name} differ.`],
-    ...replicas.flatMap(({ node, lag, halted, quarantined }) => [
+    ...replicas.flatMap(({ node, lag, halted, quarantined, stalled }) => [
       halted && ['bad', `Host ${node} no longer serves ${name}: ${halted}`],
       quarantined && ['warning', `Host ${node} rebuilds its replica of ${name}, which differed from the others.`],
+      stalled && !halted && ['bad', `Host ${node} does not catch up in ${name}.`],
       lag > LAG_MAX && ['warning', `Host ${node} is ${lag.toLocaleString()} entries behind in ${name}.`],
     ]),
   ].filter(Boolean));

@@ -1,5 +1,6 @@
 //! Starts, drains and stops a host: the runtime next to its partitions of the grid, served on the mesh.
 
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -151,6 +152,7 @@ impl Host {
         // before the leaders, because their announcements name the cluster
         mesh.announce_catalog(odgm.catalog().view());
         host.spawn(announce_catalog(mesh.clone(), odgm.clone()));
+        host.spawn(announce_stalled_replicas(mesh.clone(), odgm.clone()));
         host.spawn(announce_leaders(mesh, odgm));
         Ok(host)
     }
@@ -260,6 +262,38 @@ async fn announce_catalog(mesh: Mesh, odgm: Arc<Odgm>) {
         mesh.announce_catalog(view);
         if views.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Announces the replicas that do not catch up, in the partitions that this host leads. So the metrics of all processes
+/// leave them out.
+async fn announce_stalled_replicas(mesh: Mesh, odgm: Arc<Odgm>) {
+    let mut stalled = odgm.stalled_replicas();
+    let mut announced = BTreeSet::new();
+    loop {
+        let mut by_log: HashMap<u64, Vec<u64>> = HashMap::new();
+        for replica in stalled.borrow_and_update().iter() {
+            by_log.entry(replica.group).or_default().push(replica.node);
+        }
+        let view = odgm.catalog().view();
+        let by_partition: HashMap<u64, &Vec<u64>> = view
+            .partitions()
+            .filter_map(|info| Some((info.group, by_log.get(&info.log_number())?)))
+            .collect();
+        let before = std::mem::take(&mut announced);
+        let leaderships = odgm.leadership().borrow().clone();
+        for leadership in leaderships {
+            if let Some(&hosts) = by_partition.get(&leadership.group) {
+                announced.insert(leadership.group);
+                mesh.announce_stalled(leadership, hosts.clone());
+            } else if before.contains(&leadership.group) {
+                mesh.announce_stalled(leadership, Vec::new());
+            }
+        }
+        tokio::select! {
+            changed = stalled.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(Mesh::STALLED_REPEAT), if !by_log.is_empty() => {}
         }
     }
 }

@@ -307,6 +307,8 @@ impl Server {
             clock_wrong_by_ms: self.odgm.clock_wrong_by_ms().unwrap_or_default(),
             verifications: self.odgm.verifications(),
             quarantined: self.odgm.quarantined_replicas(),
+            stalled: self.odgm.stalled_replicas().borrow().clone(),
+            old_copies: self.odgm.old_copies(),
             disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
             exceeded_teams: self.odgm.exceeded_teams(),
             processor_percent: self.odgm.processor_percent(),

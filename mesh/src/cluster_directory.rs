@@ -7,19 +7,35 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use oprc_types::catalog::CatalogView;
+use oprc_types::catalog::{CatalogView, Redundancy};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{LeaderAnnouncement, Leadership};
+
+/// Interval at which a leader repeats which replicas are stalled, for processes that have started since.
+pub(crate) const STALLED_REPEAT: Duration = Duration::from_secs(10);
+/// Without a repetition in this time, they no longer count as stalled: the announcement of the end may be lost.
+const STALLED_AGE_MAX: Duration = STALLED_REPEAT.saturating_mul(3);
+
+/// The hosts whose replicas of a group do not catch up.
+struct StalledHosts {
+    nodes: Vec<u64>,
+    /// The term of the leader that has announced them.
+    term: u64,
+    announced_at: Instant,
+}
 
 /// The catalog, leaders and live hosts that this process knows.
 pub struct Directory {
     catalog: watch::Sender<Arc<CatalogView>>,
     leaders: RwLock<HashMap<u64, Leadership>>,
+    stalled: RwLock<HashMap<u64, StalledHosts>>,
     nodes: watch::Sender<BTreeSet<NodeId>>,
 }
 
@@ -28,6 +44,7 @@ impl Default for Directory {
         Self {
             catalog: watch::Sender::new(Arc::default()),
             leaders: RwLock::default(),
+            stalled: RwLock::default(),
             nodes: watch::Sender::new(BTreeSet::new()),
         }
     }
@@ -94,15 +111,57 @@ impl Directory {
     /// Stores an announced leader, unless it belongs to another cluster or a later term is known. While the own cluster is not
     /// known, announcements that name theirs are ignored: the leaders are read together with the catalog.
     pub(crate) fn update_announced_leader(&self, announced: LeaderAnnouncement) {
+        if announced.cluster == 0 || announced.cluster == self.cluster() {
+            self.store_announcement(announced);
+        }
+    }
+
+    /// Stores an announcement of the own cluster, unless a later term is known.
+    pub(crate) fn store_announcement(&self, announced: LeaderAnnouncement) {
         let LeaderAnnouncement {
             group,
             term,
             node,
-            cluster,
+            stalled,
+            ..
         } = announced;
-        if cluster == 0 || cluster == self.cluster() {
-            self.update_leader(Leadership { group, term, node });
+        let of_leader = self.leaders.read().get(&group).map(|known| known.term);
+        let of_stalled = self.stalled.read().get(&group).map(|known| known.term);
+        if Some(term) < of_leader.max(of_stalled) {
+            return;
         }
+        if stalled.is_empty() {
+            self.update_leader(Leadership { group, term, node });
+            self.stalled.write().remove(&group);
+            return;
+        }
+        // A leader without a majority repeats this too. It must not count as the leader again after it was forgotten.
+        let hosts = StalledHosts {
+            nodes: stalled,
+            term,
+            announced_at: Instant::now(),
+        };
+        self.stalled.write().insert(group, hosts);
+    }
+
+    /// What the partitions can lose, by the live hosts and the replicas that their leaders have announced as stalled.
+    pub(crate) fn redundancy(&self) -> Redundancy {
+        self.redundancy_at(Instant::now())
+    }
+
+    fn redundancy_at(&self, now: Instant) -> Redundancy {
+        let alive = self.live_nodes();
+        let catalog = self.catalog();
+        let mut stalled = self.stalled.write();
+        stalled.retain(|_, hosts| now <= hosts.announced_at + STALLED_AGE_MAX);
+        Redundancy::of(
+            &catalog,
+            |host| alive.contains(&host),
+            |partition, host| {
+                let hosts = stalled.get(&partition.group);
+                hosts.is_some_and(|hosts| hosts.nodes.contains(&host.0))
+            },
+        )
     }
 
     /// Forgets that `node` leads `group`.
@@ -174,7 +233,7 @@ fn cluster_of(view: &CatalogView) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::catalog::Founding;
+    use oprc_types::catalog::{Founding, Grid, PartitionInfo};
 
     use super::*;
 
@@ -191,6 +250,44 @@ mod tests {
     }
 
     #[test]
+    fn stalled_replica_does_not_count_until_a_leader_says_so_or_stops_to_repeat_it() {
+        let directory = Directory::default();
+        let partition = PartitionInfo {
+            group: 7,
+            current_nodes: vec![1, 2, 3],
+            founded: true,
+            ..PartitionInfo::default()
+        };
+        directory.update_catalog(Arc::new(CatalogView {
+            revision: 1,
+            grids: vec![Grid {
+                partitions: vec![partition],
+                ..Grid::default()
+            }],
+            ..CatalogView::default()
+        }));
+        (1..=3).for_each(|node| directory.add_live_node(NodeId(node)));
+        let spare_after = |term, stalled: &[u64]| {
+            directory.update_announced_leader(LeaderAnnouncement {
+                group: 7,
+                term,
+                node: 1,
+                cluster: 0,
+                stalled: stalled.to_vec(),
+            });
+            directory.redundancy().spare_hosts
+        };
+        assert_eq!(spare_after(1, &[3]), 0);
+        assert_eq!(spare_after(2, &[]), 1);
+        assert_eq!(spare_after(1, &[3]), 1, "a former leader is ignored");
+        assert_eq!(spare_after(2, &[3]), 0);
+        let end = directory.stalled.read()[&7].announced_at + STALLED_AGE_MAX;
+        assert_eq!(directory.redundancy_at(end).spare_hosts, 0);
+        let later = end + Duration::from_millis(1);
+        assert_eq!(directory.redundancy_at(later).spare_hosts, 1);
+    }
+
+    #[test]
     fn other_clusters_are_ignored() {
         let directory = Directory::default();
         let announce = |cluster, node| {
@@ -199,6 +296,7 @@ mod tests {
                 term: 9,
                 node,
                 cluster,
+                stalled: Vec::new(),
             };
             directory.update_announced_leader(announced);
             directory.leader(7)

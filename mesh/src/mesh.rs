@@ -168,15 +168,25 @@ impl Mesh {
 
     /// Announces to all processes that a node leads a group.
     pub fn announce_leader(&self, leadership: Leadership) {
-        self.node.directory.update_leader(leadership);
+        self.announce_stalled(leadership, Vec::new());
+    }
+
+    /// Interval at which [`Self::announce_stalled`] must be repeated. Otherwise the processes forget these replicas.
+    pub const STALLED_REPEAT: Duration = crate::cluster_directory::STALLED_REPEAT;
+
+    /// Announces to all processes on which hosts the replicas of a group do not catch up with this leader.
+    pub fn announce_stalled(&self, leadership: Leadership, stalled: Vec<u64>) {
         let Leadership { group, term, node } = leadership;
         let announced = LeaderAnnouncement {
             group,
             term,
             node,
             cluster: self.node.directory.cluster(),
+            stalled,
         };
-        self.announce(Route::Leaders, announced.encode_to_vec());
+        let message = announced.encode_to_vec();
+        self.node.directory.store_announcement(announced);
+        self.announce(Route::Leaders, message);
     }
 
     /// Announces a new revision of the catalog to all processes.

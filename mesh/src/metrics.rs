@@ -16,10 +16,7 @@ impl MetricSource for Mesh {
             "Live hosts that this process sees.",
             hosts.len(),
         )?;
-        encode_redundancy(
-            Redundancy::of(&directory.catalog(), |host| hosts.contains(&host)),
-            encoder,
-        )?;
+        encode_redundancy(directory.redundancy(), encoder)?;
         encoder.gauge(
             "oprc_mesh_catalog_revision",
             "Catalog revision that this process knows.",

@@ -10,8 +10,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
     BackupRequest, BackupResult, BackupStep, BackupStepResult, BegunVerifications, Empty,
-    Leadership, PeerRequest, PeerResponse, QuarantinedReplica, ReplicaStatus, TrustedReplica,
-    Verification,
+    Leadership, PeerRequest, PeerResponse, QuarantinedReplica, ReplicaStatus, StalledReplica,
+    TrustedReplica, Verification,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -46,6 +46,7 @@ pub struct Odgm {
     pub(crate) marks: HostBackup,
     pub(crate) bootstrap: Bootstrap,
     pub(crate) is_ready: AtomicBool,
+    pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
     /// The background tasks, which end after `stop`.
     pub(crate) tasks: TaskTracker,
     /// Cancelled when the host hands over its groups for good.
@@ -306,6 +307,16 @@ impl Odgm {
             .into_iter()
             .filter_map(quarantined)
             .collect()
+    }
+
+    /// Follows the replicas that do not catch up, in the groups that this host leads.
+    pub fn stalled_replicas(&self) -> watch::Receiver<Vec<StalledReplica>> {
+        self.stalled.subscribe()
+    }
+
+    /// The other hosts that this one refuses, because they have started from old copies of their data directories.
+    pub fn old_copies(&self) -> Vec<u64> {
+        self.context.rpc.old_copies().refused()
     }
 
     /// Takes a step of a backup, or of the archive.

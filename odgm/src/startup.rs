@@ -21,7 +21,7 @@ use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals}
 use crate::downgrade_check::{check_log_version, record_log_version};
 use crate::error::OdgmError;
 use crate::maintenance::{
-    LoadMonitor, ReplicaVerification, maintain_indexes, manage_logs, purge_classes,
+    LoadMonitor, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls, purge_classes,
 };
 use crate::node::{Odgm, led_groups};
 use crate::outbox_relay::{
@@ -116,6 +116,9 @@ impl OpenedDataDir {
         finish_destroying_replicas(&context).await?;
         let identity = Arc::new(ClusterIdentity::open(&context.store, expect)?);
         context.rpc.set_cluster(identity.cluster());
+        let writes = context.store.log.write_count().clone();
+        let old_copies = context.rpc.old_copies();
+        old_copies.begin(identity.start().number, writes);
         if identity.cluster() != 0 {
             context.rpc.hold_back(); // until `join_cluster`
         }
@@ -148,11 +151,13 @@ impl OpenedDataDir {
                 catalog: catalog.clone(),
                 catalog_group: catalog_group.clone(),
                 partitions: partitions.clone(),
+                rpc: context.rpc.clone(),
                 last_foreign_host: AtomicU64::new(0),
             },
             backup: HostBackup::new(context.rpc.clone()),
             marks: HostBackup::new(context.rpc.clone()),
             is_ready: AtomicBool::new(false),
+            stalled: watch::Sender::default(),
             bootstrap: Bootstrap {
                 identity,
                 peers: client.clone(),
@@ -183,13 +188,7 @@ impl OpenedDataDir {
         spawn_relays(&odgm, &shared_catalog, client.clone());
         spawn_wrong_clock_handover(&odgm);
         spawn_load_monitor(&odgm, config.split_logs);
-        let verification = ReplicaVerification {
-            groups: list_groups(&odgm),
-            peers: client.clone(),
-            catalog: shared_catalog.clone(),
-            interval: config.verify_interval,
-        };
-        odgm.tasks.spawn(verification.run(odgm.stop.clone()));
+        spawn_replica_checks(&odgm, &shared_catalog, &client, config.verify_interval);
         spawn_catalog_followers(&odgm, &shared_catalog, client);
         Ok(Arc::new(odgm))
     }
@@ -342,6 +341,27 @@ fn spawn_wrong_clock_handover(odgm: &Odgm) {
         odgm.drains.clone(),
     );
     odgm.tasks.spawn(guard);
+}
+
+/// Looks for replicas that differ from the others, and for those that do not catch up.
+fn spawn_replica_checks(
+    odgm: &Odgm,
+    shared_catalog: &Arc<SharedCatalog>,
+    peers: &PeerClient,
+    verify_interval: Duration,
+) {
+    let verification = ReplicaVerification {
+        groups: list_groups(odgm),
+        peers: peers.clone(),
+        catalog: shared_catalog.clone(),
+        interval: verify_interval,
+    };
+    odgm.tasks.spawn(verification.run(odgm.stop.clone()));
+    odgm.tasks.spawn(monitor_stalls(
+        list_groups(odgm),
+        odgm.stalled.clone(),
+        odgm.stop.clone(),
+    ));
 }
 
 fn spawn_load_monitor(odgm: &Odgm, splits_logs: bool) {

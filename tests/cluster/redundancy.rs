@@ -2,7 +2,7 @@
 //! change.
 
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Cluster, Party, Plan, eventually};
+use oprc_tests::{Class, Cluster, Party, Plan, eventually, guests};
 
 use crate::run_in_turn;
 
@@ -109,6 +109,39 @@ fn metrics_follow_lost_and_returned_hosts() {
         for host in [1, 2] {
             cluster.start_host(host).await;
         }
+        measured(&cluster, 1, None).await;
+    });
+}
+
+#[test]
+fn replica_that_does_not_catch_up_is_no_copy() {
+    run_in_turn(async {
+        let cluster = Plan::of(3).logs("1").cuttable().start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let class = Class::deploy(&cluster, "Stalled", guests::prober(), "").await;
+        let leader = cluster.leader_of("Stalled", "a").await;
+        let [cut, other] = [1, 2].map(|step| (leader + step) % 3);
+        // The gateway still reaches the host.
+        cluster.part(
+            &[Party::Host(cut)],
+            &[Party::Host(leader), Party::Host(other)],
+        );
+        eventually("a write is acknowledged", || async {
+            let write = class.object("a").field("PUT", "k").octets("v");
+            (write.try_send().await.ok()?.status < 300).then_some(())
+        })
+        .await;
+        let problem = format!(
+            "default/0-15 does not catch up on node {}",
+            cluster.node_id(cut).unwrap()
+        );
+        eventually("the status names the replica", || async {
+            let status = cluster.cli(&["status"]).await;
+            (status.out.contains(&problem) && !status.out.contains("can be lost")).then_some(())
+        })
+        .await;
+        measured(&cluster, 0, Some("no-spare")).await;
+        cluster.heal();
         measured(&cluster, 1, None).await;
     });
 }

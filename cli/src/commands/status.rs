@@ -107,6 +107,8 @@ struct Replica {
     halted: Option<String>,
     #[serde(default)]
     quarantined: bool,
+    #[serde(default)]
+    stalled: bool,
 }
 
 impl Cluster {
@@ -249,6 +251,7 @@ fn problems_of_group(name: &str, partition: &str, group: &RaftGroup) -> Vec<Stri
         node,
         halted,
         quarantined,
+        stalled,
         ..
     } in &group.replicas
     {
@@ -257,6 +260,11 @@ fn problems_of_group(name: &str, partition: &str, group: &RaftGroup) -> Vec<Stri
                 .as_ref()
                 .map(|reason| format!("{name} has halted on node {node}: {reason}")),
         );
+        problems.extend((*stalled && halted.is_none()).then(|| {
+            format!(
+                "{name} does not catch up on node {node}: check its log, its disk and its connection to the leader"
+            )
+        }));
         problems.extend(quarantined.then(|| {
             format!(
                 "{name} is being rebuilt on node {node}, because its state differed from the other replicas"

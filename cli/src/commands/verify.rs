@@ -1,5 +1,6 @@
 //! `oprc verify`: verifies that the replicas of each partition have the same state.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use oprc_types::catalog::CATALOG_GROUP;
@@ -13,6 +14,8 @@ use crate::output;
 
 /// Interval at which the state of the cluster is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The command ends if all unfinished groups have had no majority for this time. Without one, no result can be recorded.
+const NO_MAJORITY_MAX: Duration = Duration::from_secs(20);
 
 /// The server's response to the request.
 #[derive(Debug, Deserialize)]
@@ -46,7 +49,16 @@ struct Partition {
 #[derive(Debug, Deserialize)]
 struct RaftGroup {
     verification: Option<Verification>,
-    replicas: Vec<serde::de::IgnoredAny>,
+    replicas: Vec<Replica>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Replica {
+    node: String,
+    /// `None` if its host or the leader does not respond.
+    lag: Option<u64>,
+    #[serde(default)]
+    stalled: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -96,22 +108,35 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<(), Failure> {
         Format::Table => output::line(&table(&results))?,
         Format::Json => output::json(&results)?,
     }
-    match results.iter().filter(|group| !group.is_fine()).count() {
-        0 => Ok(()),
-        failed => {
-            let detail = format!(
-                "{failed} of {} groups have replicas that differ, or that could not be compared",
-                results.len()
-            );
-            Err(Failure::Verification(detail))
-        }
-    }
+    failure(&results).map_or(Ok(()), |detail| Err(Failure::Verification(detail)))
 }
 
-/// Waits until the verifications have ended, or `timeout` has passed.
+/// What has gone wrong; `None` if all groups are fine.
+fn failure(results: &[GroupResult]) -> Option<String> {
+    let failed = results.iter().filter(|group| !group.is_fine()).count();
+    let detail = format!(
+        "{failed} of {} groups have replicas that differ, or that could not be compared",
+        results.len()
+    );
+    let silent: BTreeSet<&str> = results
+        .iter()
+        .filter(|group| matches!(group.result.as_str(), "incomplete" | "no majority"))
+        .flat_map(|group| group.nodes.iter().map(String::as_str))
+        .collect();
+    if silent.is_empty() {
+        return (failed > 0).then_some(detail);
+    }
+    Some(format!(
+        "{detail}; the replicas on these hosts do not answer, or do not catch up: {}",
+        Vec::from_iter(silent).join(", ")
+    ))
+}
+
+/// Waits until the verifications have ended or cannot end, or until `timeout` has passed.
 async fn wait(client: &Client, begun: &Begun, timeout: Duration) -> Result<Cluster, Failure> {
     let deadline = Instant::now() + timeout;
     let progress = output::step_progress("verifying", begun.items.len() as u64);
+    let mut had_majority = Instant::now();
     loop {
         let cluster: Cluster = client.parse(&client.get(&["cluster"], &[]).await?.body)?;
         let ended = begun
@@ -120,7 +145,12 @@ async fn wait(client: &Client, begun: &Begun, timeout: Duration) -> Result<Clust
             .filter(|item| cluster.ended(item).is_some())
             .count();
         progress.set_position(ended as u64);
-        if ended == begun.items.len() || Instant::now() >= deadline {
+        let can_end = |item| cluster.ended(item).is_none() && cluster.state(item).has_majority();
+        if begun.items.iter().any(can_end) {
+            had_majority = Instant::now();
+        }
+        let is_hopeless = had_majority.elapsed() >= NO_MAJORITY_MAX;
+        if ended == begun.items.len() || is_hopeless || Instant::now() >= deadline {
             progress.finish_and_clear();
             return Ok(cluster);
         }
@@ -142,17 +172,36 @@ impl Cluster {
             .map(|partition| partition.group)
     }
 
-    /// The group's verification, if it has ended.
-    fn ended(&self, begun: &BegunVerification) -> Option<&Verification> {
+    /// The group that a verification is about.
+    fn state(&self, begun: &BegunVerification) -> &RaftGroup {
         let partition = self
             .partitions
             .iter()
             .find(|partition| partition.group == begun.group);
-        let group = partition.map_or(&self.catalog, |partition| &partition.state);
-        group
+        partition.map_or(&self.catalog, |partition| &partition.state)
+    }
+
+    /// The group's verification, if it has ended.
+    fn ended(&self, begun: &BegunVerification) -> Option<&Verification> {
+        self.state(begun)
             .verification
             .as_ref()
             .filter(|verification| verification.index >= begun.index)
+    }
+}
+
+impl RaftGroup {
+    /// The hosts whose replicas do not respond, or do not catch up.
+    fn failing_hosts(&self) -> Vec<String> {
+        let is_failing = |replica: &&Replica| replica.lag.is_none() || replica.stalled;
+        let failing = self.replicas.iter().filter(is_failing);
+        failing.map(|replica| replica.node.clone()).collect()
+    }
+
+    /// Whether a group of several replicas can commit. The catalog lists only the replicas that respond.
+    fn has_majority(&self) -> bool {
+        let working = self.replicas.len() - self.failing_hosts().len();
+        working > (self.replicas.len() / 2).max(1)
     }
 }
 
@@ -171,7 +220,8 @@ fn results(cluster: &Cluster, begun: &Begun) -> Vec<GroupResult> {
                 ended.result.as_str(),
                 [&ended.differing[..], &ended.silent[..]].concat(),
             ),
-            Some(None) => ("not finished", Vec::new()),
+            Some(None) if state.has_majority() => ("not finished", Vec::new()),
+            Some(None) => ("no majority", state.failing_hosts()),
             None if state.replicas.len() <= 1 => ("one replica", Vec::new()),
             None => ("no leader", Vec::new()),
         };
@@ -220,6 +270,27 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn group_without_a_majority_names_the_hosts_that_it_waits_for() {
+        let outcome = |is_stalled: bool| {
+            let cluster = json!({ "partitions": [], "catalog": { "replicas": [
+                { "node": "a1", "lag": 0 },
+                { "node": "b1", "lag": null },
+                { "node": "c1", "lag": 7, "stalled": is_stalled },
+            ] } });
+            let begun = json!({ "items": [{ "group": 0, "index": 6 }] });
+            results(
+                &serde_json::from_value(cluster).unwrap(),
+                &serde_json::from_value(begun).unwrap(),
+            )
+        };
+        assert_eq!(outcome(false)[0].result, "not finished");
+        let results = outcome(true);
+        assert_eq!(results[0].result, "no majority");
+        let detail = failure(&results).unwrap();
+        assert!(detail.ends_with("do not catch up: b1, c1"), "{detail}");
+    }
 
     #[test]
     fn each_group_has_a_result() {

@@ -130,6 +130,13 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
             let remedy = "check its disk and its log, and start it again";
             Some(Finding::error(HOSTS, format!("host {id} has failed: {reason}")).remedy(remedy))
         }
+        "lost" | "down" if reason.contains("old copy") => {
+            let remedy = format!(
+                "start it with its latest data directory. If that is lost, start it with an empty one. Then oprc node drain {id}, \
+                 and oprc node remove {id} when it holds nothing"
+            );
+            Some(Finding::error(HOSTS, format!("host {id}: {reason}")).remedy(remedy))
+        }
         _ => {
             let remedy = format!(
                 "wait if it is restarting, or start it again. If its disk is lost for good: oprc node drain {id}, and \

@@ -2,14 +2,14 @@
 //! contains the intended state. The hosts report the actual state; a host that does not respond in time is
 //! shown as unknown.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use futures::future::join_all;
 use hyper::StatusCode;
 use oprc_types::catalog::{CatalogView, Grid, Node, NodeState, Redundancy};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Empty, NodeStatus, Op, ReplicaStatus};
+use oprc_types::wire::{Answer, Empty, NodeStatus, Op, ReplicaStatus, StalledReplica};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -24,6 +24,8 @@ use crate::http::response::{ApiResponse, json};
 const CATALOG_GROUP: u64 = 0;
 /// Timeout for the status of a host.
 const STATUS_MS: u64 = 1_000;
+/// The reason of a host that others refuse.
+const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
 
 /// The state of the cluster.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -57,7 +59,7 @@ struct NodeDocument {
     zone: String,
     /// - `alive`
     /// - `draining`: alive, but its partitions move to other hosts
-    /// - `lost`: does not respond
+    /// - `lost`: does not respond, or is refused
     /// - `down`: lost for so long that other hosts take over its replicas
     /// - `stopping`: hands over its leaderships before it stops
     /// - `failed`: responds, but no longer serves after an error of its disk
@@ -81,7 +83,7 @@ struct NodeDocument {
     version: Option<String>,
     /// The newest version of log entries that its build knows. Builds with the same number understand each other.
     log_version: u32,
-    /// Why the host failed, why it leads nothing, or why it accepts only deletions.
+    /// Why the host failed or is refused, why it leads nothing, or why it accepts only deletions.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     reason: Option<String>,
@@ -182,6 +184,9 @@ struct ReplicaDocument {
     /// True while the replica is rebuilt, because its state differed from the others; otherwise absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     quarantined: bool,
+    /// True while the replica does not catch up with its leader, although its host responds; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stalled: bool,
 }
 
 /// `GET /cluster`.
@@ -216,6 +221,9 @@ fn cluster_document(
     reported: &HashMap<NodeId, NodeStatus>,
     known_leader: impl Fn(u64) -> Option<NodeId>,
 ) -> ClusterDocument {
+    let old_copies = reported.values().flat_map(|status| &status.old_copies);
+    let old_copies: HashSet<NodeId> = old_copies.map(|node| NodeId(*node)).collect();
+    let is_alive = |node| is_alive(node) && !old_copies.contains(&node);
     let mut partitions = Vec::new();
     for grid in &view.grids {
         for (index, info) in grid.partitions.iter().enumerate() {
@@ -254,7 +262,11 @@ fn cluster_document(
         .nodes
         .iter()
         .filter(|node| node.state() != NodeState::Removed);
-    let redundancy = Redundancy::of(view, &is_alive);
+    let stalled = stalled_replicas(&partitions);
+    let redundancy = Redundancy::of(view, is_alive, |partition, node| {
+        let nodes = stalled.get(&partition.log_number());
+        nodes.is_some_and(|nodes| nodes.contains(node.to_string().as_str()))
+    });
     ClusterDocument {
         id: view
             .founding
@@ -263,7 +275,11 @@ fn cluster_document(
         nodes: nodes
             .map(|node| {
                 let id = NodeId(node.id);
-                node_document(node, is_alive(id), reported.get(&id))
+                let mut document = node_document(node, is_alive(id), reported.get(&id));
+                if old_copies.contains(&id) {
+                    document.reason = Some(OLD_COPY.to_owned());
+                }
+                document
             })
             .collect(),
         grids: view.grids.iter().map(grid_document).collect(),
@@ -288,6 +304,21 @@ fn exceeded_quotas(reported: &HashMap<NodeId, NodeStatus>) -> Vec<String> {
     }
     warnings.sort();
     warnings
+}
+
+/// The hosts with stalled replicas, by log.
+fn stalled_replicas(partitions: &[PartitionDocument]) -> HashMap<u64, HashSet<&str>> {
+    let mut stalled: HashMap<u64, HashSet<&str>> = HashMap::new();
+    for partition in partitions {
+        let replicas = partition.status.replicas.iter();
+        for replica in replicas.filter(|replica| replica.stalled) {
+            stalled
+                .entry(partition.group)
+                .or_default()
+                .insert(&replica.node);
+        }
+    }
+    stalled
 }
 
 /// The logs by number. `partitions` are those of all grids.
@@ -401,6 +432,8 @@ fn group_document<'s>(
     let leader = leading.map(|(node, _)| node).or(known_leader);
     let last = leading.map(|(_, status)| status.last_index);
     let lag = |node| Some(last?.saturating_sub(replica(node)?.applied_index));
+    let of_leader = leading.and_then(|(node, _)| reported.get(&node));
+    let stalled = of_leader.map_or(&[][..], |status| &status.stalled);
     let replica_document = |&node: &NodeId| {
         let status = reported.get(&node);
         let mut halted = status.into_iter().flat_map(|status| &status.halted);
@@ -412,6 +445,11 @@ fn group_document<'s>(
                 .find(|halted| halted.group == group)
                 .map(|halted| halted.reason.clone()),
             quarantined: quarantined.any(|replica| replica.group == group),
+            stalled: status.is_some()
+                && stalled.contains(&StalledReplica {
+                    group,
+                    node: node.0,
+                }),
         }
     };
     // A former leader may still report an older one.

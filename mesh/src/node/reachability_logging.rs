@@ -49,6 +49,8 @@ pub(crate) async fn run(node: Weak<MeshNode>, join: Vec<String>) {
                 is_stable = false;
                 if changed.is_err() { return }
             }
+            // Replicas stall without a change of hosts or catalog.
+            () = sleep(STABLE), if is_stable => log_current_redundancy(&node, &mut logged),
             () = sleep(STABLE), if !is_stable => {
                 is_stable = true;
                 if std::mem::take(&mut had_open_port) {
@@ -58,10 +60,15 @@ pub(crate) async fn run(node: Weak<MeshNode>, join: Vec<String>) {
                     had_open_port = check_endpoints(&join).await && reachable.is_empty();
                     is_stable = !had_open_port;
                 }
-                let view = catalog.borrow_and_update().clone();
-                log_redundancy(Redundancy::of(&view, |host| alive.contains(&host)), &mut logged);
+                log_current_redundancy(&node, &mut logged);
             }
         }
+    }
+}
+
+fn log_current_redundancy(node: &Weak<MeshNode>, logged: &mut Vec<bool>) {
+    if let Some(own) = node.upgrade() {
+        log_redundancy(own.directory.redundancy(), logged);
     }
 }
 

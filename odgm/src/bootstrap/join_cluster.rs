@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::decision::{BootstrapDecision, Pledge, decide};
 use crate::catalog::client::Catalog;
+use crate::catalog::old_copy;
 use crate::error::OdgmError;
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{Group, RaftRpc, supported_log_version};
@@ -57,6 +58,14 @@ pub(crate) struct Bootstrap {
 /// This host was removed from its cluster, or has started from an old copy of its data directory; hosts of
 /// several clusters are on the mesh; storage fails.
 pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
+    let joined = join(bootstrap).await;
+    if matches!(&joined, Err(OdgmError::Catalog(problem)) if problem.kind() == Code::Conflict) {
+        bootstrap.identity.revoke_start()?;
+    }
+    joined
+}
+
+async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     let identity = &bootstrap.identity;
     if identity.cluster() == 0 {
         // Early versions founded the catalog without storing the cluster. Such a host is a founder, too.
@@ -82,6 +91,9 @@ pub(crate) async fn wait_for_rejection(bootstrap: &Bootstrap) -> String {
     let mut turn = 0_usize;
     loop {
         tokio::time::sleep(Duration::from_millis(REMOVAL_CHECK_MS)).await;
+        if let Err(problem) = bootstrap.check_writes() {
+            return problem.detail;
+        }
         let others = bootstrap.peers.others();
         turn = turn.wrapping_add(1);
         let Some(host) = (!others.is_empty()).then(|| others[turn % others.len()]) else {
@@ -217,7 +229,7 @@ impl Bootstrap {
                 .iter()
                 .any(|greeting| greeting.cluster == self.identity.cluster());
             if is_confirmed {
-                return Ok(());
+                return self.check_running();
             }
             if Instant::now() >= deadline {
                 if let Some(denial) = denials.pop() {
@@ -366,7 +378,16 @@ impl Bootstrap {
         }
     }
 
+    /// Fails if another host knows of writes that the log of this one lacks.
+    fn check_writes(&self) -> Result<(), Problem> {
+        if self.rpc.old_copies().is_old_copy() {
+            return Err(old_copy(self.identity.node()));
+        }
+        Ok(())
+    }
+
     fn check_running(&self) -> Result<(), OdgmError> {
+        self.check_writes().map_err(OdgmError::Catalog)?;
         self.catalog.check_running().map_err(OdgmError::Catalog)
     }
 }

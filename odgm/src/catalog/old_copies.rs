@@ -15,11 +15,16 @@ pub(crate) fn check_start(known: Option<&Node>, start: Option<HostStart>) -> Res
     if !node.start.is_some_and(|known| start.is_outdated(&known)) {
         return Ok(());
     }
+    Err(old_copy(NodeId(node.id)))
+}
+
+/// The error for a host that has started from an old copy.
+pub(crate) fn old_copy(node: NodeId) -> Problem {
     let detail = format!(
-        "host {} has started from an old copy of its data directory, which lacks writes that the host has \
-         acknowledged since; delete the directory and start the host again: it joins as a new host, and gets \
-         its data from the others",
-        NodeId(node.id),
+        "host {node} has started from an old copy of its data directory, which lacks writes that the host has \
+         acknowledged since; start it with its latest directory. If that is lost, move or delete the directory and start \
+         the host again: it joins as a new host, and gets its data from the others. Then run `oprc node drain {node}` \
+         and `oprc node remove {node}`"
     );
-    Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun))
+    Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun)
 }

@@ -45,9 +45,9 @@ const BEGIN_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval at which the leader reads the missing checksums.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// A host that has not replied for this time counts as missing.
+/// A replica counts as missing if its host has not replied for this time, or if it is behind and has applied no entry.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// So does a replica that has no checksum after this time, although it replies.
+/// So does a replica that has no checksum after this time, although it advances.
 const PENDING_MAX: Duration = Duration::from_hours(12);
 
 /// The verifications of one host.
@@ -308,47 +308,59 @@ fn report(result: &Verification) {
     }
 }
 
+/// The wait for the checksum of one replica.
+#[derive(Default)]
+struct ChecksumWait {
+    /// When the replica last advanced, since the begin of the wait.
+    advanced_at: Duration,
+    applied: Option<u64>,
+}
+
+impl ChecksumWait {
+    /// Whether the checksum may still come. `reply` is `None` if the host has not replied.
+    fn continues(&mut self, reply: Option<ChecksumState>, elapsed: Duration) -> bool {
+        match reply {
+            Some(ChecksumState::Computed { .. } | ChecksumState::Absent) => return false,
+            Some(ChecksumState::Pending) => self.advanced_at = elapsed,
+            Some(ChecksumState::Unapplied { applied }) if Some(applied) > self.applied => {
+                self.applied = Some(applied);
+                self.advanced_at = elapsed;
+            }
+            Some(ChecksumState::Unapplied { .. }) | None => {}
+        }
+        elapsed < PENDING_MAX && elapsed < self.advanced_at + SILENCE_MAX
+    }
+}
+
 /// Collects the checksums of all voters. `None` if this host no longer leads the group, or if another verification has
 /// begun.
 async fn collect(group: &Group, peers: &PeerClient, index: u64) -> Option<Vec<ReplicaChecksum>> {
     let start = Instant::now();
     let mut collected: BTreeMap<u64, ReplicaChecksum> = BTreeMap::new();
-    let mut last_replies: BTreeMap<u64, Instant> = BTreeMap::new();
+    let mut waits: BTreeMap<u64, ChecksumWait> = BTreeMap::new();
     while leads(group) && group.latest_verification() == Some(index) {
         let voters = group.members().voters;
         let missing = voters.iter().filter(|node| !collected.contains_key(*node));
         let reads =
             missing.map(|node| async move { (*node, read(group, peers, *node, index).await) });
         for (node, checksum) in join_all(reads).await {
-            match checksum {
-                Ok(ChecksumState::Computed {
+            let wait = waits.entry(node).or_default();
+            let mut replica = ReplicaChecksum {
+                node,
+                ..ReplicaChecksum::default()
+            };
+            match checksum.ok() {
+                Some(ChecksumState::Computed {
                     checksum,
                     is_independent,
                 }) => {
-                    let checksum = Some(checksum);
-                    collected.insert(
-                        node,
-                        ReplicaChecksum {
-                            node,
-                            checksum,
-                            is_independent,
-                        },
-                    );
+                    replica.checksum = Some(checksum);
+                    replica.is_independent = is_independent;
                 }
-                Ok(ChecksumState::Pending) if start.elapsed() < PENDING_MAX => {
-                    last_replies.insert(node, Instant::now());
-                }
-                Err(_) if last_replies.get(&node).unwrap_or(&start).elapsed() < SILENCE_MAX => {}
-                Ok(ChecksumState::Pending | ChecksumState::Absent) | Err(_) => {
-                    collected.insert(
-                        node,
-                        ReplicaChecksum {
-                            node,
-                            ..ReplicaChecksum::default()
-                        },
-                    );
-                }
+                reply if wait.continues(reply, start.elapsed()) => continue,
+                _ => {}
             }
+            collected.insert(node, replica);
         }
         if let Some(all) = voters
             .iter()
@@ -382,6 +394,10 @@ async fn read(
         .await?
     {
         PeerResult::Checksum(ChecksumRead {
+            applied_index: Some(applied),
+            ..
+        }) => Ok(ChecksumState::Unapplied { applied }),
+        PeerResult::Checksum(ChecksumRead {
             is_pending: true, ..
         }) => Ok(ChecksumState::Pending),
         PeerResult::Checksum(ChecksumRead {
@@ -394,5 +410,36 @@ async fn read(
         }),
         PeerResult::Checksum(_) => Ok(ChecksumState::Absent),
         _ => Err(unexpected_reply(node)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MOMENT: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn wait_ends_if_the_replica_does_not_reply_or_does_not_advance() {
+        let behind = Some(ChecksumState::Unapplied { applied: 5 });
+        for reply in [None, behind] {
+            let mut wait = ChecksumWait::default();
+            assert!(wait.continues(behind, MOMENT));
+            assert!(wait.continues(reply, SILENCE_MAX));
+            assert!(!wait.continues(reply, SILENCE_MAX + MOMENT));
+        }
+    }
+
+    #[test]
+    fn wait_continues_while_the_replica_applies_entries_or_computes() {
+        let mut wait = ChecksumWait::default();
+        for round in 1..4 {
+            let applied = u64::from(round);
+            let reply = Some(ChecksumState::Unapplied { applied });
+            assert!(wait.continues(reply, SILENCE_MAX * round));
+        }
+        let computing = Some(ChecksumState::Pending);
+        assert!(wait.continues(computing, PENDING_MAX.saturating_sub(MOMENT)));
+        assert!(!wait.continues(computing, PENDING_MAX));
     }
 }

@@ -55,6 +55,7 @@ impl PeerClient {
             from: self.identity.node().0,
             cluster: self.identity.cluster(),
             start: Some(self.identity.start()),
+            writes_at_start: Some(self.identity.writes_at_start()),
             operation: Some(operation),
         };
         match self.peers.call(to, Op::Peer(request), deadline).await? {

@@ -13,12 +13,12 @@ use oprc_types::wire::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::client::Catalog;
-use crate::catalog::{CATALOG_GROUP, check_start};
+use crate::catalog::{CATALOG_GROUP, check_start, old_copy};
 use crate::outbox_relay::accept_delivery;
 use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, read_failed};
-use crate::raft::{ChecksumState, Command, Group};
+use crate::raft::{ChecksumState, Command, Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
 
 /// The parts of the host that handle requests.
@@ -27,6 +27,7 @@ pub(crate) struct PeerRequests {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) catalog_group: Arc<Group>,
     pub(crate) partitions: Arc<LocalPartitions>,
+    pub(crate) rpc: Arc<RaftRpc>,
     /// The last host of another cluster that was rejected, so that the log has one line about it.
     pub(crate) last_foreign_host: AtomicU64,
 }
@@ -44,10 +45,7 @@ impl PeerRequests {
     ) -> Result<PeerResponse, Problem> {
         self.check_cluster(&request)?;
         self.check_removed(request.from)?;
-        check_start(
-            self.catalog.view().node(NodeId(request.from)),
-            request.start,
-        )?;
+        self.check_old_copy(&request)?;
         let unknown = || {
             Problem::new(
                 Code::Invalid,
@@ -119,6 +117,22 @@ impl PeerRequests {
         Err(removed.hint("start it with an empty data directory, so that it joins as a new host"))
     }
 
+    /// Rejects hosts that have started from an old copy: by their starts in the catalog, and by their write counts.
+    fn check_old_copy(&self, request: &PeerRequest) -> Result<(), Problem> {
+        let from = NodeId(request.from);
+        let detector = self.rpc.old_copies();
+        let checked = match (request.start, request.writes_at_start) {
+            (Some(start), Some(writes))
+                if detector.has_lost_writes(from.0, start.number, writes) =>
+            {
+                Err(old_copy(from))
+            }
+            (start, _) => check_start(self.catalog.view().node(from), start),
+        };
+        detector.set_refused(from.0, checked.is_err());
+        checked
+    }
+
     /// This host's replica of a group.
     fn group(&self, group: u64) -> Result<Arc<Group>, Problem> {
         if group == CATALOG_GROUP {
@@ -129,6 +143,11 @@ impl PeerRequests {
 
     fn read_checksum(&self, read: ReadChecksum) -> Result<ChecksumRead, Problem> {
         Ok(match self.group(read.group)?.checksum_after(read.index) {
+            ChecksumState::Unapplied { applied } => ChecksumRead {
+                is_pending: true,
+                applied_index: Some(applied),
+                ..ChecksumRead::default()
+            },
             ChecksumState::Pending => ChecksumRead {
                 is_pending: true,
                 ..ChecksumRead::default()
@@ -138,8 +157,8 @@ impl PeerRequests {
                 is_independent,
             } => ChecksumRead {
                 checksum: Some(checksum),
-                is_pending: false,
                 is_independent,
+                ..ChecksumRead::default()
             },
             ChecksumState::Absent => ChecksumRead::default(),
         })

@@ -96,10 +96,9 @@ impl Group {
             GroupKind::Catalog(_) => context.poison.clone(),
         };
         let state = Arc::new(GroupState::open(&context.store.state, id)?);
-        let is_new_log =
-            split_log_start::prepare(context.node, &context.store.log, &context.writer, &state)
-                .await?;
-        let log = LogStore::open(&context.store.log, &context.writer, &poison, id)?;
+        let db = &context.store.log;
+        let is_new = split_log_start::prepare(context.node, db, &context.writer, &state).await?;
+        let log = LogStore::open(db, &context.writer, &poison, id)?;
         log.check(&state.applied()?)?;
         let applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
         let applied_term = applier.applied_term();
@@ -130,7 +129,7 @@ impl Group {
             .await
             .map_err(|error| failed("start the log")(&error))?;
         // A leader may still rely on a lease that this replica granted before it restarted.
-        let vote_delay = if is_pristine || is_new_log || is_sole_voter {
+        let vote_delay = if is_pristine || is_new || is_sole_voter {
             Duration::ZERO
         } else {
             Duration::from_millis(LEASE_MS)

@@ -53,7 +53,11 @@ impl Group {
             .checksum_after(index, self.status().applied_index)
         {
             // A halted replica applies no further entry.
-            ChecksumState::Pending if self.poison().is_halted() => ChecksumState::Absent,
+            ChecksumState::Unapplied { .. } | ChecksumState::Pending
+                if self.poison().is_halted() =>
+            {
+                ChecksumState::Absent
+            }
             state => state,
         }
     }

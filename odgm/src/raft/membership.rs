@@ -96,6 +96,20 @@ impl Group {
             .collect()
     }
 
+    /// For each other voter, the last log index that it has. `None` if it has accepted no request of this leader since the
+    /// last call: then its log may be complete, but it does not help to commit.
+    pub(crate) fn take_confirmed_progress(&self) -> BTreeMap<u64, Option<u64>> {
+        let accepting = self.peers().take_accepting();
+        let mut progress = self.progress();
+        progress.retain(|node, _| accepting.contains(node));
+        let leader = self.leader();
+        let voters = self.members().voters.into_iter();
+        voters
+            .filter(|node| Some(*node) != leader)
+            .map(|node| (node, progress.get(&node).copied()))
+            .collect()
+    }
+
     /// The index of the last entry in this replica's log.
     pub(crate) fn last_index(&self) -> u64 {
         let metrics = self.raft().data_metrics();

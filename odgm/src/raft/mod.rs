@@ -37,6 +37,7 @@ mod log_sizes;
 mod log_store;
 mod membership;
 mod network;
+mod old_copy_detector;
 #[cfg(test)]
 mod openraft_suite_tests;
 mod partition_applier;

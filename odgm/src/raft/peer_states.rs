@@ -22,6 +22,8 @@ struct HostSets {
     quarantined: BTreeSet<u64>,
     /// Hosts that accept only deletions, because their disks are almost full.
     full: BTreeSet<u64>,
+    /// See [`PeerStates::take_accepting`].
+    accepting: BTreeSet<u64>,
 }
 
 impl PeerStates {
@@ -30,6 +32,14 @@ impl PeerStates {
         let mut hosts = self.0.lock();
         update(&mut hosts.quarantined, node, reply.is_quarantined);
         update(&mut hosts.full, node, reply.disk() == DiskState::Full);
+        if reply.all {
+            hosts.accepting.insert(node);
+        }
+    }
+
+    /// The hosts whose replicas have accepted entries or a heartbeat since the last call.
+    pub(super) fn take_accepting(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.0.lock().accepting)
     }
 
     /// Records that the quarantine of the replica on `node` has ended.

@@ -58,7 +58,9 @@ struct OwnChecksum {
 /// How far a replica is with the checksum after an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChecksumState {
-    /// The entry is not applied yet, or the checksum is not computed yet.
+    /// The entry is not applied yet. `applied` is the last one that is.
+    Unapplied { applied: u64 },
+    /// The checksum is not computed yet.
     Pending,
     Computed {
         checksum: u64,
@@ -187,7 +189,9 @@ impl ReplicaVerifier {
         match &*self.latest.lock() {
             Some(own) if own.begun.index == index => own.checksum,
             // A quarantined replica applies no further entry.
-            _ if applied < index && self.state.quarantined_at().is_none() => ChecksumState::Pending,
+            _ if applied < index && self.state.quarantined_at().is_none() => {
+                ChecksumState::Unapplied { applied }
+            }
             _ => ChecksumState::Absent,
         }
     }

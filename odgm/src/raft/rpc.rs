@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use super::append_flow_control::AppendFlowControl;
 use super::archive_pin::ArchivePin;
 use super::hibernation::Hibernation;
+use super::old_copy_detector::OldCopyDetector;
 use super::request_handler::RequestHandler;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
 use super::rpc_messages::{Body, GroupMessage, Refused};
@@ -82,6 +83,37 @@ impl RaftRpc {
     /// See [`Self::hold_back`].
     pub(crate) fn release(&self) {
         self.client.hold_back(false);
+    }
+
+    pub(crate) fn old_copies(&self) -> &OldCopyDetector {
+        self.client.old_copies()
+    }
+
+    /// Returns `false` if a message must be dropped, because its sender or this host is an old copy.
+    fn accept(&self, from: NodeId, message: &GroupMessage) -> bool {
+        let is_own_cluster = message.cluster != 0 && message.cluster == self.client.cluster();
+        let Some(report) = message.writes.filter(|_| is_own_cluster) else {
+            return true;
+        };
+        let was_old_copy = self.old_copies().is_old_copy();
+        let is_accepted = self.old_copies().accept(from.0, report);
+        if !was_old_copy && self.old_copies().is_old_copy() {
+            // So the sender can name the reason, even if this process ends before its next heartbeat.
+            self.send_heartbeat(from);
+        }
+        is_accepted
+    }
+
+    fn send_heartbeat(&self, to: NodeId) {
+        let to = Destination {
+            node: to.0,
+            group: NO_GROUP,
+            priority: Priority::Urgent,
+        };
+        // if it is lost, the next one follows soon
+        let _ = self
+            .client
+            .send(to, 0, Body::Alive(self.client.heartbeats().own()));
     }
 
     pub(crate) fn peers(&self) -> &Arc<dyn PeerNetwork> {
@@ -147,6 +179,7 @@ impl RaftRpc {
             cluster,
             number,
             body,
+            ..
         } = message;
         let to = Destination {
             node: from.0,
@@ -213,15 +246,7 @@ impl RaftRpc {
             self.clock().update();
             let others: Vec<NodeId> = nodes.borrow_and_update().iter().copied().collect();
             for other in others {
-                let to = Destination {
-                    node: other.0,
-                    group: NO_GROUP,
-                    priority: Priority::Urgent,
-                };
-                // if it is lost, the next one follows soon
-                let _ = self
-                    .client
-                    .send(to, 0, Body::Alive(self.client.heartbeats().own()));
+                self.send_heartbeat(other);
             }
             self.check_idle_groups(count.is_multiple_of(HEARTBEATS_PER_IDLE_CHECK));
         }
@@ -263,6 +288,9 @@ impl DatagramReceiver for RpcReceiver {
     fn receive(&self, from: NodeId, priority: Priority, message: Bytes) {
         let Some(rpc) = self.0.upgrade() else { return };
         let message = GroupMessage::parse(message);
+        if matches!(&message, Ok(message) if !rpc.accept(from, message)) {
+            return;
+        }
         let heartbeat = match &message {
             Ok(GroupMessage {
                 body: Some(Body::Alive(heartbeat)),

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::host_heartbeats::HostHeartbeats;
+use super::old_copy_detector::OldCopyDetector;
 use super::rpc_messages::{Body, GroupMessage, Refused};
 
 /// Why a host that is [held back](RpcClient::hold_back) rejects requests.
@@ -28,6 +29,7 @@ pub(crate) struct RpcClient {
     next_number: AtomicU64,
     pending: Mutex<HashMap<u64, oneshot::Sender<Body>>>,
     heartbeats: Arc<HostHeartbeats>,
+    old_copies: OldCopyDetector,
 }
 
 /// A request that waits for its reply. Dropping it cancels the wait.
@@ -54,6 +56,7 @@ impl RpcClient {
             next_number: AtomicU64::new(1),
             pending: Mutex::default(),
             heartbeats: Arc::new(HostHeartbeats::new()),
+            old_copies: OldCopyDetector::default(),
         }
     }
 
@@ -63,6 +66,10 @@ impl RpcClient {
 
     pub(super) fn heartbeats(&self) -> &Arc<HostHeartbeats> {
         &self.heartbeats
+    }
+
+    pub(super) fn old_copies(&self) -> &OldCopyDetector {
+        &self.old_copies
     }
 
     pub(super) fn cluster(&self) -> u64 {
@@ -79,7 +86,7 @@ impl RpcClient {
     }
 
     pub(super) fn is_held_back(&self) -> bool {
-        self.is_held_back.load(Ordering::Acquire)
+        self.is_held_back.load(Ordering::Acquire) || self.old_copies.is_old_copy()
     }
 
     /// Returns a number that this process has not used before.
@@ -115,6 +122,7 @@ impl RpcClient {
             group: to.group,
             cluster: self.cluster(),
             number,
+            writes: self.old_copies.report(to.node, self.is_held_back()),
             body: Some(body),
         };
         self.peers.send_datagram(

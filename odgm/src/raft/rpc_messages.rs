@@ -21,6 +21,9 @@ pub(super) struct GroupMessage {
     /// The number of the request, which its reply repeats; 0 if no reply is expected.
     #[prost(uint64, tag = "3")]
     pub(super) number: u64,
+    /// Absent for a build from before this field.
+    #[prost(message, optional, tag = "4")]
+    pub(super) writes: Option<WriteReport>,
     /// `None` if this build does not know it. Then the request is rejected, and its sender considers this
     /// host unreachable.
     #[prost(
@@ -28,6 +31,26 @@ pub(super) struct GroupMessage {
         tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25"
     )]
     pub(super) body: Option<Body>,
+}
+
+/// The write counts of the sender and the receiver of a message (see `old_copy_detector.rs`).
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(super) struct WriteReport {
+    /// The number of the sender's start.
+    #[prost(uint64, tag = "1")]
+    pub(super) start: u64,
+    /// The sender's count at this start.
+    #[prost(uint64, tag = "2")]
+    pub(super) at_start: u64,
+    /// The sender's count now; absent while it is held back.
+    #[prost(uint64, optional, tag = "3")]
+    pub(super) durable: Option<u64>,
+    /// The highest count that the receiver has reported to the sender.
+    #[prost(uint64, tag = "4")]
+    pub(super) of_receiver: u64,
+    /// The sender has found out that its own data is an old copy.
+    #[prost(bool, tag = "5")]
+    pub(super) is_old_copy: bool,
 }
 
 /// The content of a message. Requests have tags below 20, replies from 20 on.

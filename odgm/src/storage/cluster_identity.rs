@@ -52,6 +52,16 @@ impl ClusterIdentity {
         self.start
     }
 
+    /// See [`super::DataDir::revoke_start`].
+    pub(crate) fn revoke_start(&self) -> Result<(), OdgmError> {
+        self.store.dir().revoke_start(self.start)
+    }
+
+    /// The write count of the log at this start.
+    pub(crate) fn writes_at_start(&self) -> u64 {
+        self.store.log.write_count().at_open()
+    }
+
     pub(crate) fn node(&self) -> NodeId {
         self.store.node()
     }

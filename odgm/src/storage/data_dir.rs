@@ -218,6 +218,12 @@ impl DataDir {
         Ok(start)
     }
 
+    /// Takes back a start that the cluster has refused. Otherwise an old copy that is started again and again would reach a
+    /// number that the cluster accepts.
+    pub(crate) fn revoke_start(&self, start: HostStart) -> Result<(), OdgmError> {
+        write_durably(&self.path, STARTS, &(start.number - 1).to_string())
+    }
+
     pub(crate) fn lock(&self) -> &DirLock {
         &self.lock
     }

@@ -2,6 +2,8 @@
 //! writer.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rocksdb::{
     DB, Direction, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions,
@@ -20,6 +22,38 @@ pub(crate) struct LogDb {
     buffered: WriteOptions,
     lock: DirLock,
     options: Options,
+    write_count: Arc<WriteCount>,
+}
+
+/// Counts the changes of the log database since it was created, by its sequence number. No crash lowers a count that
+/// was read here. So a directory with a lower count has lost changes.
+pub(crate) struct WriteCount {
+    /// Durable too: the database flushes what it recovers.
+    at_open: u64,
+    durable: AtomicU64,
+}
+
+impl WriteCount {
+    pub(crate) fn new(at_open: u64) -> Self {
+        Self {
+            at_open,
+            durable: AtomicU64::new(at_open),
+        }
+    }
+
+    /// The count when the database was opened.
+    pub(crate) fn at_open(&self) -> u64 {
+        self.at_open
+    }
+
+    /// The count after the last synced write.
+    pub(crate) fn durable(&self) -> u64 {
+        self.durable.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_durable(&self, count: u64) {
+        self.durable.fetch_max(count, Ordering::AcqRel);
+    }
 }
 
 /// An encoded log entry.
@@ -53,6 +87,7 @@ impl LogDb {
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(Self {
+            write_count: Arc::new(WriteCount::new(db.latest_sequence_number())),
             db,
             synced,
             buffered: WriteOptions::default(),
@@ -81,7 +116,17 @@ impl LogDb {
         let options = if sync { &self.synced } else { &self.buffered };
         self.db
             .write_opt(batch, options)
-            .map_err(OdgmError::database("write the log"))
+            .map_err(OdgmError::database("write the log"))?;
+        if sync {
+            // There is only one writer, so no unsynced write has followed.
+            self.write_count
+                .set_durable(self.db.latest_sequence_number());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn write_count(&self) -> &Arc<WriteCount> {
+        &self.write_count
     }
 
     /// Reads vote, purge position, tombstone and last entry of a group.

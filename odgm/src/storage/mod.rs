@@ -71,7 +71,7 @@ pub use self::event_notify::EventWaiter;
 pub use self::field_range::FieldRange;
 pub(crate) use self::group_state::{FIRST_GENERATION, GroupState, StateView};
 pub use self::held_turns::HeldObject;
-pub(crate) use self::log_db::{LogDb, StoredEntry};
+pub(crate) use self::log_db::{LogDb, StoredEntry, WriteCount};
 pub use self::messages::{ReadyEntry, ReadyMessage};
 pub use self::object_reader::Reader;
 pub(crate) use self::partition_states::PartitionStates;

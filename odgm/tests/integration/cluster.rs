@@ -276,6 +276,7 @@ async fn host_of_another_cluster_is_rejected_with_the_reason() {
         from: stranger.node_id().0,
         cluster,
         start: None,
+        writes_at_start: None,
         operation: Some(PeerOperation::Hello(Greeting::default())),
     };
     let refused = host

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::common::hosts::{TIMEOUT, leader, set, start, stop};
 use crate::common::{copy, fields};
@@ -42,6 +43,15 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
         .clone();
     let group = view.partitions().next().unwrap().group;
     set(&hosts, group, "before").await;
+    for host in &hosts {
+        // Otherwise the other two may be no majority of the catalog.
+        let has_all_voters = async {
+            while host.catalog_voters().len() < 3 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(TIMEOUT, has_all_voters).await.unwrap();
+    }
     stop(&network, hosts.remove(0)).await;
     let old = tempfile::tempdir().unwrap();
     copy(dirs[0].path(), old.path());
@@ -52,17 +62,27 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
     set(&hosts, group, "after").await;
     stop(&network, hosts.remove(0)).await;
 
-    let restored = open(&network, old.path()).await;
-    let error = ready(&restored).await.unwrap_err().to_string();
-    assert!(
-        error.contains("old copy") && error.contains("delete the directory"),
-        "{error}"
-    );
-    assert!(
-        restored.partitions().is_empty(),
-        "none of its replicas has started"
-    );
-    stop(&network, restored).await;
+    // The others forget its write count, so that only the catalog can recognize the copy.
+    join_all(hosts.drain(..).map(|host| stop(&network, host))).await;
+    hosts = join_all(dirs[1..].iter().map(|dir| open(&network, dir.path()))).await;
+    for joined in join_all(hosts.iter().map(|host| ready(host))).await {
+        joined.unwrap();
+    }
+
+    // A service manager starts a refused host again.
+    for _ in 0..2 {
+        let restored = open(&network, old.path()).await;
+        let error = ready(&restored).await.unwrap_err().to_string();
+        assert!(
+            error.contains("old copy") && error.contains("delete the directory"),
+            "{error}"
+        );
+        assert!(
+            restored.partitions().is_empty(),
+            "none of its replicas has started"
+        );
+        stop(&network, restored).await;
+    }
 
     let host = open(&network, dirs[0].path()).await;
     ready(&host).await.unwrap();

@@ -1,6 +1,6 @@
-//! What the partitions of a cluster can lose, by the hosts that are alive.
+//! What the partitions of a cluster can lose, by the hosts that are alive and the replicas that catch up.
 
-use super::{CatalogView, NodeState};
+use super::{CatalogView, NodeState, PartitionInfo};
 use crate::id::NodeId;
 
 /// Numbers of partitions that are at risk.
@@ -8,6 +8,8 @@ use crate::id::NodeId;
 pub struct Redundancy {
     /// All partitions that exist.
     pub partitions: usize,
+    /// They have a replica that does not catch up, although its host is alive. It counts as lost.
+    pub with_stalled_replica: usize,
     /// Most of their replicas are not alive, so they accept no writes.
     pub without_majority: usize,
     /// They have several replicas, and accept no writes after the loss of one more host.
@@ -20,7 +22,11 @@ pub struct Redundancy {
 
 impl Redundancy {
     /// Counts the partitions of a catalog.
-    pub fn of(view: &CatalogView, is_alive: impl Fn(NodeId) -> bool) -> Self {
+    pub fn of(
+        view: &CatalogView,
+        is_alive: impl Fn(NodeId) -> bool,
+        is_stalled: impl Fn(&PartitionInfo, NodeId) -> bool,
+    ) -> Self {
         let hosts = view
             .nodes
             .iter()
@@ -30,7 +36,16 @@ impl Redundancy {
         let mut redundancy = Self::default();
         for partition in view.partitions().filter(|partition| partition.founded) {
             let replicas = &partition.current_nodes;
-            let alive = replicas.iter().filter(|id| is_alive(NodeId(**id))).count();
+            let on_live_hosts = || {
+                replicas
+                    .iter()
+                    .map(|id| NodeId(*id))
+                    .filter(|id| is_alive(*id))
+            };
+            let stalled = on_live_hosts()
+                .filter(|id| is_stalled(partition, *id))
+                .count();
+            let alive = on_live_hosts().count() - stalled;
             let majority = replicas.len() / 2 + 1;
             let spare = alive.saturating_sub(majority);
             let is_first = redundancy.partitions == 0;
@@ -40,6 +55,7 @@ impl Redundancy {
                 spare.min(redundancy.spare_hosts)
             };
             redundancy.partitions += 1;
+            redundancy.with_stalled_replica += usize::from(stalled > 0);
             redundancy.without_majority += usize::from(alive < majority);
             redundancy.without_spare += usize::from(alive == majority && replicas.len() > 2);
             redundancy.with_one_copy += usize::from(replicas.len() == 1 && needs_copies);
@@ -51,6 +67,12 @@ impl Redundancy {
     pub fn warnings(self) -> Vec<String> {
         let of_all = |count: usize| format!("{count} of {} partitions", self.partitions);
         let mut warnings = Vec::new();
+        if self.with_stalled_replica > 0 {
+            warnings.push(format!(
+                "{} have a replica that does not catch up, so its host counts as lost: `oprc status` names the host; check its log, disk and network",
+                of_all(self.with_stalled_replica)
+            ));
+        }
         if self.without_majority > 0 {
             warnings.push(format!(
                 "{} accept no writes, because most of their hosts are lost: start these hosts again, or see `oprc recover` if their disks are lost",
@@ -85,10 +107,14 @@ fn is_meant_for_several_hosts(view: &CatalogView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Founding, Grid, Node, PartitionInfo};
+    use crate::catalog::{Founding, Grid, Node};
 
     fn redundancy(hosts: u64, replicas: &[&[u64]], lost: &[u64]) -> Redundancy {
-        Redundancy::of(&view(hosts, replicas), |node| !lost.contains(&node.0))
+        Redundancy::of(
+            &view(hosts, replicas),
+            |node| !lost.contains(&node.0),
+            |_, _| false,
+        )
     }
 
     fn view(hosts: u64, replicas: &[&[u64]]) -> CatalogView {
@@ -126,12 +152,23 @@ mod tests {
                 replicas,
                 logs: 1,
             });
-            Redundancy::of(&view, |_| true).with_one_copy
+            Redundancy::of(&view, |_| true, |_, _| false).with_one_copy
         };
         assert_eq!(with_one_copy(2, 3, 2), 1, "founded with several hosts");
         assert_eq!(with_one_copy(1, 3, 3), 1, "grown to three hosts");
         assert_eq!(with_one_copy(1, 3, 2), 0, "a restored single server");
         assert_eq!(with_one_copy(3, 1, 4), 0, "no copies are wanted");
+    }
+
+    #[test]
+    fn stalled_replica_counts_as_lost() {
+        let view = view(3, &[&[1, 2, 3]]);
+        let with_lost = |lost| Redundancy::of(&view, |node| node.0 != lost, |_, node| node.0 == 3);
+        let stalled = with_lost(0);
+        assert_eq!((stalled.spare_hosts, stalled.without_spare), (0, 1));
+        assert!(stalled.warnings()[0].contains("does not catch up"));
+        assert_eq!(with_lost(1).without_majority, 1);
+        assert_eq!(with_lost(3), redundancy(3, &[&[1, 2, 3]], &[3]));
     }
 
     #[test]

@@ -17,6 +17,10 @@ pub struct PeerRequest {
     /// The start of the requesting host. If it is outdated, the request is rejected.
     #[prost(message, optional, tag = "3")]
     pub start: Option<HostStart>,
+    /// The write count of its log at this start; absent for a build from before this field. If an earlier start has reported a
+    /// higher one, the request is rejected.
+    #[prost(uint64, optional, tag = "4")]
+    pub writes_at_start: Option<u64>,
     /// The operation.
     #[prost(oneof = "PeerOperation", tags = "10, 11, 12, 13, 14, 15, 16")]
     pub operation: Option<PeerOperation>,

@@ -69,7 +69,7 @@ pub use http::{HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
 pub use nodes::{
     CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,
-    ReplicaStatus, SetHost, SplitLog,
+    ReplicaStatus, SetHost, SplitLog, StalledReplica,
 };
 pub use objects::{
     Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object, ObjectAddress,

@@ -74,7 +74,7 @@ pub struct Leadership {
 }
 
 /// A host announces that it leads a group. The first fields are those of [`Leadership`].
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaderAnnouncement {
     /// The Raft group.
     #[prost(uint64, tag = "1")]
@@ -88,6 +88,9 @@ pub struct LeaderAnnouncement {
     /// The cluster of the group; 0 if the sender's build does not name it.
     #[prost(uint64, tag = "4")]
     pub cluster: u64,
+    /// The hosts whose replicas of the group do not catch up. While there are any, the leader repeats the announcement.
+    #[prost(uint64, repeated, tag = "5")]
+    pub stalled: Vec<u64>,
 }
 
 /// The state of one host.
@@ -142,6 +145,23 @@ pub struct NodeStatus {
     /// Its release of oprc, such as `0.1.0`; empty for a build from before this field.
     #[prost(string, tag = "40")]
     pub version: String,
+    /// The replicas that do not catch up, in the groups that it leads.
+    #[prost(message, repeated, tag = "41")]
+    pub stalled: Vec<StalledReplica>,
+    /// The hosts that it refuses, because they have started from old copies of their data directories.
+    #[prost(uint64, repeated, tag = "42")]
+    pub old_copies: Vec<u64>,
+}
+
+/// A replica that does not catch up with its leader.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct StalledReplica {
+    /// The Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The host.
+    #[prost(uint64, tag = "2")]
+    pub node: u64,
 }
 
 /// A partition's Raft group that has halted on one host, because the host cannot apply an entry.

@@ -46,6 +46,9 @@ pub struct ChecksumRead {
     /// See [`ReplicaChecksum::is_independent`].
     #[prost(bool, tag = "3")]
     pub is_independent: bool,
+    /// The last entry that the replica has applied, if it has not applied the requested one yet.
+    #[prost(uint64, optional, tag = "4")]
+    pub applied_index: Option<u64>,
 }
 
 /// Asks a group's leader for its state, which replaces that of the requesting host's replica.

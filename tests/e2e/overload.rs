@@ -105,14 +105,23 @@ fn health_checks_work_under_overload() {
             let http = server.http();
             async move { flood(&[http], &class, "add", GATEWAY_CALLS_MAX + 50).await }
         });
+        let refills = std::sync::Mutex::new(JoinSet::new());
         eventually("the gateway is full", || async {
             let reply = class.object("other").invoke("value", json!({})).await;
-            (reply.status == 429).then_some(())
+            if reply.status == 429 {
+                return Some(());
+            }
+            // this call may have had the last slot while the gateway rejected the rest of the flood
+            let call = class.object("o").method("add").json(&json!({ "by": 1 }));
+            let call = call.header("x-request-timeout-ms", 60_000);
+            refills.lock().unwrap().spawn(call.send());
+            None
         })
         .await;
         server.http().get("/healthz").send().await.expect(200);
         nap.await.unwrap();
         flooded.await.unwrap();
+        refills.into_inner().unwrap().join_all().await;
         class
             .object("other")
             .invoke("value", json!({}))

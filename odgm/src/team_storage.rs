@@ -17,7 +17,7 @@ use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::storage::team_quota::{Growth, PATTERN_SEPARATOR, team_name, team_of};
-use crate::storage::team_usage::KeyRange;
+use crate::storage::team_usage::{KeyRange, distinct_patterns};
 use crate::storage::{GroupState, StateDb, compaction};
 
 /// The shortest pause between two measurements.
@@ -182,7 +182,7 @@ impl Odgm {
             teams.entry(storage.team).or_default();
         }
         let team = |(name, classes): (String, TeamClasses)| Team {
-            patterns: distinct_patterns(&name),
+            patterns: distinct_patterns(name.split(PATTERN_SEPARATOR)),
             name,
             classes,
         };
@@ -257,28 +257,4 @@ async fn run_blocking(
     }
     let duration = begun.elapsed();
     (duration * PAUSE_FACTOR).min(PAUSE_MAX).max(duration)
-}
-
-/// The patterns in the name of a team, without those that another one covers.
-fn distinct_patterns(team: &str) -> Vec<ClassPattern> {
-    let patterns = team.split(PATTERN_SEPARATOR);
-    let all: Vec<_> = patterns.filter_map(ClassPattern::parse).collect();
-    let is_covered = |pattern: &ClassPattern| {
-        all.iter()
-            .any(|other| other != pattern && other.covers(pattern))
-    };
-    let distinct = all.iter().filter(|pattern| !is_covered(pattern));
-    distinct.cloned().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn covered_patterns_do_not_count_twice() {
-        let patterns = distinct_patterns("Audit,Shop,Shop*,ShopOrder*");
-        let texts: Vec<_> = patterns.iter().map(ClassPattern::as_str).collect();
-        assert_eq!(texts, ["Audit", "Shop*"]);
-    }
 }

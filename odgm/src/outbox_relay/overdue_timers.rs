@@ -32,13 +32,15 @@ pub(super) struct OverdueTimers {
     /// For each team with timers before `unread`, a key that none of them is before.
     waiting: BTreeMap<Option<Team>, ReadyKey>,
     unread: ReadyKey,
+    /// The timers of each team since the last limited round. Large timers need several entries for the same number.
+    fired: HashMap<Option<Team>, usize>,
 }
 
 /// The timers to fire next.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) entries: Vec<Vec<ReadyKey>>,
-    /// A team had more timers than an entry takes.
+    /// A team has more timers, and has fired [`TIMERS_PER_ENTRY`] since the last such round. The caller must pause.
     pub(super) is_limited: bool,
 }
 
@@ -49,6 +51,7 @@ impl OverdueTimers {
             teams: HashMap::new(),
             waiting: BTreeMap::new(),
             unread: first_key_at(from_ms),
+            fired: HashMap::new(),
         }
     }
 
@@ -84,14 +87,19 @@ impl OverdueTimers {
         for (team, from) in std::mem::take(&mut self.waiting) {
             let mut entry = Vec::new();
             let mut bytes = 0;
+            let fired = self.fired.entry(team).or_default();
             let rest = search(state, from..self.unread, |timer| {
                 if self.teams.get(&timer.class) != Some(&team) {
                     return true;
                 }
-                if entry.len() >= TIMERS_PER_ENTRY as usize || bytes >= ENTRY_BYTES {
+                if *fired >= TIMERS_PER_ENTRY as usize {
                     round.is_limited = true;
                     return false;
                 }
+                if bytes >= ENTRY_BYTES {
+                    return false;
+                }
+                *fired += 1;
                 entry.push(timer.key);
                 bytes += timer.bytes;
                 true
@@ -99,6 +107,9 @@ impl OverdueTimers {
             let rest = rest.await?;
             self.waiting.extend(rest.map(|rest| (team, rest)));
             round.entries.extend((!entry.is_empty()).then_some(entry));
+        }
+        if round.is_limited {
+            self.fired.clear();
         }
         Ok(Some(round))
     }
@@ -226,9 +237,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn entry_ends_at_its_size() {
+    async fn entry_ends_at_its_size_without_a_pause() {
         let rounds = rounds(vec![(1, 10, ENTRY_BYTES / 2); 3]).await;
         let sizes: Vec<_> = rounds.iter().map(sizes).collect();
-        assert_eq!(sizes, [(vec![2], true), (vec![1], false)]);
+        assert_eq!(sizes, [(vec![2], false), (vec![1], false)]);
+    }
+
+    #[tokio::test]
+    async fn pause_follows_the_same_number_of_timers_in_several_entries() {
+        let mut timers = vec![(3, 10, ENTRY_BYTES)];
+        timers.extend([(3, 10, 0); TIMERS_PER_ENTRY as usize]);
+        let sizes: Vec<_> = rounds(timers).await.iter().map(sizes).collect();
+        assert_eq!(
+            sizes,
+            [(vec![1], false), (vec![255], true), (vec![1], false)]
+        );
     }
 }

@@ -328,12 +328,10 @@ impl Partition {
             return Err(no_quorum());
         }
         // After the share, which limits how many admitted messages are not stored yet.
-        if SendLimits::apply_to(&commit)
-            && let Some(team) = self.team_of(commit.class)
-        {
+        if SendLimits::apply_to(&commit, |class| self.team_of(class)) {
             let teams = self.log.catalog.teams();
             // Boxed, because it would make the future of the usual case larger.
-            Box::pin(self.send_limits.admit(&self.state, &teams, team, &commit)).await?;
+            Box::pin(self.send_limits.admit(&self.state, &teams, &commit)).await?;
         }
         let bytes = commit.bytes() + work_bytes;
         let (reply_sender, reply) = oneshot::channel();

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use crate::catalog::ClassTeams;
 use crate::error::OdgmError;
 use crate::state_machine::holds::HoldChange;
-use crate::state_machine::messaging::OutboxRecord;
+use crate::state_machine::messaging::{OutboxRecord, OutgoingMessage};
 use crate::storage::GroupState;
 use crate::storage::records::CommitRecord;
 
@@ -60,6 +60,9 @@ struct TeamSends {
     sent_since_count: u64,
     /// When the messages that were sent despite a full backlog are within the throttled rate.
     throttled_until: Option<Instant>,
+    /// The same for the ends of held turns. It is separate, so that other senders cannot keep the turns that reduce the backlog
+    /// from calling others.
+    holds_throttled_until: Option<Instant>,
     /// The partitions whose windows the end of a held turn may have exceeded.
     overfull: BTreeSet<u64>,
 }
@@ -71,7 +74,7 @@ struct Window {
     begun_after: u64,
 }
 
-/// What a commit sends.
+/// What the classes of one team send in a commit and its linked ones.
 #[derive(Default)]
 struct Demand {
     /// Bytes for each other partition.
@@ -79,48 +82,95 @@ struct Demand {
     messages: u64,
     /// The backlog from which on the commit is throttled. `None` if it does not add to the backlog.
     backlog_max: Option<u64>,
+    /// The backlog from which on the new hold waits for the messages of earlier ones. `None` if no hold begins.
+    hold_backlog_max: Option<u64>,
+    /// The end of a held turn cannot be rejected. So the next hold waits in its place.
+    ends_hold: bool,
 }
 
 impl Demand {
-    fn of(commit: &CommitRecord, own_group: u64) -> Self {
-        let mut demand = Self::default();
-        // Timers of expiry only delete something.
-        let calls = commit
-            .sent_messages()
-            .filter(|sent| !sent.message.is_expiry() && sent.message.expired_field().is_none());
-        for sent in calls {
-            demand.messages += 1;
-            if sent.to_group != own_group {
-                *demand.bytes.entry(sent.to_group).or_default() +=
-                    sent.bytes().max(MESSAGE_BYTES_MIN);
+    /// The demand of each team whose classes send a message or begin a hold.
+    fn by_team(commit: &CommitRecord, teams: &ClassTeams, own_group: u64) -> BTreeMap<Team, Self> {
+        // A turn that replaces its message by another one is never throttled, so that chains of messages drain. The messages of
+        // all teams count here, or two teams could double theirs in each turn.
+        let backlog_max = match commit.settle {
+            Some(_) => commit
+                .sent_messages()
+                .filter(|sent| is_call(sent))
+                .nth(1)
+                .map(|_| MESSAGE_BACKLOG_MAX),
+            None => Some(CALL_BACKLOG_MAX),
+        };
+        let ends_hold = commit
+            .with_linked()
+            .any(|part| matches!(part.hold, Some(HoldChange::End(_))));
+        let mut demands = BTreeMap::<Team, Self>::new();
+        for part in commit.with_linked().filter(|part| is_limited(part)) {
+            let Some(team) = teams.of(part.class) else {
+                continue;
+            };
+            let demand = demands.entry(team).or_default();
+            demand.ends_hold = ends_hold;
+            if let Some(HoldChange::Begin(begin)) = &part.hold {
+                demand.hold_backlog_max = Some(match begin.message {
+                    Some(_) => MESSAGE_BACKLOG_MAX,
+                    None => CALL_BACKLOG_MAX,
+                });
+            }
+            for sent in part.sends.iter().filter(|sent| is_call(sent)) {
+                demand.messages += 1;
+                demand.backlog_max = backlog_max;
+                if sent.to_group != own_group {
+                    *demand.bytes.entry(sent.to_group).or_default() +=
+                        sent.bytes().max(MESSAGE_BYTES_MIN);
+                }
             }
         }
-        // A turn that replaces its message by another one is never throttled, so that chains of messages drain.
-        demand.backlog_max = match commit.settle {
-            Some(_) => (demand.messages > 1).then_some(MESSAGE_BACKLOG_MAX),
-            None => (demand.messages > 0).then_some(CALL_BACKLOG_MAX),
-        };
-        demand
+        demands
     }
 }
 
+/// Timers of expiry only delete something.
+fn is_call(sent: &OutgoingMessage) -> bool {
+    !sent.message.is_expiry() && sent.message.expired_field().is_none()
+}
+
+/// Whether the limits apply to a commit without its linked ones.
+fn is_limited(commit: &CommitRecord) -> bool {
+    matches!(commit.hold, Some(HoldChange::Begin(_))) || !commit.sends.is_empty()
+}
+
 impl SendLimits {
-    /// Whether [`Self::admit`] is needed for a commit of a team.
-    pub(super) fn apply_to(commit: &CommitRecord) -> bool {
-        matches!(commit.hold, Some(HoldChange::Begin(_))) || commit.sent_messages().next().is_some()
+    /// Whether [`Self::admit`] is needed for a commit. `team_of` returns the team of a class.
+    pub(super) fn apply_to(commit: &CommitRecord, team_of: impl Fn(u64) -> Option<Team>) -> bool {
+        commit
+            .with_linked()
+            .any(|part| is_limited(part) && team_of(part.class).is_some())
     }
 
-    /// Counts the messages of a team's commit.
+    /// Counts the messages of a commit and its linked ones, each for the team of its sender.
     ///
     /// # Errors
-    /// `overloaded` if the team must not send them now.
+    /// `overloaded` if a team must not send them now. They count for no team then.
     pub(super) async fn admit(
         &self,
         state: &Arc<GroupState>,
         teams: &ClassTeams,
-        team: Team,
         commit: &CommitRecord,
     ) -> Result<(), Problem> {
+        let demands = Demand::by_team(commit, teams, state.space().group);
+        for team in demands.keys() {
+            self.count_backlog_if_due(state, teams, *team).await?;
+        }
+        self.admit_demands(demands, &|to_group| state.outbox(to_group), Instant::now())
+    }
+
+    async fn count_backlog_if_due(
+        &self,
+        state: &Arc<GroupState>,
+        teams: &ClassTeams,
+        team: Team,
+    ) -> Result<(), OdgmError> {
         let must_count = self
             .0
             .lock()
@@ -140,14 +190,23 @@ impl SendLimits {
                 counted?;
             }
         }
-        let demand = Demand::of(commit, state.space().group);
-        let outbox = |to_group| state.outbox(to_group);
-        self.0.lock().entry(team).or_default().admit(
-            demand,
-            commit.hold.as_ref(),
-            &outbox,
-            Instant::now(),
-        )
+        Ok(())
+    }
+
+    fn admit_demands(
+        &self,
+        demands: BTreeMap<Team, Demand>,
+        outbox: OutboxReader<'_>,
+        now: Instant,
+    ) -> Result<(), Problem> {
+        let mut sends = self.0.lock();
+        for (team, demand) in &demands {
+            sends.entry(*team).or_default().check(demand, outbox, now)?;
+        }
+        for (team, demand) in demands {
+            sends.entry(team).or_default().charge(demand, now);
+        }
+        Ok(())
     }
 }
 
@@ -167,44 +226,53 @@ impl TeamSends {
         is_due
     }
 
-    fn admit(
+    fn has_backlog(&self, backlog_max: Option<u64>) -> bool {
+        backlog_max.is_some_and(|max| self.backlog >= max)
+    }
+
+    /// Checks that the team may send this now, and begins the windows that it needs.
+    fn check(
         &mut self,
-        demand: Demand,
-        hold: Option<&HoldChange>,
+        demand: &Demand,
         outbox: OutboxReader<'_>,
         now: Instant,
     ) -> Result<(), Problem> {
-        let begins_hold = matches!(hold, Some(HoldChange::Begin(_)));
-        // The end of a held turn cannot be rejected. So the next hold waits in its place.
-        let ends_hold = matches!(hold, Some(HoldChange::End(_)));
-        let is_throttled = demand.backlog_max.is_some_and(|max| self.backlog >= max);
-        let must_wait =
-            (is_throttled && !ends_hold) || (begins_hold && self.backlog >= CALL_BACKLOG_MAX);
-        if must_wait
-            && self
-                .throttled_until
-                .is_some_and(|until| until > now + THROTTLE_BURST)
-        {
+        let is_ahead = |until: Option<Instant>| until.is_some_and(|at| at > now + THROTTLE_BURST);
+        let messages_wait = !demand.ends_hold
+            && self.has_backlog(demand.backlog_max)
+            && is_ahead(self.throttled_until);
+        let hold_waits =
+            self.has_backlog(demand.hold_backlog_max) && is_ahead(self.holds_throttled_until);
+        if messages_wait || hold_waits {
             return Err(backlog_is_full(self.backlog));
         }
-        if begins_hold {
+        if demand.hold_backlog_max.is_some() {
             self.renew_windows(&self.overfull.clone(), outbox)?;
             self.overfull.clear();
         }
         let receivers = demand.bytes.keys().copied().collect();
         match self.renew_windows(&receivers, outbox) {
-            Err(_) if ends_hold => self.overfull.extend(receivers),
+            Err(_) if demand.ends_hold => self.overfull.extend(receivers),
             renewed => renewed?,
         }
+        Ok(())
+    }
+
+    /// Counts the messages of an admitted commit.
+    fn charge(&mut self, demand: Demand, now: Instant) {
         self.sent_since_count += demand.messages;
         for (to_group, bytes) in demand.bytes {
             self.windows.entry(to_group).or_default().bytes += bytes;
         }
-        if is_throttled {
-            let from = self.throttled_until.map_or(now, |until| until.max(now));
-            self.throttled_until = Some(from + THROTTLE_STEP * demand.messages as u32);
+        if self.has_backlog(demand.backlog_max) {
+            let until = if demand.ends_hold {
+                &mut self.holds_throttled_until
+            } else {
+                &mut self.throttled_until
+            };
+            let from = until.map_or(now, |until| until.max(now));
+            *until = Some(from + THROTTLE_STEP * demand.messages as u32);
         }
-        Ok(())
     }
 
     /// Replaces the full windows for these partitions by new ones.

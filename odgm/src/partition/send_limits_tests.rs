@@ -1,13 +1,31 @@
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{Class, ClassSettings};
 
 use super::*;
 use crate::state_machine::holds::BeginHold;
-use crate::state_machine::messaging::{Message, OutgoingMessage, SettleMessage, send};
+use crate::state_machine::messaging::{Message, OutgoingMessage, ReadyKey, SettleMessage, send};
 use crate::testing::{TestDataDir, message_entry};
 
 const OWN_GROUP: u64 = 1;
+/// The numbers of a class of each team, and of one without a team.
+const RED: u64 = 0;
+const BLUE: u64 = 1;
+const NO_TEAM: u64 = 2;
+
+fn teams() -> ClassTeams {
+    let classes = [(RED, "Red*"), (BLUE, "Blue*")].map(|(id, pattern)| Class {
+        id,
+        settings: ClassSettings::of_team(pattern),
+        ..Class::default()
+    });
+    ClassTeams::new(classes.iter())
+}
+
+fn applies_to(commit: &CommitRecord) -> bool {
+    SendLimits::apply_to(commit, |class| teams().of(class))
+}
 
 fn message(from_class: &str, class: &str, to_group: u64) -> OutgoingMessage {
     let message = Message {
@@ -25,6 +43,7 @@ fn message(from_class: &str, class: &str, to_group: u64) -> OutgoingMessage {
 /// The commit of a call that sends small messages.
 fn call(messages: usize, to_group: u64) -> CommitRecord {
     CommitRecord {
+        class: RED,
         sends: vec![message("Red1", "Red1", to_group); messages],
         ..CommitRecord::default()
     }
@@ -34,6 +53,17 @@ fn message_turn(messages: usize) -> CommitRecord {
     CommitRecord {
         settle: Some(SettleMessage::default()),
         ..call(messages, OWN_GROUP)
+    }
+}
+
+fn begin_hold(message: Option<ReadyKey>) -> CommitRecord {
+    let begin = BeginHold {
+        message,
+        ..BeginHold::default()
+    };
+    CommitRecord {
+        hold: Some(HoldChange::Begin(begin)),
+        ..call(0, OWN_GROUP)
     }
 }
 
@@ -50,14 +80,13 @@ fn admits_at(sends: &mut TeamSends, commit: &CommitRecord, trimmed: u64, now: In
             ..OutboxRecord::default()
         })
     };
-    sends
-        .admit(
-            Demand::of(commit, OWN_GROUP),
-            commit.hold.as_ref(),
-            &outbox,
-            now,
-        )
-        .is_ok()
+    let teams = teams();
+    let red = teams.of(RED).unwrap();
+    let limits = SendLimits::default();
+    limits.0.lock().insert(red, std::mem::take(sends));
+    let admitted = limits.admit_demands(Demand::by_team(commit, &teams, OWN_GROUP), &outbox, now);
+    *sends = limits.0.lock().remove(&red).unwrap();
+    admitted.is_ok()
 }
 
 #[test]
@@ -118,15 +147,12 @@ fn team_with_a_full_backlog_sends_at_a_low_rate() {
 #[test]
 fn held_turn_that_exceeds_a_limit_ends_but_the_next_one_waits() {
     let now = Instant::now();
-    let begin = CommitRecord {
-        hold: Some(HoldChange::Begin(BeginHold::default())),
-        ..CommitRecord::default()
-    };
+    let begin = begin_hold(None);
     let end = CommitRecord {
         hold: Some(HoldChange::End(1)),
         ..call(WINDOW_BYTES / MESSAGE_BYTES_MIN, 2)
     };
-    assert!(SendLimits::apply_to(&begin) && !SendLimits::apply_to(&call(0, 2)));
+    assert!(applies_to(&begin) && !applies_to(&call(0, 2)));
     // The backlog needs time, and the window a delivery.
     let later = now + Duration::from_mins(1);
     for (mut sends, trimmed, at) in [(full_backlog(), 10, later), (TeamSends::default(), 0, now)] {
@@ -137,6 +163,103 @@ fn held_turn_that_exceeds_a_limit_ends_but_the_next_one_waits() {
             assert!(!admits_at(&mut sends, &begin, trimmed, now));
         }
         assert!(admits_at(&mut sends, &begin, 10, at));
+    }
+}
+
+#[test]
+fn throttled_senders_do_not_keep_turns_from_calling_others() {
+    let now = Instant::now();
+    let sends = &mut full_backlog();
+    sends.backlog = MESSAGE_BACKLOG_MAX;
+    assert!(admits_at(sends, &call(251, OWN_GROUP), 0, now));
+    assert!(!admits_at(sends, &call(1, OWN_GROUP), 0, now));
+    for message in [None, Some(ReadyKey::default())] {
+        assert!(admits_at(sends, &begin_hold(message), 0, now));
+    }
+}
+
+#[test]
+fn held_senders_stop_the_holds_of_calls_before_those_of_messages() {
+    let now = Instant::now();
+    let sends = &mut full_backlog();
+    let end = |messages| CommitRecord {
+        hold: Some(HoldChange::End(1)),
+        ..call(messages, OWN_GROUP)
+    };
+    assert!(admits_at(sends, &end(250), 0, now) && admits_at(sends, &begin_hold(None), 0, now));
+    assert!(admits_at(sends, &end(1), 0, now) && admits_at(sends, &call(1, OWN_GROUP), 0, now));
+    let begins = [None, Some(ReadyKey::default())].map(begin_hold);
+    for (backlog, expected) in [
+        (CALL_BACKLOG_MAX - 1, [true, true]),
+        (CALL_BACKLOG_MAX, [false, true]),
+        (MESSAGE_BACKLOG_MAX - 1, [false, true]),
+        (MESSAGE_BACKLOG_MAX, [false, false]),
+    ] {
+        sends.backlog = backlog;
+        let admitted = begins
+            .each_ref()
+            .map(|begin| admits_at(sends, begin, 0, now));
+        assert_eq!(admitted, expected, "{backlog}");
+    }
+}
+
+#[test]
+fn linked_commits_count_for_the_teams_of_their_own_classes() {
+    let messages = WINDOW_BYTES / MESSAGE_BYTES_MIN;
+    let sending = |class, messages| CommitRecord {
+        class,
+        ..call(messages, 2)
+    };
+    let joint = |first, linked| CommitRecord {
+        linked: vec![linked],
+        ..first
+    };
+    let sends = &mut TeamSends::default();
+    for other in [NO_TEAM, BLUE] {
+        assert!(admits(
+            sends,
+            &joint(sending(RED, 0), sending(other, messages)),
+            0
+        ));
+        let of_red = joint(sending(other, 0), sending(RED, messages));
+        assert!(applies_to(&of_red) && admits(sends, &of_red, 0));
+    }
+    assert!(!admits(
+        sends,
+        &joint(sending(NO_TEAM, 0), sending(RED, 1)),
+        0
+    ));
+    assert!(admits(sends, &joint(sending(RED, 0), sending(BLUE, 1)), 0));
+    assert!(!applies_to(&joint(sending(RED, 0), sending(NO_TEAM, 1))));
+}
+
+#[test]
+fn commit_that_one_team_must_not_send_counts_for_no_team() {
+    let now = Instant::now();
+    let teams = teams();
+    let commit = CommitRecord {
+        class: BLUE,
+        linked: vec![call(1, OWN_GROUP)],
+        ..message_turn(1)
+    };
+    for class in [RED, BLUE] {
+        let throttled = TeamSends {
+            backlog: MESSAGE_BACKLOG_MAX,
+            throttled_until: Some(now + 2 * THROTTLE_BURST),
+            ..TeamSends::default()
+        };
+        let limits = SendLimits::default();
+        limits.0.lock().insert(teams.of(class).unwrap(), throttled);
+        let demands = Demand::by_team(&commit, &teams, OWN_GROUP);
+        let outbox = |_| Ok(OutboxRecord::default());
+        assert!(limits.admit_demands(demands, &outbox, now).is_err());
+        assert!(
+            limits
+                .0
+                .lock()
+                .values()
+                .all(|sends| sends.sent_since_count == 0)
+        );
     }
 }
 
@@ -179,20 +302,20 @@ async fn backlog_has_the_messages_among_all_classes_of_the_team() {
             send(messages, 1, &message(from, to, OWN_GROUP)).unwrap();
         }
     });
-    let class = Class {
-        settings: ClassSettings::of_team("Red*"),
-        ..Class::default()
-    };
-    let teams = ClassTeams::new([&class].into_iter());
-    let team = class.settings.team().unwrap();
+    let teams = teams();
+    let team = teams.of(RED).unwrap();
     let limits = SendLimits::default();
     for commit in [
         call(COUNT_AFTER_MESSAGES as usize, OWN_GROUP),
         call(1, OWN_GROUP),
     ] {
-        limits.admit(&state, &teams, team, &commit).await.unwrap();
+        limits.admit(&state, &teams, &commit).await.unwrap();
     }
     assert_eq!(limits.0.lock()[&team].backlog, 4);
+    let overlapping = ClassPatterns {
+        patterns: ["Red*", "Red1", "Red2*"].map(String::from).into(),
+    };
+    assert_eq!(state.team_backlog(&overlapping, 99).unwrap(), 4);
     let one_class = ClassSettings::of_team("Red1");
     assert_eq!(
         state

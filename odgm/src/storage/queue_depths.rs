@@ -5,6 +5,7 @@ use oprc_types::access::ClassPatterns;
 
 use super::group_state::{GroupState, decode};
 use super::state_db::scan_through;
+use super::team_usage::distinct_patterns;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
     MessageStore as _, OutboxRecord, QueueRecord, ReadyKey, message_keys,
@@ -72,8 +73,9 @@ impl GroupState {
         let skip = space.message_record(&[]).len();
         let mut queues = 0;
         let mut messages = 0;
-        for pattern in &classes.patterns {
-            let prefix = space.message_record(&message_keys::pattern_queues_prefix(pattern));
+        for pattern in distinct_patterns(classes.patterns.iter().map(String::as_str)) {
+            let prefix =
+                space.message_record(&message_keys::pattern_queues_prefix(pattern.as_str()));
             let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
             stored.seek(prefix);
             while let Some((key, value)) = stored.item().filter(|_| queues < queues_max) {

@@ -145,6 +145,17 @@ impl GroupState {
     }
 }
 
+/// The patterns of a team, without those that another one covers. No class matches two of them.
+pub(crate) fn distinct_patterns<'t>(texts: impl Iterator<Item = &'t str>) -> Vec<ClassPattern> {
+    let all: Vec<_> = texts.filter_map(ClassPattern::parse).collect();
+    let is_covered = |pattern: &ClassPattern| {
+        all.iter()
+            .any(|other| other != pattern && other.covers(pattern))
+    };
+    let distinct = all.iter().filter(|pattern| !is_covered(pattern));
+    distinct.cloned().collect()
+}
+
 fn prefix_range(prefix: Vec<u8>) -> Option<KeyRange> {
     let end = prefix_end(prefix.clone())?;
     Some(prefix..end)
@@ -213,6 +224,13 @@ mod tests {
             large_messages(ranges.map(|range| group.db.estimate_bytes(&range)).sum())
         });
         assert_eq!(counted, [3, 2, 1]);
+    }
+
+    #[test]
+    fn covered_patterns_do_not_count_twice() {
+        let patterns = distinct_patterns(["Audit", "Shop", "Shop*", "ShopOrder*"].into_iter());
+        let texts: Vec<_> = patterns.iter().map(ClassPattern::as_str).collect();
+        assert_eq!(texts, ["Audit", "Shop*"]);
     }
 
     #[test]

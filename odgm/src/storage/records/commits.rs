@@ -124,17 +124,19 @@ impl CommitRecord {
         }
     }
 
+    /// The linked commits, and then this one.
+    pub(crate) fn with_linked(&self) -> impl Iterator<Item = &Self> {
+        self.linked.iter().chain([self])
+    }
+
     /// The messages and timers of this commit and the linked ones.
     pub(crate) fn sent_messages(&self) -> impl Iterator<Item = &OutgoingMessage> {
-        self.linked
-            .iter()
-            .chain([self])
-            .flat_map(|commit| &commit.sends)
+        self.with_linked().flat_map(|commit| &commit.sends)
     }
 
     /// The commits, among this and the linked ones, that may cancel or send all timers of their objects.
     pub(crate) fn ending_timers(&self) -> impl Iterator<Item = &Self> {
-        self.linked.iter().chain([self]).filter(|commit| {
+        self.with_linked().filter(|commit| {
             commit.change == Change::Delete as i32
                 || matches!(commit.hold, Some(HoldChange::End(_)))
         })

@@ -10,6 +10,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::Digest;
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::TeamStorage;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +25,10 @@ use crate::storage::{GroupState, StateDb, compaction};
 const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The shortest pause between two compactions for teams that exceed their quota.
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// After compactions that free little, up to this many are skipped: about five minutes. Followers see no deletions.
+const SKIPPED_COMPACTIONS_MAX: u32 = 63;
+/// A compaction frees little if that is at most this part of the quota.
+const FREED_DIVISOR: u64 = 1024;
 /// The pause after a measurement or compaction is this much longer than it took.
 const PAUSE_FACTOR: u32 = 20;
 /// The longest pause, unless the work itself took longer.
@@ -50,6 +55,30 @@ struct StoredPartition {
     grid: String,
 }
 
+/// The last scan of the teams' timers. A scan reads a record for each object with timers, so its pause has no upper limit.
+#[derive(Default)]
+struct TimerScan {
+    bytes_by_team: BTreeMap<String, u64>,
+    paused_until: Option<Instant>,
+}
+
+/// Skips more and more compactions while they free little, because each one flushes the database of all classes.
+#[derive(Default)]
+struct CompactionBackoff {
+    cause: CompactionCause,
+    skips: u32,
+    skips_left: u32,
+}
+
+/// If any of this changes, a compaction may free space again.
+#[derive(Default, PartialEq, Eq)]
+struct CompactionCause {
+    exceeded_teams: Vec<String>,
+    deletions: u64,
+    /// Changes with the purge of a class.
+    catalog_revision: u64,
+}
+
 impl Odgm {
     /// Enforces the storage quota of teams until `stop` is cancelled. `component_bytes` returns the size of the files of a
     /// component, or 0 if this host has none. It may block.
@@ -61,19 +90,25 @@ impl Odgm {
         self.state_db().teams.follow(self.catalog.watch());
         // Two loops, because a compaction can take minutes.
         let measurements = async {
+            let timers = Arc::new(Mutex::new(TimerScan::default()));
             while !stop.is_cancelled() {
                 let free_bytes = self.state_db().disk.free_bytes();
                 let component_bytes = component_bytes.clone();
-                let measure = move |odgm: &Self| odgm.measure_teams(&component_bytes);
+                let timers = timers.clone();
+                let measure =
+                    move |odgm: &Self| odgm.measure_teams(&component_bytes, &mut timers.lock());
                 let pause = run_blocking(&self, measure).await;
                 stop.run_until_cancelled(self.pause_measurements(pause, free_bytes))
                     .await;
             }
         };
         let compactions = async {
+            let backoff = Arc::new(Mutex::new(CompactionBackoff::default()));
             while !stop.is_cancelled() {
                 let stopped = stop.clone();
-                let compact = move |odgm: &Self| odgm.compact_exceeded_teams(&stopped);
+                let backoff = backoff.clone();
+                let compact =
+                    move |odgm: &Self| odgm.compact_exceeded_teams(&mut backoff.lock(), &stopped);
                 let pause = run_blocking(&self, compact).await;
                 stop.run_until_cancelled(sleep(pause.max(COMPACTION_PAUSE_MIN)))
                     .await;
@@ -130,7 +165,11 @@ impl Odgm {
         }
     }
 
-    fn measure_teams(&self, component_bytes: &impl Fn(&Digest) -> u64) -> Result<(), OdgmError> {
+    fn measure_teams(
+        &self,
+        component_bytes: &impl Fn(&Digest) -> u64,
+        timers: &mut TimerScan,
+    ) -> Result<(), OdgmError> {
         let db = self.state_db();
         let quota_bytes = db.disk.team_quota_bytes();
         let uploads = db
@@ -149,8 +188,13 @@ impl Odgm {
             if db.buffered_bytes() > quota_bytes / UNMEASURED_DIVISOR {
                 db.flush_through(db.sequence())?;
             }
-            for partition in self.stored_partitions() {
+            let partitions = self.stored_partitions();
+            for partition in &partitions {
                 partition.add_usage(&teams, quota_bytes, &mut bytes)?;
+            }
+            timers.repeat_if_due(Instant::now, || timer_bytes(&teams, &partitions))?;
+            for (team, bytes) in teams.iter().zip(&mut bytes) {
+                *bytes += timers.bytes_by_team.get(&team.name).copied().unwrap_or(0);
             }
         }
         let names = teams.into_iter().map(|team| team.name);
@@ -158,9 +202,22 @@ impl Odgm {
         Ok(())
     }
 
-    fn compact_exceeded_teams(&self, stop: &CancellationToken) -> Result<(), OdgmError> {
+    fn compact_exceeded_teams(
+        &self,
+        backoff: &mut CompactionBackoff,
+        stop: &CancellationToken,
+    ) -> Result<(), OdgmError> {
+        let db = self.state_db();
         let exceeded = self.exceeded_teams();
-        if exceeded.is_empty() {
+        let is_due = backoff.take_turn(CompactionCause {
+            exceeded_teams: exceeded
+                .iter()
+                .map(|storage| storage.team.clone())
+                .collect(),
+            deletions: db.teams.deletions(),
+            catalog_revision: self.catalog.view().revision,
+        });
+        if exceeded.is_empty() || !is_due {
             return Ok(());
         }
         let mut teams = self.teams(BTreeMap::new());
@@ -169,7 +226,9 @@ impl Odgm {
         let ranges = partitions
             .iter()
             .flat_map(|partition| teams.iter().flat_map(|team| partition.ranges(team)));
-        compaction::free_ranges(self.state_db(), ranges, stop)
+        let freed_bytes = compaction::free_ranges(db, ranges, stop)?;
+        backoff.record(freed_bytes, db.disk.team_quota_bytes());
+        Ok(())
     }
 
     /// The teams with classes or `uploads`. Those that exceed their quota stay, because messages outlast a purge.
@@ -216,22 +275,18 @@ impl StoredPartition {
         of_classes.chain(of_messages).collect()
     }
 
-    /// Adds what each team uses in this partition to its element of `bytes`.
+    /// Adds what each team uses in this partition, except for timers, to its element of `bytes`.
     fn add_usage(
         &self,
         teams: &[Team],
         quota_bytes: u64,
         bytes: &mut [u64],
     ) -> Result<(), OdgmError> {
-        let timers = self.state.timer_bytes()?;
         let sample_bytes = (quota_bytes / OUTBOX_SAMPLE_DIVISOR).max(MIB_U64);
         let outboxes = self.state.outbox_bytes(sample_bytes)?;
         for (team, bytes) in teams.iter().zip(bytes) {
             for range in self.ranges(team) {
                 *bytes += self.state.db().estimate_bytes(&range);
-            }
-            for class in self.classes(team) {
-                *bytes += timers.get(class).copied().unwrap_or(0);
             }
             for (sender, sent_bytes) in &outboxes {
                 if team.patterns.iter().any(|pattern| pattern.matches(sender)) {
@@ -241,6 +296,66 @@ impl StoredPartition {
         }
         Ok(())
     }
+}
+
+impl TimerScan {
+    /// Replaces the result with that of `scan`, unless the pause after the last one lasts.
+    fn repeat_if_due(
+        &mut self,
+        now: impl Fn() -> Instant,
+        scan: impl FnOnce() -> Result<BTreeMap<String, u64>, OdgmError>,
+    ) -> Result<(), OdgmError> {
+        let begun = now();
+        if self.paused_until.is_some_and(|until| begun < until) {
+            return Ok(());
+        }
+        self.bytes_by_team = scan()?;
+        let ended = now();
+        self.paused_until = Some(ended + (ended - begun) * PAUSE_FACTOR);
+        Ok(())
+    }
+}
+
+impl CompactionBackoff {
+    /// Returns whether to compact now. Otherwise counts a skipped compaction.
+    fn take_turn(&mut self, cause: CompactionCause) -> bool {
+        if cause != self.cause {
+            *self = Self {
+                cause,
+                ..Self::default()
+            };
+        }
+        let is_due = self.skips_left == 0;
+        self.skips_left = self.skips_left.saturating_sub(1);
+        is_due
+    }
+
+    fn record(&mut self, freed_bytes: u64, quota_bytes: u64) {
+        self.skips = if freed_bytes > quota_bytes / FREED_DIVISOR {
+            0
+        } else {
+            (2 * self.skips + 1).min(SKIPPED_COMPACTIONS_MAX)
+        };
+        self.skips_left = self.skips;
+    }
+}
+
+/// The size of the timers of each team, by its name.
+fn timer_bytes(
+    teams: &[Team],
+    partitions: &[StoredPartition],
+) -> Result<BTreeMap<String, u64>, OdgmError> {
+    let mut bytes_by_team = BTreeMap::new();
+    for team in teams {
+        let mut bytes = 0;
+        for partition in partitions {
+            for class in partition.classes(team) {
+                bytes += partition.state.timer_bytes(*class)?;
+            }
+        }
+        bytes_by_team.insert(team.name.clone(), bytes);
+    }
+    Ok(bytes_by_team)
 }
 
 /// Runs `work` on a thread that may block, and returns the pause that it has earned.
@@ -257,4 +372,52 @@ async fn run_blocking(
     }
     let duration = begun.elapsed();
     (duration * PAUSE_FACTOR).min(PAUSE_MAX).max(duration)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Returns how many compactions are skipped before the next one, which frees `freed_bytes`. One byte is little.
+    fn skipped(backoff: &mut CompactionBackoff, deletions: u64, freed_bytes: u64) -> usize {
+        let cause = || CompactionCause {
+            deletions,
+            ..CompactionCause::default()
+        };
+        let skipped = (0..1_000).position(|_| backoff.take_turn(cause()));
+        backoff.record(freed_bytes, FREED_DIVISOR);
+        skipped.unwrap()
+    }
+
+    #[test]
+    fn compactions_that_free_little_become_rare_until_a_deletion() {
+        let mut backoff = CompactionBackoff::default();
+        let idle = [1; 8].map(|freed_bytes| skipped(&mut backoff, 0, freed_bytes));
+        assert_eq!(idle, [0, 1, 3, 7, 15, 31, 63, 63]);
+        let after_deletion = [0, 2, 0, 0].map(|freed_bytes| skipped(&mut backoff, 1, freed_bytes));
+        assert_eq!(after_deletion, [0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn slow_scan_of_timers_earns_a_pause_without_limit() {
+        let clock = Cell::new(Instant::now());
+        let mut timers = TimerScan::default();
+        let mut bytes_after = |wait: Duration, stored_bytes: u64| {
+            clock.set(clock.get() + wait);
+            let scan = || {
+                clock.set(clock.get() + PAUSE_MAX);
+                Ok([("Shop*".to_owned(), stored_bytes)].into())
+            };
+            timers.repeat_if_due(|| clock.get(), scan).unwrap();
+            timers.bytes_by_team["Shop*"]
+        };
+        let instant = Duration::from_nanos(1);
+        assert_eq!(bytes_after(Duration::ZERO, 1), 1);
+        let almost = (PAUSE_MAX * PAUSE_FACTOR).saturating_sub(instant);
+        assert_eq!(bytes_after(almost, 2), 1);
+        assert_eq!(bytes_after(instant, 3), 3);
+    }
 }

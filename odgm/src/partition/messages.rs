@@ -185,8 +185,12 @@ impl Partition {
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn change_dead_letters(&self, change: ChangeDeadLetters) -> Result<u64, Problem> {
-        self.change_messages(MessageOperation::ChangeDeadLetters(change))
-            .await
+        let operation = MessageOperation::ChangeDeadLetters(change);
+        let changed = self.change_messages(operation).await?;
+        if changed > 0 {
+            self.state().db().teams.count_deletion();
+        }
+        Ok(changed)
     }
 
     /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new

@@ -88,12 +88,12 @@ fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmErr
     Ok(())
 }
 
-/// Frees the space of deleted and overwritten data in these ranges. Blocks.
+/// Frees the space of deleted and overwritten data in these ranges, and returns an estimate of it in bytes. Blocks.
 pub(crate) fn free_ranges(
     state: &StateDb,
     ranges: impl Iterator<Item = Range<Vec<u8>>>,
     stop: &CancellationToken,
-) -> Result<(), OdgmError> {
+) -> Result<u64, OdgmError> {
     state.flush_through(state.sequence())?;
     let files = state
         .db
@@ -102,18 +102,25 @@ pub(crate) fn free_ranges(
     let ends: BTreeSet<Vec<u8>> = files.into_iter().filter_map(|file| file.end_key).collect();
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
-    for range in ranges.filter(|range| state.estimate_bytes(range) > 0) {
+    // All before the first compaction, which also frees other ranges in the same files.
+    let stored: Vec<_> = ranges
+        .map(|range| (state.estimate_bytes(&range), range))
+        .filter(|(bytes, _)| *bytes > 0)
+        .collect();
+    let mut freed_bytes = 0;
+    for (bytes, range) in stored {
         let mut start = &range.start;
         // In steps of about one file, so that a shutdown need not wait for the whole range.
         for end in ends.range(range.clone()).chain([&range.end]) {
             if stop.is_cancelled() {
-                return Ok(());
+                return Ok(freed_bytes);
             }
             state.db.compact_range_opt(Some(start), Some(end), &options);
             start = end;
         }
+        freed_bytes += bytes.saturating_sub(state.estimate_bytes(&range));
     }
-    Ok(())
+    Ok(freed_bytes)
 }
 
 /// Removes the deleted keys of a range. Blocks.

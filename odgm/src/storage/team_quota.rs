@@ -4,7 +4,7 @@
 //! background, so `apply` counts nothing, and hosts need not agree. While no team exceeds its quota, a check reads one flag.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use oprc_types::access::ClassPatterns;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::records::CommitRecord;
-use crate::commit::Change;
+use crate::commit::{Change, StoredResult};
 use crate::state_machine::holds::HoldChange;
 
 /// Beyond this multiple of the quota, a host also refuses [`Growth::Cleanup`].
@@ -47,6 +47,8 @@ pub(crate) enum Growth {
 #[derive(Default)]
 pub(crate) struct TeamQuotas {
     is_any_exceeded: AtomicBool,
+    /// See [`Self::deletions`].
+    deletions: AtomicU64,
     usage: Mutex<Usage>,
     /// A check reads the teams of classes from the catalog. Otherwise a new class would be free until the next measurement.
     catalog: OnceLock<watch::Receiver<Arc<CatalogView>>>,
@@ -160,8 +162,24 @@ impl TeamQuotas {
         }
         self.check(|usage| {
             let mut commits = commit.linked.iter().chain([commit]);
-            commits.try_for_each(|commit| usage.check_commit(commit))
+            commits.try_for_each(|commit| {
+                usage.check_commit(commit)?;
+                if deletes_data(commit) && usage.is_exceeded(commit.class) {
+                    self.count_deletion();
+                }
+                Ok(())
+            })
         })
+    }
+
+    /// Changes when this host, as a leader, accepts a deletion that may bring a team within its quota.
+    pub(crate) fn deletions(&self) -> u64 {
+        self.deletions.load(Ordering::Relaxed)
+    }
+
+    /// Changes [`Self::deletions`].
+    pub(crate) fn count_deletion(&self) {
+        self.deletions.fetch_add(1, Ordering::Relaxed);
     }
 
     fn check(&self, check: impl FnOnce(&Usage) -> Result<(), Problem>) -> Result<(), Problem> {
@@ -184,6 +202,12 @@ impl Usage {
             quota_bytes: self.quota_bytes?,
             team: team.to_owned(),
         })
+    }
+
+    fn is_exceeded(&self, class: u64) -> bool {
+        let team = self.team_by_class.get(&class);
+        team.and_then(|team| self.get(team))
+            .is_some_and(|storage| storage.is_exceeded())
     }
 
     fn read_classes(&mut self, view: &CatalogView) {
@@ -247,8 +271,28 @@ fn growth(commit: &CommitRecord) -> Option<Growth> {
         return Some(Growth::Data);
     }
     let deletes_record = commit.settle.is_some() || (existed && commit.change() == Change::Delete);
-    let adds_records = !commit.sends.is_empty() || (commit.outcome.is_some() && !deletes_record);
+    let adds_records = !commit.sends.is_empty()
+        || (commit.outcome.is_some() && !deletes_record && !revokes_call(commit));
     adds_records.then_some(Growth::Cleanup)
+}
+
+/// Whether a commit withdraws a nested call or cancels an asynchronous one. A caller holds its object until the withdrawal
+/// is stored, and a cancellation lets the partition delete the waiting call.
+fn revokes_call(commit: &CommitRecord) -> bool {
+    let result = commit
+        .outcome
+        .as_ref()
+        .and_then(|outcome| outcome.result.as_ref());
+    let Some(StoredResult::Failed(problem)) = result else {
+        return false;
+    };
+    commit.ignores_version && matches!(problem.kind(), Code::CallTimeout | Code::Conflict)
+}
+
+/// Whether a commit that adds no data deletes an object, fields, timers or a message.
+fn deletes_data(commit: &CommitRecord) -> bool {
+    let changes_object = commit.base.version > 0 && commit.change() != Change::Keep;
+    changes_object || commit.settle.is_some() || !commit.cancels.is_empty()
 }
 
 #[cfg(test)]

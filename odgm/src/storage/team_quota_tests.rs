@@ -115,6 +115,39 @@ fn messages_are_settled_and_held_turns_finished_past_the_quota() {
 }
 
 #[test]
+fn calls_are_withdrawn_and_cancelled_past_twice_the_quota() {
+    let failed = |code| CommitRecord {
+        ignores_version: true,
+        outcome: Some(CommitOutcome {
+            result: Some(StoredResult::Failed(Problem::new(code, "failed"))),
+            ..CommitOutcome::default()
+        }),
+        ..commit("o", Tag::default(), Change::Keep, &[])
+    };
+    assert_eq!(accepted(&failed(Code::CallTimeout)), ALWAYS);
+    assert_eq!(accepted(&failed(Code::Conflict)), ALWAYS);
+    assert_eq!(accepted(&failed(Code::FunctionError)), CLEANUP);
+}
+
+#[test]
+fn only_deletions_of_a_team_past_its_quota_are_counted() {
+    let (quotas, _catalog) = quotas(QUOTA + 1);
+    let deletion = call(EXISTING, Change::Delete, &[]);
+    let commits = [
+        write(1),
+        write(2),
+        call(Tag::default(), Change::Delete, &[]),
+        deletion,
+        call(EXISTING, Change::Merge, &[("k", None)]),
+    ];
+    let counted = commits.map(|commit| {
+        let _ = quotas.check_commit(&commit);
+        quotas.deletions()
+    });
+    assert_eq!(counted, [0, 0, 0, 1, 2]);
+}
+
+#[test]
 fn other_classes_are_refused_only_if_they_add_to_the_team() {
     for class in [2, 3] {
         assert_eq!(accepted(&sending(write(class), "PayAccount")), ALWAYS);

@@ -11,7 +11,7 @@ use oprc_types::access::ClassPattern;
 use prost::Message as _;
 
 use super::group_state::{GroupState, decode};
-use super::key_encoding::{prefix_end, take_number};
+use super::key_encoding::prefix_end;
 use super::state_db::{StateDb, scan_through};
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{Message, MessageStore as _, TimerTotals, message_keys};
@@ -65,30 +65,27 @@ impl GroupState {
         })
     }
 
-    /// Returns the size of the timers of each class, before compression. Reads one record for each object with timers.
+    /// Returns the size of the timers of a class, before compression. Reads one record for each of its objects with timers.
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(crate) fn timer_bytes(&self) -> Result<HashMap<u64, u64>, OdgmError> {
+    pub(crate) fn timer_bytes(&self, class: u64) -> Result<u64, OdgmError> {
         const TOTALS: &str = "the totals of timers";
         let space = self.space();
-        let prefix = space.message_record(&message_keys::timer_totals_prefix());
+        let prefix = space.message_record(&message_keys::class_timer_totals_prefix(class));
         let mut options = scan_through(prefix.clone());
         options.fill_cache(false);
         let mut stored = self.db.db.raw_iterator_opt(options);
         stored.seek(&prefix);
-        let mut bytes_by_class = HashMap::new();
-        while let Some((key, value)) = stored.item() {
-            let class = take_number(&mut &key[prefix.len()..])
-                .ok_or_else(|| OdgmError::corrupt(TOTALS, "its key"))?;
-            *bytes_by_class.entry(class).or_default() +=
-                decode::<TimerTotals>(value, TOTALS)?.bytes;
+        let mut bytes = 0;
+        while let Some(value) = stored.value() {
+            bytes += decode::<TimerTotals>(value, TOTALS)?.bytes;
             stored.next();
         }
         stored
             .status()
             .map_err(OdgmError::database("read the state"))?;
-        Ok(bytes_by_class)
+        Ok(bytes)
     }
 
     /// Estimates the size of the messages in the outboxes, by the name of the sending class. Reads one message for every
@@ -242,8 +239,8 @@ mod tests {
             ..outgoing("S", "R", LARGE_BYTES)
         };
         store(&group, &[1, 2, 2].map(|class| (class, timer.clone())));
-        let bytes = group.timer_bytes().unwrap();
-        assert_eq!([1, 2].map(|class| large_messages(bytes[&class])), [1, 2]);
+        let counted = [0, 1, 2].map(|class| large_messages(group.timer_bytes(class).unwrap()));
+        assert_eq!(counted, [0, 1, 2]);
     }
 
     #[test]

@@ -274,29 +274,34 @@ impl Withdrawal {
         let reply = client
             .send_to_group(group, Op::WithdrawCall(request), until)
             .await;
-        let Ok(Reply::CallWithdrawn(call)) = reply else {
-            return Err(unanswered);
-        };
-        let state = call.state();
-        let WithdrawnCall {
-            invoked, problem, ..
-        } = call;
-        match (state, invoked, problem) {
-            (WithdrawnState::Never, ..) => Ok(None),
-            (WithdrawnState::Done, Some(Invoked { payload, .. }), _) => {
-                Ok(Some(CallOutcome::Returned(payload.unwrap_or_default())))
-            }
-            (WithdrawnState::Done, None, Some(problem)) => {
-                failure(&callee.to_string(), problem).map(Some)
-            }
-            (WithdrawnState::Done, None, None) => Err(unanswered),
-            (WithdrawnState::Unfinished, ..) => Err(unfinished(
-                &callee.to_string(),
-                waits_until,
-                Instant::now(),
-                unanswered,
-            )),
+        let subject = callee.to_string();
+        withdrawal_outcome(&subject, reply, waits_until, Instant::now(), unanswered)
+    }
+}
+
+/// What the reply to a withdrawal says about the call; see [`Withdrawal::run`].
+fn withdrawal_outcome(
+    subject: &str,
+    reply: Result<Reply, Problem>,
+    waits_until: Option<Instant>,
+    now: Instant,
+    unanswered: Problem,
+) -> Result<Option<CallOutcome>, Problem> {
+    let Ok(Reply::CallWithdrawn(call)) = reply else {
+        return Err(unfinished(subject, waits_until, now, unanswered));
+    };
+    let state = call.state();
+    let WithdrawnCall {
+        invoked, problem, ..
+    } = call;
+    match (state, invoked, problem) {
+        (WithdrawnState::Never, ..) => Ok(None),
+        (WithdrawnState::Done, Some(Invoked { payload, .. }), _) => {
+            Ok(Some(CallOutcome::Returned(payload.unwrap_or_default())))
         }
+        (WithdrawnState::Done, None, Some(problem)) => failure(subject, problem).map(Some),
+        (WithdrawnState::Done, None, None) => Err(unanswered),
+        (WithdrawnState::Unfinished, ..) => Err(unfinished(subject, waits_until, now, unanswered)),
     }
 }
 
@@ -329,6 +334,20 @@ fn recorded_outcome(answer: Answer) -> Result<CallOutcome, Problem> {
 mod tests {
     use super::*;
     use crate::turn::run_result::is_unfinished;
+
+    #[test]
+    fn turn_fails_if_another_owner_refuses_the_withdrawal() {
+        let now = Instant::now();
+        let runs_again = |waits_until| {
+            let refusal = Err(Problem::new(Code::DiskFull, "no space"));
+            let unanswered = Problem::new(Code::CallTimeout, "no answer");
+            withdrawal_outcome("Pay/x.charge", refusal, waits_until, now, unanswered)
+                .err()
+                .map(|problem| is_unfinished(&problem))
+        };
+        let limits = [None, Some(now + Duration::from_nanos(1)), Some(now)];
+        assert_eq!(limits.map(runs_again), [true, true, false].map(Some));
+    }
 
     #[test]
     fn turn_fails_if_a_call_of_another_owner_does_not_end() {

@@ -138,14 +138,14 @@ pub(super) fn parked_timers_prefix(class: u64, object: &str) -> Vec<u8> {
 
 /// Number and size of an object's timers.
 pub(crate) fn timer_totals(class: u64, object: &str) -> Vec<u8> {
-    let mut key = with_numbers(&TIMER_TOTALS, &[class]);
+    let mut key = class_timer_totals_prefix(class);
     key.extend_from_slice(object.as_bytes());
     key
 }
 
-/// The beginning of the keys of the totals of all objects. The number of the class follows.
-pub(crate) fn timer_totals_prefix() -> Vec<u8> {
-    TIMER_TOTALS.to_vec()
+/// The beginning of the keys of the totals of a class's objects.
+pub(crate) fn class_timer_totals_prefix(class: u64) -> Vec<u8> {
+    with_numbers(&TIMER_TOTALS, &[class])
 }
 
 /// The last time of a schedule that was decided.

@@ -118,7 +118,7 @@ impl OpenedDataDir {
         context.rpc.set_cluster(identity.cluster());
         let writes = context.store.log.write_count().clone();
         let old_copies = context.rpc.old_copies();
-        old_copies.begin(identity.start().number, writes);
+        old_copies.begin(identity.start().number, identity.writes_at_start(), writes);
         if identity.cluster() != 0 {
             context.rpc.hold_back(); // until `join_cluster`
         }

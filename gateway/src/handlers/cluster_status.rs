@@ -432,7 +432,12 @@ fn group_document<'s>(
     let leader = leading.map(|(node, _)| node).or(known_leader);
     let last = leading.map(|(_, status)| status.last_index);
     let lag = |node| Some(last?.saturating_sub(replica(node)?.applied_index));
-    let of_leader = leading.and_then(|(node, _)| reported.get(&node));
+    // A deposed leader gets no replies, so it reports healthy replicas as stalled.
+    let terms = hosts.iter().filter_map(|&node| Some(replica(node)?.term));
+    let highest_term = terms.max();
+    let of_leader = leading
+        .filter(|(_, status)| Some(status.term) == highest_term)
+        .and_then(|(node, _)| reported.get(&node));
     let stalled = of_leader.map_or(&[][..], |status| &status.stalled);
     let replica_document = |&node: &NodeId| {
         let status = reported.get(&node);

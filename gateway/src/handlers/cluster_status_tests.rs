@@ -305,3 +305,19 @@ fn failed_node_has_a_reason() {
     );
     assert_eq!(cluster.nodes[0].state, "stopping");
 }
+
+#[test]
+fn stalled_replicas_of_a_deposed_leader_are_ignored() {
+    let is_stalled = |follower: NodeStatus| {
+        let leader = NodeStatus {
+            stalled: vec![StalledReplica { group: 7, node: 2 }],
+            ..status(1, 4, 90, 90)
+        };
+        let reported = HashMap::from([(NodeId(1), leader), (NodeId(2), follower)]);
+        let cluster = cluster_document(&view(), |_| true, &reported, |_| None);
+        cluster.partitions[0].status.replicas[1].stalled
+    };
+    assert!(is_stalled(status(1, 4, 80, 80)));
+    assert!(!is_stalled(status(0, 5, 80, 80)));
+    assert!(!is_stalled(status(3, 5, 95, 95)));
+}

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::decision::{BootstrapDecision, Pledge, decide};
 use crate::catalog::client::Catalog;
-use crate::catalog::old_copy;
+use crate::catalog::{is_old_copy, old_copy};
 use crate::error::OdgmError;
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{Group, RaftRpc, supported_log_version};
@@ -59,7 +59,13 @@ pub(crate) struct Bootstrap {
 /// several clusters are on the mesh; storage fails.
 pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     let joined = join(bootstrap).await;
-    if matches!(&joined, Err(OdgmError::Catalog(problem)) if problem.kind() == Code::Conflict) {
+    if let Err(OdgmError::Catalog(problem)) = &joined
+        && problem.kind() == Code::Conflict
+    {
+        // A host that is rejected for its version has all its writes, and may have sent a higher count.
+        if is_old_copy(problem) {
+            bootstrap.identity.pin_writes()?;
+        }
         bootstrap.identity.revoke_start()?;
     }
     joined
@@ -77,6 +83,8 @@ async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     } else {
         bootstrap.confirm_start().await?;
     }
+    // Not after the join: from here on, other hosts remember the write counts of this one.
+    identity.unpin_writes()?;
     bootstrap.rpc.set_cluster(identity.cluster());
     bootstrap.rpc.release();
     if identity.is_founder() {
@@ -88,6 +96,14 @@ async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
 /// Returns when another host rejects this one, because it was removed from the cluster or has started from an
 /// old copy of its data directory. Returns the reason.
 pub(crate) async fn wait_for_rejection(bootstrap: &Bootstrap) -> String {
+    let reason = poll_for_rejection(bootstrap).await;
+    if let Err(error) = bootstrap.identity.pin_writes() {
+        tracing::error!(%error, "cannot store that this host was rejected; do not start it with this data directory again");
+    }
+    reason
+}
+
+async fn poll_for_rejection(bootstrap: &Bootstrap) -> String {
     let mut turn = 0_usize;
     loop {
         tokio::time::sleep(Duration::from_millis(REMOVAL_CHECK_MS)).await;

@@ -46,7 +46,7 @@ pub(crate) mod test_catalog;
 
 pub(crate) use self::change_set::CatalogReply;
 pub(crate) use self::class_teams::ClassTeams;
-pub(crate) use self::old_copies::{check_start, old_copy};
+pub(crate) use self::old_copies::{check_start, is_old_copy, old_copy};
 pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
 pub(crate) use self::shared_catalog::SharedCatalog;
 pub(crate) use self::state::CATALOG_GROUP;

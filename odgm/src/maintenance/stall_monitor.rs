@@ -66,11 +66,14 @@ pub(crate) async fn monitor_stalls(
     let mut replicas: BTreeMap<StalledReplica, CatchUp> = BTreeMap::new();
     while stop.run_until_cancelled(sleep(ROUND)).await.is_some() {
         let before = std::mem::take(&mut replicas);
-        // A group hibernates only if all replicas have applied the whole log.
-        let is_active = |group: &Arc<Group>| group.is_leader() && !group.is_hibernating();
-        for group in groups().into_iter().filter(is_active) {
+        for group in groups().into_iter().filter(|group| group.is_leader()) {
             let last = group.last_index();
-            for (node, stored) in group.take_confirmed_progress() {
+            let progress = if group.is_hibernating() {
+                hibernating_progress(group.voter_silences(), last)
+            } else {
+                group.take_confirmed_progress()
+            };
+            for (node, stored) in progress {
                 let group = group.id();
                 let replica = StalledReplica { group, node };
                 let state = before.get(&replica).copied();
@@ -85,6 +88,18 @@ pub(crate) async fn monitor_stalls(
             stalled.send_replace(now);
         }
     }
+}
+
+/// The progress of the replicas of a hibernating group. They all have the whole log, and get no requests. So a message
+/// of a replica's host in this round counts as its reply.
+fn hibernating_progress(
+    silences: BTreeMap<u64, Duration>,
+    last: u64,
+) -> BTreeMap<u64, Option<u64>> {
+    silences
+        .into_iter()
+        .map(|(node, silence)| (node, (silence <= ROUND).then_some(last)))
+        .collect()
 }
 
 /// Logs one line for each host, however many of its replicas are concerned.
@@ -120,6 +135,22 @@ mod tests {
             assert!(stalled.is_stalled);
             assert!(!stalled.after_round(Some(9), 9).is_stalled);
         }
+    }
+
+    #[test]
+    fn hibernating_replica_stalls_if_its_host_is_silent() {
+        let silences = BTreeMap::from([(2, ROUND), (3, ROUND + Duration::from_nanos(1))]);
+        let progress = hibernating_progress(silences, 9);
+        let state = |node: u64| {
+            after(
+                CatchUp::towards(9),
+                CATCH_UP_ROUNDS_MAX + 1,
+                progress[&node],
+                9,
+            )
+        };
+        assert!(!state(2).is_stalled);
+        assert!(state(3).is_stalled);
     }
 
     #[test]

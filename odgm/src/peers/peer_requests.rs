@@ -129,7 +129,12 @@ impl PeerRequests {
             }
             (start, _) => check_start(self.catalog.view().node(from), start),
         };
-        detector.set_refused(from.0, checked.is_err());
+        let is_superseded = request.start.is_some_and(|start| {
+            detector.is_later_start_running(from.0, start.number, Instant::now())
+        });
+        if !is_superseded {
+            detector.set_refused(from.0, checked.is_err());
+        }
         checked
     }
 

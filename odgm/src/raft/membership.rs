@@ -110,6 +110,18 @@ impl Group {
             .collect()
     }
 
+    /// For each other voter, the time since the last message of its host.
+    pub(crate) fn voter_silences(&self) -> BTreeMap<u64, Duration> {
+        let now = Instant::now();
+        let heartbeats = self.rpc().client().heartbeats();
+        let leader = self.leader();
+        let voters = self.members().voters.into_iter();
+        voters
+            .filter(|node| Some(*node) != leader)
+            .map(|node| (node, heartbeats.silence(node, now)))
+            .collect()
+    }
+
     /// The index of the last entry in this replica's log.
     pub(crate) fn last_index(&self) -> u64 {
         let metrics = self.raft().data_metrics();

@@ -12,13 +12,18 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use oprc_types::id::NodeId;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::rpc_messages::WriteReport;
 use crate::catalog::old_copy;
 use crate::storage::WriteCount;
+
+/// A start of a host counts as running for this long after its last message.
+const RUNNING_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The write counts that one host knows.
 #[derive(Default)]
@@ -30,6 +35,7 @@ pub(crate) struct OldCopyDetector {
 
 struct OwnStart {
     number: u64,
+    at_start: u64,
     writes: Arc<WriteCount>,
 }
 
@@ -45,6 +51,8 @@ struct OtherHosts {
 struct KnownWrites {
     start: u64,
     highest: u64,
+    /// When the last message of this start was received.
+    heard_at: Option<Instant>,
 }
 
 impl OtherHosts {
@@ -61,9 +69,13 @@ impl OtherHosts {
 }
 
 impl OldCopyDetector {
-    /// Begins to report the count of this host. `number` is that of its start.
-    pub(crate) fn begin(&self, number: u64, writes: Arc<WriteCount>) {
-        self.own.get_or_init(|| OwnStart { number, writes });
+    /// Begins to report the count of this host. `number` is that of its start, and `at_start` the count that this start reports.
+    pub(crate) fn begin(&self, number: u64, at_start: u64, writes: Arc<WriteCount>) {
+        self.own.get_or_init(|| OwnStart {
+            number,
+            at_start,
+            writes,
+        });
     }
 
     /// Whether another host knows of writes that this one lacks. Stays true until the process ends.
@@ -74,6 +86,16 @@ impl OldCopyDetector {
     /// Whether `node` had more writes before this start than `at_start`.
     pub(crate) fn has_lost_writes(&self, node: u64, start: u64, at_start: u64) -> bool {
         self.others.lock().has_lost_writes(node, start, at_start)
+    }
+
+    /// Whether a later start of `node` than `start` is running. Then a request of `start` says nothing about the host: it
+    /// may be a delayed one of the previous process. Messages of `start` do not count, because an old copy sends them too.
+    pub(crate) fn is_later_start_running(&self, node: u64, start: u64, now: Instant) -> bool {
+        let known = self.others.lock().known.get(&node).copied();
+        let heard_at = known
+            .filter(|known| start < known.start)
+            .and_then(|known| known.heard_at);
+        heard_at.is_some_and(|at| now.saturating_duration_since(at) <= RUNNING_SILENCE_MAX)
     }
 
     /// Records whether a request of `node` came from an old copy. Logs the first one that does.
@@ -97,7 +119,7 @@ impl OldCopyDetector {
         let known = self.others.lock().known.get(&to).copied();
         Some(WriteReport {
             start: own.number,
-            at_start: own.writes.at_open(),
+            at_start: own.at_start,
             durable: (!is_held_back).then(|| own.writes.durable()),
             of_receiver: known.unwrap_or_default().highest,
             is_old_copy: self.is_old_copy(),
@@ -120,6 +142,7 @@ impl OldCopyDetector {
             let known = others.known.entry(from).or_default();
             if report.start >= known.start {
                 known.start = report.start;
+                known.heard_at = Some(Instant::now());
                 known.highest = known.highest.max(durable);
                 others.refused.remove(&from);
             }
@@ -137,10 +160,10 @@ mod tests {
     const PEER: u64 = 2;
 
     fn started(number: u64, at_start: u64, durable: u64) -> OldCopyDetector {
-        let writes = WriteCount::new(at_start);
-        writes.set_durable(durable);
+        // The count at which the log was opened must not matter: refused starts raise it.
+        let writes = WriteCount::new(durable);
         let detector = OldCopyDetector::default();
-        detector.begin(number, Arc::new(writes));
+        detector.begin(number, at_start, Arc::new(writes));
         detector
     }
 
@@ -184,6 +207,18 @@ mod tests {
         assert!(!peer.has_lost_writes(HOST, 2, 50));
         assert!(reply(&peer, &restarted));
         assert!(peer.has_lost_writes(HOST, 3, 59), "the highest count stays");
+    }
+
+    #[test]
+    fn earlier_start_is_ignored_only_while_a_later_one_sends_messages() {
+        let peer = peer();
+        assert!(send(&started(2, 50, 60), &peer));
+        let limit = peer.others.lock().known[&HOST].heard_at.unwrap() + RUNNING_SILENCE_MAX;
+        assert!(peer.is_later_start_running(HOST, 1, limit));
+        assert!(!peer.is_later_start_running(HOST, 2, limit));
+
+        assert!(send(&started(1, 0, 30), &peer));
+        assert!(!peer.is_later_start_running(HOST, 1, limit + Duration::from_nanos(1)));
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::error::OdgmError;
 pub(crate) struct ClusterIdentity {
     store: Arc<Store>,
     start: HostStart,
+    writes_at_start: u64,
     /// Number of hosts that found the cluster together; 0 if this host never founds one.
     expect: u32,
     // Held during file writes. They are few and small, and happen only before the host has a cluster.
@@ -39,8 +40,13 @@ impl ClusterIdentity {
             cluster: dir.cluster()?.unwrap_or(0),
             pledge: dir.pledge()?,
         };
+        let mut writes_at_start = store.log.write_count().at_open();
+        if stored.cluster != 0 {
+            writes_at_start = dir.pin_writes(writes_at_start)?;
+        }
         Ok(Self {
             store: store.clone(),
+            writes_at_start,
             start: dir.count_start()?,
             expect,
             stored: Mutex::new(stored),
@@ -57,9 +63,20 @@ impl ClusterIdentity {
         self.store.dir().revoke_start(self.start)
     }
 
-    /// The write count of the log at this start.
+    /// The write count of the log at this start, or at the first of the unconfirmed or refused starts before it.
     pub(crate) fn writes_at_start(&self) -> u64 {
-        self.store.log.write_count().at_open()
+        self.writes_at_start
+    }
+
+    /// Lets the next start report its own write count. Must precede the first message with a higher count: otherwise
+    /// the other hosts would refuse this one after a crash.
+    pub(crate) fn unpin_writes(&self) -> Result<(), OdgmError> {
+        self.store.dir().unpin_writes()
+    }
+
+    /// Lets the next start report the same write count as this one, which the cluster has refused.
+    pub(crate) fn pin_writes(&self) -> Result<(), OdgmError> {
+        self.store.dir().pin_writes(self.writes_at_start).map(drop)
     }
 
     pub(crate) fn node(&self) -> NodeId {

@@ -3,7 +3,7 @@
 //!
 //! Files: `lock`, `format`, `node-id`, `cluster`, `enlisted` (the founder that this host is pledged to),
 //! `starts` (their number), `log-version` ([`StoredLogVersion`]), and the directories `log` and `state`. `restoring` exists while
-//! a backup is restored.
+//! a backup is restored, and `start-writes` while a start is unconfirmed or refused ([`DataDir::pin_writes`]).
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
@@ -25,6 +25,7 @@ const CLUSTER: &str = "cluster";
 const PLEDGE: &str = "enlisted";
 const NODE_ID: &str = "node-id";
 const STARTS: &str = "starts";
+const START_WRITES: &str = "start-writes";
 const LOG_VERSION: &str = "log-version";
 pub(super) const RESTORING: &str = "restoring";
 pub(super) const LOCK: &str = "lock";
@@ -222,6 +223,27 @@ impl DataDir {
     /// number that the cluster accepts.
     pub(crate) fn revoke_start(&self, start: HostStart) -> Result<(), OdgmError> {
         write_durably(&self.path, STARTS, &(start.number - 1).to_string())
+    }
+
+    /// Stores `writes` as the write count that starts report, unless a lower one is stored. Returns the stored count.
+    ///
+    /// Each start writes to the log. Otherwise an old copy that is started again and again would reach an accepted count.
+    pub(crate) fn pin_writes(&self, writes: u64) -> Result<u64, OdgmError> {
+        let path = self.path.join(START_WRITES);
+        let stored = read(&path)?.map(|text| text.trim().parse::<u64>());
+        let stored = stored
+            .transpose()
+            .map_err(|error| OdgmError::corrupt(path.display().to_string(), error))?;
+        if let Some(stored) = stored.filter(|stored| *stored <= writes) {
+            return Ok(stored);
+        }
+        write_durably(&self.path, START_WRITES, &writes.to_string())?;
+        Ok(writes)
+    }
+
+    /// Deletes the count of [`Self::pin_writes`] durably.
+    pub(crate) fn unpin_writes(&self) -> Result<(), OdgmError> {
+        remove_durably(&self.path, START_WRITES)
     }
 
     pub(crate) fn lock(&self) -> &DirLock {

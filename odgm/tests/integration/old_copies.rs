@@ -70,6 +70,7 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
     }
 
     // A service manager starts a refused host again.
+    let mut counts = Vec::new();
     for _ in 0..2 {
         let restored = open(&network, old.path()).await;
         let error = ready(&restored).await.unwrap_err().to_string();
@@ -82,10 +83,13 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
             "none of its replicas has started"
         );
         stop(&network, restored).await;
+        counts.push(std::fs::read_to_string(old.path().join("start-writes")).unwrap());
     }
+    assert_eq!(counts[0], counts[1]);
 
     let host = open(&network, dirs[0].path()).await;
     ready(&host).await.unwrap();
+    assert!(!dirs[0].path().join("start-writes").exists());
     hosts.insert(0, host);
     let partition = leader(&hosts, group).await;
     assert_eq!(

@@ -17,6 +17,8 @@ use crate::message;
 
 /// Spaces between two columns of a table.
 const GAP: u16 = 2;
+/// Deeper levels of JSON are not indented further. Otherwise the output would grow with the square of the depth.
+const INDENT_LEVELS_MAX: usize = 32;
 
 /// Prints a JSON document.
 pub(crate) fn json(document: &impl Serialize) -> Result<(), Failure> {
@@ -34,7 +36,7 @@ pub(crate) fn json_text(text: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// Indents JSON text by two spaces for each level.
+/// Indents JSON text by two spaces for each level, up to [`INDENT_LEVELS_MAX`].
 fn indented(text: &str) -> String {
     let mut out = String::with_capacity(2 * text.len());
     let mut depth = 0_usize;
@@ -72,7 +74,7 @@ fn indented(text: &str) -> String {
 
 fn break_line(out: &mut String, depth: usize) {
     out.push('\n');
-    out.extend(std::iter::repeat_n("  ", depth));
+    out.extend(std::iter::repeat_n("  ", depth.min(INDENT_LEVELS_MAX)));
 }
 
 /// Prints a line of text for people, without control characters.
@@ -225,6 +227,18 @@ mod tests {
         ];
         assert_eq!(lines.lines().collect::<Vec<_>>(), expected);
         assert_eq!(indented(&lines), lines);
+    }
+
+    #[test]
+    fn depth_of_indentation_is_limited() {
+        let widest = |depth: usize| {
+            let text = format!("{}1{}", "[".repeat(depth), "]".repeat(depth));
+            let lines = indented(&text);
+            assert_eq!(lines.replace([' ', '\n'], ""), text);
+            lines.lines().map(|line| line.matches("  ").count()).max()
+        };
+        assert_eq!(widest(INDENT_LEVELS_MAX), Some(INDENT_LEVELS_MAX));
+        assert_eq!(widest(INDENT_LEVELS_MAX + 1), Some(INDENT_LEVELS_MAX));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use oprc_odgm::{Change, EXPIRY_TIMER, MessageEffects, OutgoingMessage, field_timer};
 use oprc_types::canary::CallTarget;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 
 use super::snapshot::TurnSnapshot;
 use super::transaction::field_expirations::FieldExpirations;
@@ -40,18 +40,20 @@ pub(super) fn expiry_timer(
     ))
 }
 
-/// Sets and cancels the timers of fields.
+/// Sets and cancels the timers of fields. They count for the class's `write_kib`, together with the fields of `change`.
 ///
 /// # Errors
-/// The database cannot be read.
+/// `write-limit`. The database cannot be read.
 pub(super) fn set_field_timers(
     snapshot: &TurnSnapshot,
     expirations: FieldExpirations,
+    change: &ObjectChange,
     messages: &mut MessageEffects,
 ) -> Result<(), Problem> {
     let group = snapshot.location.partition.group();
     let class = snapshot.class.as_str();
     let object = snapshot.object.as_str();
+    let first_timer = messages.sends.len();
     for (key, due_ms) in expirations.into_times() {
         let key = key.as_str();
         if let Some(due_ms) = due_ms {
@@ -62,7 +64,28 @@ pub(super) fn set_field_timers(
             messages.cancels.push(field_timer(key));
         }
     }
-    Ok(())
+    let write_kib = snapshot.location.limits.write_kib;
+    check_size(&messages.sends[first_timer..], change, write_kib)
+}
+
+fn check_size(
+    timers: &[OutgoingMessage],
+    change: &ObjectChange,
+    write_kib: u64,
+) -> Result<(), Problem> {
+    if timers.is_empty() {
+        return Ok(());
+    }
+    let bytes = change.bytes() + timers.iter().map(OutgoingMessage::bytes).sum::<usize>();
+    if bytes as u64 <= write_kib * 1024 {
+        return Ok(());
+    }
+    let detail = format!(
+        "the turn writes {bytes} bytes with the expiry of {} fields, more than write_kib = {write_kib} KiB",
+        timers.len()
+    );
+    Err(Problem::new(Code::WriteLimit, detail)
+        .hint("set fewer per call, or raise the limit in the manifest"))
 }
 
 /// Whether a change gives the object the whole time again. The deletion of fields does not, because it must work on a full
@@ -84,7 +107,28 @@ fn next_due_ms(hours: u64, now_ms: u64, waiting_ms: Option<u64>) -> Option<u64> 
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::wire::FieldWrite;
+
     use super::*;
+
+    #[test]
+    fn timers_of_fields_count_for_the_write_limit() {
+        let timers = ["a", "b"].map(|key| OutgoingMessage::field_expiry("Class", "o", 1, key, 5));
+        let check = |value_bytes| {
+            let write = FieldWrite {
+                key: "a".into(),
+                value: Some(vec![0; value_bytes].into()),
+            };
+            let change = ObjectChange {
+                change: Change::Merge,
+                writes: vec![write],
+            };
+            check_size(&timers, &change, 1).map_err(|problem| problem.kind())
+        };
+        let free = 1024 - 2 * timers[0].bytes() - "a".len();
+        assert_eq!(check(free), Ok(()));
+        assert_eq!(check(free + 1), Err(Code::WriteLimit));
+    }
 
     #[test]
     fn timer_is_set_again_if_it_would_be_too_early() {

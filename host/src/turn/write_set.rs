@@ -9,7 +9,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{Class, ClassAccess, ClassUse, TriggerEvent};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
-use oprc_types::wire::{Emitted, FieldWrite, Tag};
+use oprc_types::wire::{Emitted, Tag};
 
 use super::expiry_timer::set_field_timers;
 use super::field_events::field_events;
@@ -107,7 +107,8 @@ impl WriteSet {
     /// The changes of a method that succeeded.
     ///
     /// # Errors
-    /// `denied` if it sends to a class that it may not use. The database cannot be read.
+    /// `denied` if it sends to a class that it may not use, `write-limit` for too many times of fields. The database cannot
+    /// be read.
     fn of_changes(
         class: &Class,
         snapshot: &TurnSnapshot,
@@ -134,10 +135,10 @@ impl WriteSet {
                 .map(|delivery| settle(delivery.ready, SettleAction::Consumed)),
             released: None,
         };
-        set_field_timers(snapshot, expirations, &mut messages)?;
         let change = fields
             .into_change(snapshot.head.is_some())
             .unwrap_or_else(ObjectChange::none);
+        set_field_timers(snapshot, expirations, &change, &mut messages)?;
         Ok(Self {
             events: events.into_items(),
             messages,
@@ -227,10 +228,7 @@ impl WriteSet {
 
     /// Size of the changed fields, events and messages, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        let field = |write: &FieldWrite| {
-            write.key.len() + write.value.as_ref().map_or(0, bytes::Bytes::len)
-        };
-        self.change.writes.iter().map(field).sum::<usize>()
+        self.change.bytes()
             + self
                 .events
                 .iter()
@@ -368,13 +366,12 @@ fn check_receivers(
 fn check_timers(waiting: TimerTotals, new: &MessageEffects) -> Result<(), Problem> {
     let count = waiting.timers.saturating_sub(new.cancels.len() as u64) + new.sends.len() as u64;
     let bytes = waiting.bytes + new.sends.iter().map(OutgoingMessage::bytes).sum::<usize>() as u64;
-    if waiting.timers == 0 || (count <= OBJECT_TIMERS_MAX && bytes <= OBJECT_TIMERS_BYTES_MAX) {
+    if count <= OBJECT_TIMERS_MAX && bytes <= OBJECT_TIMERS_BYTES_MAX {
         return Ok(());
     }
     let detail = format!(
-        "the object has {} messages with {} bytes that are not due yet; {OBJECT_TIMERS_MAX} messages and \
-         {OBJECT_TIMERS_BYTES_MAX} bytes are allowed",
-        waiting.timers, waiting.bytes
+        "the object would have {count} messages with {bytes} bytes that are not due yet; {OBJECT_TIMERS_MAX} messages and \
+         {OBJECT_TIMERS_BYTES_MAX} bytes are allowed"
     );
     Err(Problem::new(Code::WriteLimit, detail)
         .hint("cancel some, or let several objects send them"))

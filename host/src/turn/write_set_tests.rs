@@ -85,11 +85,10 @@ fn messages_of_an_object_that_are_not_due_yet_are_limited() {
         check(1, OBJECT_TIMERS_BYTES_MAX, 1).unwrap_err().kind(),
         Code::WriteLimit
     );
-    assert_eq!(
-        check(0, 0, OBJECT_TIMERS_MAX as usize + 2),
-        Ok(()),
-        "the limits of the turn apply"
-    );
+    // An object without timers has the same limit.
+    assert_eq!(check(0, 0, OBJECT_TIMERS_MAX as usize), Ok(()));
+    let refused = check(0, 0, OBJECT_TIMERS_MAX as usize + 1);
+    assert_eq!(refused.unwrap_err().kind(), Code::WriteLimit);
 }
 
 #[test]

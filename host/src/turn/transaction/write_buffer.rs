@@ -47,6 +47,13 @@ impl ObjectChange {
             writes: Vec::new(),
         }
     }
+
+    /// Size of the keys and values, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let field =
+            |write: &FieldWrite| write.key.len() + write.value.as_ref().map_or(0, Bytes::len);
+        self.writes.iter().map(field).sum()
+    }
 }
 
 impl WriteBuffer {

@@ -12,6 +12,7 @@ use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::raft::Command;
+use crate::state_machine::holds::{BeginHold, HoldChange};
 use crate::state_machine::messaging::MessageEffects;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedEntry, SharedOperation, SplitLog};
@@ -100,6 +101,48 @@ async fn crash_after_a_purge_loses_nothing() {
         );
         commit_up_to(&partition, "a", 1_411).await;
     }
+    odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disk_rejects_a_large_end_of_a_hold_unless_it_was_prepared() {
+    let temp = tempfile::tempdir().unwrap();
+    let odgm = open(temp.path(), u64::MAX).await;
+    let partition = odgm.partitions().remove(0);
+    let group = partition.group();
+    let begin = Commit {
+        change: Change::Keep,
+        writes: Vec::new(),
+        hold: Some(HoldChange::Begin(BeginHold {
+            id: 7,
+            ..BeginHold::default()
+        })),
+        ..set(&partition, "a", Tag::default(), 0)
+    };
+    partition.commit(begin).await.unwrap();
+    odgm.shutdown().await;
+    drop(partition);
+    drop(odgm);
+
+    let config = OdgmConfig {
+        disk_reserve_bytes: Some(u64::MAX),
+        ..OdgmConfig::new(temp.path())
+    };
+    let odgm = Odgm::open(config).await.unwrap();
+    let mut partitions = odgm.partitions().into_iter();
+    let partition = partitions.find(|found| found.group() == group).unwrap();
+    let mut end = set(&partition, "a", Tag::default(), 0);
+    end.hold = Some(HoldChange::End(7));
+    end.writes[0].value = Some(vec![0; 8 * 1024].into());
+    let problem = partition.commit(end.clone()).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::DiskFull);
+    assert!(partition.held_turn(1, &id("a")).unwrap().is_some());
+    let pending = partition.submit_prepared(end).await.unwrap();
+    let reply = pending.reply().await.unwrap();
+    assert!(
+        matches!(reply, CommitReply::Committed(Some(_))),
+        "{reply:?}"
+    );
     odgm.shutdown().await;
 }
 

@@ -88,6 +88,14 @@ pub struct Partition {
     send_limits: SendLimits,
 }
 
+/// Whether a commit is checked against the disk's reserve and the quotas of teams.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Space {
+    Needed,
+    /// An earlier commit has passed the checks with the same data.
+    Granted,
+}
+
 impl Partition {
     /// Creates a partition that uses a log. The caller must run [`Self::follow`].
     pub(crate) fn new(number: u64, state: Arc<GroupState>, log: Arc<LocalLog>) -> Self {
@@ -273,7 +281,8 @@ impl Partition {
     }
 
     pub(super) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
-        self.submit_record(commit).await?.reply().await
+        let pending = self.submit_record(commit, Space::Needed).await?;
+        pending.reply().await
     }
 
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
@@ -282,7 +291,16 @@ impl Partition {
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
     pub async fn submit(&self, commit: Commit) -> Result<PendingCommit, Problem> {
-        self.submit_record(commit.into()).await
+        self.submit_record(commit.into(), Space::Needed).await
+    }
+
+    /// Like [`Self::submit`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
+    /// transaction is decided, and its changes were checked and stored when they were prepared.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`]. The commit has no effect then.
+    pub async fn submit_prepared(&self, commit: Commit) -> Result<PendingCommit, Problem> {
+        self.submit_record(commit.into(), Space::Granted).await
     }
 
     /// Checks that there is disk space for new data on this host, and on a majority of all.
@@ -309,15 +327,21 @@ impl Partition {
         self.state.db().teams.check_class(class)
     }
 
-    async fn submit_record(&self, commit: CommitRecord) -> Result<PendingCommit, Problem> {
+    async fn submit_record(
+        &self,
+        commit: CommitRecord,
+        space: Space,
+    ) -> Result<PendingCommit, Problem> {
         self.check_replica()?;
         if self.log.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        if commit.needs_space() {
-            self.check_space()?;
+        if space == Space::Needed {
+            if commit.needs_space() {
+                self.check_space()?;
+            }
+            self.state.db().teams.check_commit(&commit)?;
         }
-        self.state.db().teams.check_commit(&commit)?;
         let (work_bytes, work) = self
             .work()
             .admit(&commit, || self.team_of(commit.class))

@@ -40,6 +40,7 @@ pub(crate) enum Growth {
     /// It stores new data.
     Data,
     /// A team may need it to delete data: the stored outcome of a deletion, the message of its trigger, or a new component.
+    /// The large end of a held turn counts too, because it frees an object.
     Cleanup,
 }
 
@@ -151,13 +152,13 @@ impl TeamQuotas {
         self.check(|usage| usage.check_class(class, Growth::Data))
     }
 
-    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds. The end of a turn that
-    /// called others always may, because that turn must be finished.
+    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds. The small end of a held
+    /// turn always may.
     ///
     /// # Errors
     /// `disk-full`, with usage and quota.
     pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        if matches!(commit.hold, Some(HoldChange::End(_))) {
+        if matches!(commit.hold, Some(HoldChange::End(_))) && !commit.needs_space() {
             return Ok(());
         }
         self.check(|usage| {
@@ -265,6 +266,9 @@ impl Usage {
 
 /// Why a commit needs space; `None` if it stores nothing, or no more than it deletes.
 fn growth(commit: &CommitRecord) -> Option<Growth> {
+    if matches!(commit.hold, Some(HoldChange::End(_))) {
+        return commit.needs_space().then_some(Growth::Cleanup);
+    }
     let existed = commit.base.version > 0;
     let creates_object = !existed && !matches!(commit.change(), Change::Keep | Change::Delete);
     if commit.needs_space() || creates_object {

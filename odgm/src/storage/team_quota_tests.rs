@@ -115,6 +115,19 @@ fn messages_are_settled_and_held_turns_finished_past_the_quota() {
 }
 
 #[test]
+fn large_end_of_a_held_turn_is_refused_past_twice_the_quota() {
+    let value = "v".repeat(8 * 1024);
+    let end = |class| CommitRecord {
+        class,
+        hold: Some(HoldChange::End(1)),
+        ..call(EXISTING, Change::Merge, &[("k", Some(&value))])
+    };
+    assert_eq!(accepted(&end(1)), CLEANUP);
+    assert_eq!(accepted(&end(2)), ALWAYS);
+    assert_eq!(accepted(&sending(end(2), "ShopOrder")), CLEANUP);
+}
+
+#[test]
 fn calls_are_withdrawn_and_cancelled_past_twice_the_quota() {
     let failed = |code| CommitRecord {
         ignores_version: true,

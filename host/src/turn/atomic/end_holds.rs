@@ -94,7 +94,12 @@ pub(super) async fn submit(
         return Ok(CommitReply::Committed(None));
     };
     let term = first.term;
-    let pending = partition.submit(Commit { linked, ..first }).await?;
+    let commit = Commit { linked, ..first };
+    let pending = if matches!(commit.hold, Some(HoldChange::End(_))) {
+        partition.submit_prepared(commit).await?
+    } else {
+        partition.submit(commit).await?
+    };
     let mut pipelined: Vec<_> = tickets
         .into_iter()
         .map(|ticket| {

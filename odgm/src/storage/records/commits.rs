@@ -14,6 +14,8 @@ use crate::state_machine::messaging::{
 
 /// A larger commit needs space on the disk, although it adds no values: it may have a large result.
 const DELETION_BYTES_MAX: usize = 64 * 1024;
+/// The end of a held turn needs space on the disk if it adds more values, messages and events than this.
+const HOLD_END_BYTES_MAX: usize = 4 * 1024;
 
 /// The commits of one Raft entry. Each of them is accepted or rejected on its own.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -97,8 +99,8 @@ impl CommitRecord {
         1 + self.linked.len()
     }
 
-    /// Whether the commit needs space on the disk. Deletions do not, and neither does the end of a turn that called others,
-    /// because that must be finished.
+    /// Whether the commit needs space on the disk. Deletions do not, and neither does the end of a held turn that adds
+    /// little or releases the turn. Otherwise objects would remain held on a full disk.
     pub(crate) fn needs_space(&self) -> bool {
         let has_values = self.writes.iter().any(|write| write.value.is_some());
         // The triggers of an object may send messages when it is deleted.
@@ -106,7 +108,9 @@ impl CommitRecord {
         let has_messages = !self.sends.is_empty() && !deletes_object;
         let adds_data = has_values || has_messages || !self.emitted.is_empty();
         match &self.hold {
-            Some(HoldChange::End(_)) => false,
+            Some(HoldChange::End(_)) => {
+                !self.releases_turn() && self.added_bytes() > HOLD_END_BYTES_MAX
+            }
             Some(HoldChange::Begin(_)) => true,
             _ => {
                 adds_data
@@ -114,6 +118,20 @@ impl CommitRecord {
                     || self.linked.iter().any(Self::needs_space)
             }
         }
+    }
+
+    /// Whether the host gives up a held turn. The commit then has none of the turn's own changes.
+    fn releases_turn(&self) -> bool {
+        let settle = self.settle.as_ref();
+        self.released.is_some() || settle.is_some_and(|settle| settle.effects.is_some())
+    }
+
+    /// The size of the fields that the commit sets, and of its messages and events.
+    fn added_bytes(&self) -> usize {
+        let values = self.writes.iter().filter(|write| write.value.is_some());
+        values.map(write_bytes).sum::<usize>()
+            + self.emitted.iter().map(event_bytes).sum::<usize>()
+            + self.sends.iter().map(OutgoingMessage::bytes).sum::<usize>()
     }
 
     /// Removes what only hosts with log version 8 store of a released turn.
@@ -144,16 +162,13 @@ impl CommitRecord {
 
     /// The approximate size in the log.
     pub(crate) fn bytes(&self) -> usize {
-        let field =
-            |write: &FieldWrite| write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + 8;
         let outcome = self.outcome.as_ref().map_or(0, prost::Message::encoded_len);
         let effects = self
             .settle
             .as_ref()
             .and_then(|settle| settle.effects.as_ref());
-        let emitted = |emitted: &Emitted| emitted.topic.len() + emitted.payload.len() + 8;
-        self.writes.iter().map(field).sum::<usize>()
-            + self.emitted.iter().map(emitted).sum::<usize>()
+        self.writes.iter().map(write_bytes).sum::<usize>()
+            + self.emitted.iter().map(event_bytes).sum::<usize>()
             + self.sends.iter().map(OutgoingMessage::bytes).sum::<usize>()
             + self.hold.as_ref().map_or(0, HoldChange::bytes)
             + self.linked.iter().map(Self::bytes).sum::<usize>()
@@ -167,6 +182,14 @@ impl CommitRecord {
             + outcome
             + 32
     }
+}
+
+fn write_bytes(write: &FieldWrite) -> usize {
+    write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + 8
+}
+
+fn event_bytes(event: &Emitted) -> usize {
+    event.topic.len() + event.payload.len() + 8
 }
 
 impl From<Commit> for CommitRecord {
@@ -301,5 +324,54 @@ mod tests {
             ..write(Some(Bytes::new()))
         };
         assert!(!end.needs_space());
+    }
+
+    /// Ends of a hold that add this many bytes: as a value, as a message and as an event.
+    fn ends_adding(bytes: usize) -> [CommitRecord; 3] {
+        let filler = |overhead: usize| Bytes::from(vec![0; bytes - overhead]);
+        let mut ends = [(); 3].map(|()| CommitRecord {
+            hold: Some(HoldChange::End(1)),
+            // A deletion adds nothing.
+            writes: vec![FieldWrite::default()],
+            ..CommitRecord::default()
+        });
+        ends[0].writes.push(FieldWrite {
+            key: "k".into(),
+            value: Some(filler(9)),
+        });
+        let mut sent = OutgoingMessage::default();
+        sent.message.payload = filler(sent.bytes());
+        ends[1].sends.push(sent);
+        ends[2].emitted.push(Emitted {
+            payload: filler(8),
+            ..Emitted::default()
+        });
+        ends
+    }
+
+    #[test]
+    fn large_end_of_a_hold_needs_space() {
+        let needs_space = |bytes| ends_adding(bytes).map(|end| end.needs_space());
+        assert_eq!(needs_space(HOLD_END_BYTES_MAX), [false; 3]);
+        assert_eq!(needs_space(HOLD_END_BYTES_MAX + 1), [true; 3]);
+    }
+
+    #[test]
+    fn release_of_a_held_turn_needs_no_space_for_its_triggers() {
+        let [_, sending, _] = ends_adding(HOLD_END_BYTES_MAX + 1);
+        let of_call = CommitRecord {
+            released: Some(Box::default()),
+            ..sending.clone()
+        };
+        assert!(!of_call.needs_space());
+        let of_message = |effects| CommitRecord {
+            settle: Some(SettleMessage {
+                effects,
+                ..SettleMessage::default()
+            }),
+            ..sending.clone()
+        };
+        assert!(!of_message(Some(ReleasedCall::default().effects)).needs_space());
+        assert!(of_message(None).needs_space());
     }
 }

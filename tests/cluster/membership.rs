@@ -1,12 +1,12 @@
-//! Hosts come and go under load: 1, 3, 5 and 3 again, the founder among those that leave. Nothing is lost, nothing
-//! doubled, and what is read stays in order.
+//! A cluster grows under load from 1 to 3 and 5 hosts, and shrinks to 3. The founder is among the removed hosts. No
+//! write is lost or duplicated, and reads stay in order.
 
 use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, eventually, seed};
 
 use crate::run_in_turn;
 
-/// Takes a host out as an operator would: drain, wait, stop, remove.
-async fn take_out(cluster: &Cluster, host: usize) {
+/// Removes a host as an operator does: drain, wait, stop, remove.
+async fn drain_and_remove(cluster: &Cluster, host: usize) {
     let id = cluster.node_id(host).expect("a host that ran has an id");
     cluster.cli(&["node", "drain", &id]).await.ok();
     let holds_nothing = |status: &ClusterStatus| {
@@ -33,9 +33,9 @@ async fn take_out(cluster: &Cluster, host: usize) {
 }
 
 #[test]
-fn one_three_five_three() {
+fn cluster_grows_and_shrinks_under_load() {
     run_in_turn(async {
-        let mut rng = seed::rng("one_three_five_three");
+        let mut rng = seed::rng("cluster_grows_and_shrinks_under_load");
         let cluster = Plan::of(1).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await;
@@ -51,7 +51,7 @@ fn one_three_five_three() {
             ledger.progress(100).await;
         }
         for host in [0, 3] {
-            take_out(&cluster, host).await;
+            drain_and_remove(&cluster, host).await;
             ledger.progress(100).await;
         }
         cluster.settled(3).await;
@@ -63,9 +63,9 @@ fn one_three_five_three() {
     });
 }
 
-/// One that was removed is not taken for the old one when it comes back with its old data.
+/// A removed host cannot rejoin with its old data directory.
 #[test]
-fn the_removed_stay_out() {
+fn removed_host_cannot_rejoin() {
     run_in_turn(async {
         let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -75,14 +75,14 @@ fn the_removed_stay_out() {
         cluster
             .wait_for_status("the fourth is there", |status| status.alive().len() == 4)
             .await;
-        take_out(&cluster, fourth).await;
+        drain_and_remove(&cluster, fourth).await;
         let id = cluster.node_id(fourth).expect("it has its id still");
         cluster.start_host(fourth).await;
         ledger.progress(200).await;
         let status = cluster.status().await.expect("the cluster answers");
         assert!(!status.alive().contains(&id.as_str()), "{status:#?}");
         cluster.kill(Party::Host(fourth));
-        // without its data it is a new host
+        // with an empty data directory it is a new host
         cluster.wipe(fourth);
         cluster.start_host(fourth).await;
         cluster.settled(4).await;

@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// An authority with its certificate in a file.
+/// A certificate authority with its certificate in a file.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub(crate) file: PathBuf,
@@ -43,7 +43,7 @@ impl Authority {
     }
 }
 
-/// The files that a gateway serves with.
+/// The certificate and key files of a gateway.
 pub(crate) struct Files {
     cert: PathBuf,
     key: PathBuf,
@@ -72,7 +72,7 @@ impl Files {
     }
 }
 
-/// Starts the server, which does not answer plain HTTP, and waits until it answers `args`.
+/// Starts the server, and waits until a command with `args` succeeds. The server does not answer plain HTTP.
 pub(crate) async fn launch(server: &Server, args: &[&str]) {
     server.start_host();
     if server.kind() == Kind::Apart {
@@ -105,7 +105,7 @@ async fn certificates_are_replaced(kind: Kind) {
     files.put(first.issue());
     server.set_ingress_args(&files.args());
     launch(&server, &by_first).await;
-    // of another authority, and one that the system does not know
+    // trusting another authority fails, and so does trusting only the system's
     for other in [&by_second[..], &[]] {
         let output = classes(&server, other).await.fails(1);
         assert!(output.contains("cannot reach https://"), "{output}");
@@ -116,7 +116,7 @@ async fn certificates_are_replaced(kind: Kind) {
         server.http().get("/healthz").try_send().await.is_err(),
         "plain HTTP is not answered"
     );
-    // half of a pair, and then the whole
+    // replace one file of the pair, and then both
     let renewed = second.issue();
     fs::write(&files.cert, &renewed.cert).unwrap();
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
@@ -130,7 +130,7 @@ async fn certificates_are_replaced(kind: Kind) {
 }
 
 #[test]
-fn clients_show_theirs_where_that_is_wanted() {
+fn client_certificates_can_be_required() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let _logs_on_panic = server.show_logs_on_panic();
@@ -162,7 +162,7 @@ fn clients_show_theirs_where_that_is_wanted() {
 }
 
 #[test]
-fn what_cannot_be_served_is_said_at_the_start() {
+fn invalid_tls_files_are_reported_at_start() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let files = Files::new(server.scratch());

@@ -34,6 +34,9 @@ pub struct GatewayConfig {
     pub concurrency_max: usize,
     /// The adaptive limit of concurrent calls never falls below this.
     pub concurrency_min: usize,
+    /// The adaptive limit falls if most calls wait longer than this in queues. Clients that wait for their
+    /// responses are served best if none is rejected: a rejection costs processor time, and they retry.
+    pub queue_delay_ms_max: u64,
     /// Maximum of open connections. A further one evicts the connection that has been idle longest, or waits.
     pub connections_max: usize,
     /// Maximum of open event streams, WebSockets and their subscriptions; beyond it, `overloaded` (429).
@@ -91,6 +94,7 @@ impl Default for GatewayConfig {
             default_consistency: Consistency::Lease,
             concurrency_max: 1_024,
             concurrency_min: 64,
+            queue_delay_ms_max: 500,
             connections_max: CONNECTIONS_DEFAULT,
             open_streams_max: STREAMS_DEFAULT,
             event_readers_max: 4_096,

@@ -77,6 +77,7 @@ impl GatewayState {
         let admission = Arc::new(Admission::new(AdmissionLimits {
             calls_min: config.concurrency_min,
             calls_max: config.concurrency_max,
+            queue_delay_us: config.queue_delay_ms_max.saturating_mul(1_000),
             body_bytes_max: config.request_buffer_bytes_max,
             response_bytes_max: config.response_buffer_bytes_max,
         }));

@@ -332,7 +332,7 @@ fn no_class_takes_all_call_slots() {
 fn slow_methods_are_not_overload() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
-        server.set_ingress_args(&["--min-concurrency", "8"]);
+        server.set_ingress_args(&["--min-concurrency", "8", "--max-queue-delay", "4ms"]);
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(

@@ -27,7 +27,7 @@ const GROWTH_KIB_MAX: u64 = 96 * 1024;
 
 async fn prepared() -> (Server, Class, OfferedLoad, f64) {
     let server = Server::prepare(Kind::Embedded);
-    server.set_ingress_args(&["--min-concurrency", "2"]);
+    server.set_ingress_args(&["--min-concurrency", "2", "--max-queue-delay", "4ms"]);
     server.launch().await;
     let class = Class::deploy(&server, "Curve", guests::prober(), "").await;
     let paths =

@@ -35,6 +35,18 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) min_concurrency: u32,
+    /// Time that calls may wait in queues before the gateway admits fewer
+    ///
+    /// A shorter time keeps admitted calls faster under overload, and rejects more calls.
+    #[arg(
+        long,
+        env = "OPRC_MAX_QUEUE_DELAY",
+        value_name = "DURATION",
+        default_value = "500ms",
+        value_parser = duration::parse,
+        hide_short_help = true
+    )]
+    pub(crate) max_queue_delay: Duration,
     /// Maximum number of connections; another one replaces the connection that was idle longest
     #[arg(
         long,
@@ -172,6 +184,7 @@ impl LimitArgs {
             default_consistency: self.default_consistency.into(),
             concurrency_max: self.max_concurrency as usize,
             concurrency_min: self.min_concurrency as usize,
+            queue_delay_ms_max: ms(self.max_queue_delay),
             connections_max: self.max_connections as usize,
             open_streams_max: self.max_streams as usize,
             response_buffer_bytes_max: (self.response_buffer_mib as usize) << 20,

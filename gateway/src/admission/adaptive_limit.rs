@@ -1,8 +1,8 @@
-//! The adaptive limit of concurrent calls: as many as the cluster completes without queueing. Pure: time and
+//! The adaptive limit of concurrent calls: as many as the cluster completes with an acceptable delay. Pure: time and
 //! measurements are parameters.
 //!
 //! Each call is compared with the minimum latency of its method (`latency_monitor`). It is *late* if it took
-//! more than twice as long, and more than [`SLACK_US`] longer: it has waited in a queue. If most calls of a
+//! more than twice as long, and longer by more than the permitted queue delay. If most calls of a
 //! window are late, the limit falls in proportion to the delay (the gradient of Netflix's
 //! concurrency-limits). Otherwise it grows by a tenth, up to its maximum. The window is that of `CoDel` (RFC
 //! 8289), which showed that only a standing queue is harmful.
@@ -19,9 +19,6 @@ const WINDOW_MS_MAX: u64 = 1_000;
 const SAMPLES_ENOUGH: u32 = 8;
 /// With fewer samples, a window says nothing.
 const SAMPLES_MIN: u32 = 3;
-/// Delay that always counts as acceptable. It leaves room for a few dozen callers that call again at once:
-/// they keep a host busy, but do not build up a queue.
-pub(super) const SLACK_US: u64 = 4_000;
 /// Bounds of the factor by which the limit falls after one window.
 const DECREASE_FACTOR_MIN: f64 = 0.5;
 const DECREASE_FACTOR_MAX: f64 = 0.9;
@@ -36,6 +33,8 @@ pub(super) struct AdaptiveLimit {
     max: f64,
     /// The limit never falls below this, so that calls continue if the latency has another cause.
     min: f64,
+    /// Delay that always counts as acceptable.
+    queue_delay_us: u64,
     limit: f64,
     window: Window,
     /// New limit if a host turns out to be overloaded; set while this is checked.
@@ -66,11 +65,12 @@ pub(super) const fn is_overloaded(check: OverloadCheck, ping_us: u64) -> bool {
 
 #[allow(clippy::cast_precision_loss, reason = "all numbers are below 2^52")]
 impl AdaptiveLimit {
-    pub(super) fn new(max: usize, min: usize) -> Self {
+    pub(super) fn new(max: usize, min: usize, queue_delay_us: u64) -> Self {
         let max = max as f64;
         Self {
             max,
             min: max.min(min as f64),
+            queue_delay_us,
             limit: max,
             window: Window::default(),
             pending_limit: None,
@@ -89,7 +89,7 @@ impl AdaptiveLimit {
 
     /// Records the latency of a call, and the minimum latency of its method.
     pub(super) fn record(&mut self, latency_us: u64, min_latency_us: u64) {
-        let acceptable_us = min_latency_us + min_latency_us.max(SLACK_US);
+        let acceptable_us = min_latency_us + min_latency_us.max(self.queue_delay_us);
         let window = &mut self.window;
         window.samples += 1;
         window.gradient += (acceptable_us as f64 / latency_us.max(1) as f64).min(1.0);

@@ -3,9 +3,11 @@
 
 use std::collections::VecDeque;
 
-use super::adaptive_limit::{AdaptiveLimit, SLACK_US, WINDOW_MS, is_overloaded};
+use super::adaptive_limit::{AdaptiveLimit, WINDOW_MS, is_overloaded};
+use crate::config::GatewayConfig;
 
 const CALLS_MAX: usize = 1_024;
+const SHORT_DELAY_US: u64 = 4_000;
 
 /// A host whose workers need `work_us` for each call, in the order of arrival.
 struct SimulatedHost {
@@ -24,7 +26,7 @@ struct SimulatedHost {
 impl SimulatedHost {
     fn new(workers: usize, work_us: u64) -> Self {
         Self {
-            limit: AdaptiveLimit::new(CALLS_MAX, 4),
+            limit: AdaptiveLimit::new(CALLS_MAX, 4, SHORT_DELAY_US),
             workers: vec![0; workers],
             work_us,
             in_progress: VecDeque::new(),
@@ -124,7 +126,7 @@ fn throughput_and_latency_hold_at_twice_the_capacity() {
             30 * capacity
         );
         assert!(
-            p99 <= 2 * (work_us + work_us.max(SLACK_US)),
+            p99 <= 2 * (work_us + work_us.max(SHORT_DELAY_US)),
             "p99 is {p99} us of {work_us}"
         );
         // the limit recovers after the overload
@@ -132,6 +134,32 @@ fn throughput_and_latency_hold_at_twice_the_capacity() {
         host.reset_counts();
         host.run(50_000, 5_000, capacity / 2);
         assert_eq!((host.rejected, host.limit.limit()), (0, CALLS_MAX));
+    }
+}
+
+/// The queue is longer with the default delay, so the limit learns later what its changes did.
+#[test]
+fn default_delay_bounds_the_latency_at_twice_the_capacity() {
+    let delay_us = GatewayConfig::default().queue_delay_ms_max * 1_000;
+    let mut host = SimulatedHost::new(2, 20_000);
+    host.limit = AdaptiveLimit::new(CALLS_MAX, 4, delay_us);
+    host.run(0, 30_000, 200);
+    host.reset_counts();
+    host.run(30_000, 30_000, 200);
+    let done = host.latencies_us.len();
+    assert!(done >= 2_850, "{done} completed of 3000");
+    let p99 = host.percentile(0.99);
+    assert!(p99 <= 3 * delay_us, "p99 is {p99} us");
+}
+
+#[test]
+fn limit_falls_only_beyond_the_queue_delay() {
+    for (latency_us, falls) in [(501_000, false), (501_001, true)] {
+        let mut limit = AdaptiveLimit::new(CALLS_MAX, 4, 500_000);
+        for _ in 0..100 {
+            limit.record(latency_us, 1_000);
+        }
+        assert_eq!(limit.end_window(WINDOW_MS, CALLS_MAX).is_some(), falls);
     }
 }
 
@@ -148,7 +176,7 @@ fn no_call_is_rejected_below_the_capacity() {
 /// The duration of these calls depends on their arguments: from one millisecond to four seconds.
 #[test]
 fn slow_method_on_an_idle_host_does_not_lower_the_limit() {
-    let mut limit = AdaptiveLimit::new(CALLS_MAX, 4);
+    let mut limit = AdaptiveLimit::new(CALLS_MAX, 4, SHORT_DELAY_US);
     for window in 0..3_000_u64 {
         for _ in 0..20 {
             limit.record(4_000_000, 1_000);
@@ -164,7 +192,7 @@ fn slow_method_on_an_idle_host_does_not_lower_the_limit() {
 /// A few slow methods and many fast ones: only delays of the fast ones matter.
 #[test]
 fn limit_follows_the_majority_of_a_mixed_load() {
-    let mut limit = AdaptiveLimit::new(CALLS_MAX, 4);
+    let mut limit = AdaptiveLimit::new(CALLS_MAX, 4, SHORT_DELAY_US);
     let run_window = |limit: &mut AdaptiveLimit, window: u64, latency_us: u64| {
         for _ in 0..5 {
             limit.record(4_000_000 + latency_us, 4_000_000);
@@ -192,7 +220,7 @@ fn limit_follows_the_majority_of_a_mixed_load() {
 
 #[test]
 fn few_samples_do_not_lower_the_limit() {
-    let mut limit = AdaptiveLimit::new(CALLS_MAX, 4);
+    let mut limit = AdaptiveLimit::new(CALLS_MAX, 4, SHORT_DELAY_US);
     limit.record(1_000_000, 1_000);
     limit.record(1_000_000, 1_000);
     assert_eq!(

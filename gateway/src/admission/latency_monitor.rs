@@ -63,8 +63,8 @@ impl Drop for LatencySample<'_> {
 }
 
 impl LatencyMonitor {
-    pub(super) fn new(calls_max: usize, calls_min: usize) -> Self {
-        let limit = AdaptiveLimit::new(calls_max, calls_min);
+    pub(super) fn new(calls_max: usize, calls_min: usize, queue_delay_us: u64) -> Self {
+        let limit = AdaptiveLimit::new(calls_max, calls_min, queue_delay_us);
         Self {
             start: Instant::now(),
             hasher: RandomState::new(),
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn only_the_first_concurrent_call_on_an_object_is_measured() {
-        let monitor = LatencyMonitor::new(10, 4);
+        let monitor = LatencyMonitor::new(10, 4, 4_000);
         let first = monitor.begin(&call(Some("a")));
         assert!(first.method.is_some());
         assert!(monitor.begin(&call(Some("a"))).method.is_none());
@@ -271,7 +271,7 @@ mod tests {
     /// If all slow calls time out, the remaining ones look as fast as ever.
     #[test]
     fn calls_that_time_out_count_as_late() {
-        let monitor = LatencyMonitor::new(100, 4);
+        let monitor = LatencyMonitor::new(100, 4, 4_000);
         let begin = |count| {
             (0..count)
                 .map(|_| monitor.begin(&call(None)))

@@ -30,6 +30,8 @@ pub(crate) struct AdmissionLimits {
     /// Lower bound of the adaptive limit.
     pub(crate) calls_min: usize,
     pub(crate) calls_max: usize,
+    /// The adaptive limit falls if most calls are delayed by more than this.
+    pub(crate) queue_delay_us: u64,
     pub(crate) body_bytes_max: usize,
     pub(crate) response_bytes_max: usize,
 }
@@ -102,7 +104,11 @@ impl Admission {
             rejected: RejectionCounters::default(),
             callers: TenantLimits::new(),
             classes: TenantLimits::new(),
-            latency: Arc::new(LatencyMonitor::new(limits.calls_max, limits.calls_min)),
+            latency: Arc::new(LatencyMonitor::new(
+                limits.calls_max,
+                limits.calls_min,
+                limits.queue_delay_us,
+            )),
             response_memory: BufferMemory::new(limits.response_bytes_max),
         }
     }
@@ -298,6 +304,7 @@ mod tests {
     fn admission(calls_max: usize, body_bytes_max: usize) -> Admission {
         Admission::new(AdmissionLimits {
             calls_min: 4,
+            queue_delay_us: 4_000,
             calls_max,
             body_bytes_max,
             response_bytes_max: usize::MAX,

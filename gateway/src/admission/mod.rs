@@ -9,7 +9,7 @@
 //! The number of slots adapts to the latency of the cluster ([`adaptive_limit`], [`latency_monitor`]). Once
 //! more than half are in use, each caller and class gets a fair share ([`fair_share`], [`tenant_limits`]).
 //! Places for other requests, and the memory of bodies, are shared by another rule ([`caller_share_pool`]).
-//! Rejections are immediate: nothing is queued, so admitted requests do not wait for others.
+//! Rejections are immediate: the gateway itself queues no call.
 //!
 //! Long computations wait for a thread ([`cpu_work_queue`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
 

@@ -181,6 +181,7 @@ mod tests {
     fn all_chunks_but_the_last_have_the_full_size() {
         let admission = Admission::new(AdmissionLimits {
             calls_min: 1,
+            queue_delay_us: 0,
             calls_max: 1,
             body_bytes_max: 2 * COMPONENT_BYTES_MAX,
             response_bytes_max: usize::MAX,
@@ -209,6 +210,7 @@ mod tests {
     fn empty_and_oversized_components_are_rejected() {
         let admission = Admission::new(AdmissionLimits {
             calls_min: 1,
+            queue_delay_us: 0,
             calls_max: 1,
             body_bytes_max: 2 * COMPONENT_BYTES_MAX,
             response_bytes_max: usize::MAX,
@@ -226,6 +228,7 @@ mod tests {
     fn memory_is_limited_and_released() {
         let admission = Admission::new(AdmissionLimits {
             calls_min: 1,
+            queue_delay_us: 0,
             calls_max: 1,
             body_bytes_max: 2 * COMPONENT_CHUNK_BYTES,
             response_bytes_max: usize::MAX,

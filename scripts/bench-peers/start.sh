@@ -12,9 +12,9 @@ version() { "$1" --version | sed -nE '1s/[^0-9]*([0-9][0-9.-]*[0-9]).*/\1/p'; }
 
 # Repeats a command until it succeeds, for up to a minute. $1 names the log that explains a failure.
 await() {
-  local log=$place/$1.log
+  local log=$place/$1.log end=$((SECONDS + 60))
   shift
-  for _ in {1..600}; do
+  while ((SECONDS < end)); do
     if "$@" >/dev/null 2>&1; then return 0; fi
     sleep 0.1
   done
@@ -77,6 +77,8 @@ start_restate() {
   cp "$root/scripts/bench-peers/virtual-object.mjs" "$place"
   launch virtual-object env PORT="$service" RESTATE_LOGGING=WARN node "$place/virtual-object.mjs"
   await restate post "http://127.0.0.1:$admin/deployments" "{\"uri\": \"http://127.0.0.1:$service\"}"
+  # Restate retries a failing handler without end, so a measurement would hang.
+  await virtual-object post "$restate/Counter/0/increment" '{"by": 1}'
 }
 
 restate_increments() { load --server "$restate" --post '/Counter/$1/increment {"by": 1}'; }

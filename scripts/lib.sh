@@ -31,6 +31,16 @@ show() {
   "$@"
 }
 
+# Waits until the output of `cargo test` in file $1 shows that tests run, so that Cargo has released its build directory. Then runs the other
+# arguments as a command that gets only processor time that nothing else wants. It does not run if this script has ended before.
+in_idle_time() {
+  until grep -qsE '^ +Running |^error' "$1"; do
+    kill -0 $$ 2>/dev/null || return 1
+    sleep 1
+  done
+  chrt --idle 0 "${@:2}" </dev/null
+}
+
 # Installs npm package $2, which names its version, into folder $1 unless it is there.
 npm_tool() {
   [[ $(cat "$1/.tool" 2>/dev/null) != "$2" ]] || return 0

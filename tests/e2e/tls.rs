@@ -1,5 +1,5 @@
 //! HTTPS at the gateway: client certificates, and certificates that are replaced without a restart. Also what the logs say
-//! about a mesh with TLS.
+//! about failed connections of the mesh.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -236,5 +236,21 @@ fn mesh_logs_explain_a_refused_secret_and_omit_harmless_events() {
         router.kill();
         let log = router.log();
         assert!(!log.contains("handshake eof"), "{log}");
+    });
+}
+
+#[test]
+fn mesh_logs_name_an_endpoint_that_does_not_answer() {
+    run(async {
+        let temp = tempfile::tempdir().unwrap();
+        let endpoint = format!("tcp/127.0.0.1:{}", free_port());
+        let args = ["gateway", "--listen", "127.0.0.1:0", "--join", &endpoint].map(str::to_owned);
+        let gateway = Process::spawn("gateway", &args, &temp.path().join("gateway"));
+        eventually("the log names the endpoint", || async {
+            let is_warning =
+                |line: &str| line.contains("does not answer") && line.contains(&endpoint);
+            gateway.log().lines().any(is_warning).then_some(())
+        })
+        .await;
     });
 }

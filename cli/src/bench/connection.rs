@@ -4,6 +4,7 @@
 
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -12,10 +13,13 @@ use tokio::net::TcpStream;
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Limit for the body of a response.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// How long a server can be silent before its connection counts as failed.
+const READ_TIMEOUT: Duration = Duration::from_mins(2);
 
 pub(super) struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
+    read_timeout: Duration,
 }
 
 impl Connection {
@@ -25,6 +29,7 @@ impl Connection {
         Ok(Self {
             stream,
             buffer: Vec::with_capacity(4 * 1024),
+            read_timeout: READ_TIMEOUT,
         })
     }
 
@@ -52,7 +57,13 @@ impl Connection {
     }
 
     async fn fill(&mut self) -> Result<(), Error> {
-        match self.stream.read_buf(&mut self.buffer).await? {
+        let read = self.stream.read_buf(&mut self.buffer);
+        let Ok(bytes) = tokio::time::timeout(self.read_timeout, read).await else {
+            let seconds = self.read_timeout.as_secs();
+            let reason = format!("the server sent nothing for {seconds} s");
+            return Err(Error::new(ErrorKind::TimedOut, reason));
+        };
+        match bytes? {
             0 => Err(Error::new(
                 ErrorKind::UnexpectedEof,
                 "the server closed the connection",
@@ -150,6 +161,16 @@ mod tests {
         let chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
         assert!(Head::parse(chunked).is_err());
         assert!(Head::parse(&[b'x'; HEAD_BYTES_MAX]).is_err());
+    }
+
+    #[tokio::test]
+    async fn silent_server_fails_the_call() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut connection = Connection::open(address).await.unwrap();
+        connection.read_timeout = Duration::from_millis(1);
+        let error = connection.call(b"GET").await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::TimedOut);
     }
 
     #[tokio::test]

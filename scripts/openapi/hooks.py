@@ -14,12 +14,14 @@ FUNCTION_ERRORS = ("trap", "memory-limit", "cpu-limit", "wall-limit")
 
 @schemathesis.check
 def no_server_error(ctx, response, case):
-    """Rejects responses with status 5xx, except for short timeouts of the request and errors of the function itself."""
+    """Rejects responses with status 5xx, except for short timeouts of the request, unknown hosts and errors of the function itself."""
     if response.status_code < 500:
         return
     code = response.json().get("code")
     timeout = int((case.headers or {}).get("X-Request-Timeout-Ms", 10_000))
     if code == "deadline" and timeout < 2_000:
+        return
+    if code == "unavailable" and case.path.endswith("/cluster/archive"):  # of a host with a random id
         return
     if code in FUNCTION_ERRORS and case.path.endswith(FALLIBLE_FUNCTIONS):
         return

@@ -47,6 +47,9 @@ async fn examples_work(server: Server) {
                 reply.status != 400 || path.contains("/functions/") && needs_object(),
                 "{example} {reply:?}"
             );
+            if item.get("get").is_some() {
+                document.expect(&http.get(path.replace("{id}", "o")).send().await);
+            }
         }
         assert_eq!(document.unseen(), Vec::<String>::new());
     }

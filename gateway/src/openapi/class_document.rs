@@ -9,10 +9,10 @@ use serde_json::{Map, Value, json};
 use super::assemble::assemble;
 use super::operation::{Operation, bytes_content, either_content, json_content, schema};
 use super::parameters::query_parameter;
-use super::responses::{any_payload, call, with_result, without_result};
+use super::responses::{any_payload, call, readonly_call, with_result, without_result};
 use super::wit_examples::example_arguments;
 use super::wit_schemas::{SchemaCollector, SchemaDirection, requires_body};
-use crate::http::router::Verb::Post;
+use crate::http::router::Verb::{Get, Post};
 
 /// Generates the document of a class.
 pub(crate) fn class_document(class: &Class) -> Value {
@@ -36,6 +36,9 @@ pub(crate) fn class_document(class: &Class) -> Value {
     }
     for method in &class.methods {
         operations.extend(method_operations(name, method, &mut schemas));
+        if method.readonly {
+            operations.push(read_operation(name, &method.name));
+        }
     }
     let mut components = Map::new();
     components.insert("schemas".into(), schemas.into());
@@ -118,6 +121,13 @@ fn method_operations(
     )
     .tag("functions");
     [complete(on_object), complete(as_function)]
+}
+
+/// The call of a read-only method with GET.
+fn read_operation(class: &str, method: &str) -> Operation {
+    let id = format!("read.{method}");
+    let summary = format!("Call {method} on an object, with a result that can be cached");
+    readonly_call(Operation::new(Get, &method_path(class, method), &id, &summary).tag("methods"))
 }
 
 /// The parameter `consistency`. Only read-only methods accept `stale`.

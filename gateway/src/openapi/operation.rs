@@ -44,7 +44,7 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    /// An operation with the parameters that `path` names in braces.
+    /// An operation with the parameters that `path` names in braces. Like every request, it fails if its target is too long.
     pub(super) fn new(verb: Verb, path: &str, id: &str, summary: &str) -> Self {
         let path_parameters = path
             .split('/')
@@ -63,6 +63,7 @@ impl Operation {
             error_codes: BTreeMap::new(),
             error_headers: Vec::new(),
         }
+        .error_with_status(414, Code::Invalid)
     }
 
     pub(super) fn tag(mut self, tag: &str) -> Self {

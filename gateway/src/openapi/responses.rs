@@ -55,6 +55,10 @@ const READ_RESULT_HEADERS: &[&str] = &[
     "Oprc-Stale-Ms",
 ];
 
+const READONLY: &str = "Only for methods that the manifest lists in `readonly`. Each parameter of the method is a query \
+    parameter; one of a list type occurs once for each item, and records are JSON. Components with the generic handler get no \
+    arguments.";
+
 /// The parameter of every request with a deadline.
 pub(super) const TIMEOUT: &[&str] = &["X-Request-Timeout-Ms"];
 
@@ -90,9 +94,11 @@ pub(super) fn call(operation: Operation) -> Operation {
         .error_headers(ERROR_HEADERS)
 }
 
-/// Adds what a call with GET has: headers, responses and errors.
+/// Adds what a call with GET has: arguments, headers, responses and errors.
 pub(super) fn readonly_call(operation: Operation) -> Operation {
     operation
+        .description(READONLY)
+        .own_parameter(method_arguments())
         .parameters(&["consistency", "If-Match", "If-None-Match", "traceparent"])
         .parameters(TIMEOUT)
         .response(200, "The result.", any_payload(), READ_RESULT_HEADERS)
@@ -112,6 +118,18 @@ pub(super) fn readonly_call(operation: Operation) -> Operation {
         .error_with_status(405, Code::Invalid)
         .error_with_status(431, Code::Invalid)
         .error_headers(ERROR_HEADERS)
+}
+
+/// The query parameters that stand for those of a method.
+fn method_arguments() -> Value {
+    json!({
+        "name": "arguments",
+        "in": "query",
+        "description": "The arguments by parameter name.",
+        "style": "form",
+        "explode": true,
+        "schema": { "type": "object", "additionalProperties": { "type": ["string", "array"] } },
+    })
 }
 
 /// Adds the response of a call with a result.

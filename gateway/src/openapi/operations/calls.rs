@@ -1,7 +1,7 @@
 //! Calls of methods and functions.
 
 use oprc_types::error::Code;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::http::router::Verb::{Get, Post};
 use crate::openapi::operation::{Operation, json_content, schema};
@@ -12,10 +12,6 @@ use crate::openapi::responses::{
 const ARGUMENTS: &str = "The body contains the arguments: an object by parameter name, or an array by \
     position. Without arguments the body is optional. If the only parameter is a `list<u8>`, the body may \
     also be raw bytes.";
-
-const READONLY: &str = "Only for methods that the manifest lists in `readonly`. Each parameter of the method is a query \
-    parameter; one of a list type occurs once for each item, and records are JSON. Components with the generic handler get no \
-    arguments.";
 
 const CANCEL: &str = "The call fails with `conflict` and takes no effect, and the calls that wait behind it run. A call that \
     has finished does not change.";
@@ -52,9 +48,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 "readMethod",
                 "Call a read-only method",
             )
-            .tag("calls")
-            .description(READONLY)
-            .own_parameter(method_arguments()),
+            .tag("calls"),
         ),
         any_call(invoke_function),
         any_call(invoke_from_body.parameters(&["consistency"])),
@@ -91,18 +85,6 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound]]),
     ]
-}
-
-/// The query parameters that stand for those of a method.
-fn method_arguments() -> Value {
-    json!({
-        "name": "arguments",
-        "in": "query",
-        "description": "The arguments by parameter name.",
-        "style": "form",
-        "explode": true,
-        "schema": { "type": "object", "additionalProperties": { "type": ["string", "array"] } },
-    })
 }
 
 /// A call that may have a result of any type.

@@ -27,7 +27,6 @@ pub(super) fn operations() -> Vec<Operation> {
                 &["Oprc-Invocation-Id"],
             )
             .errors(&[ANY_REQUEST, FORWARDED, CALL])
-            .error_with_status(414, Code::Invalid)
             .error_with_status(431, Code::Invalid)
             .error_headers(ERROR_HEADERS)
     };

@@ -1,12 +1,6 @@
-//! The commands in README.md, in "Getting started", on the pages about programming languages and in `examples` work as printed.
+//! The commands in README.md, in the guide and in `examples` work as printed.
 //!
-//! Each page is one session of bash in a copy of the repository. In a block of type `console`, a line that
-//! begins with `$ ` is a command, and the lines up to the next command are its output. A block of type
-//! `LANGUAGE file=PATH` becomes the content of that file.
-//!
-//! - `...` in an output stands for any text, such as a path or an age;
-//! - a command without an output may print anything;
-//! - a command must succeed, unless its output begins with `error:`.
+//! Each page is one session of bash in a copy of the repository; [`oprc_tests::page_steps`] says which commands it has.
 //!
 //! The session has its own process namespace, so no process outlives the test. A page that installs no packages has
 //! its own network, too, in which port 8080 is free.
@@ -16,6 +10,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use oprc_tests::page_steps::{Step, steps};
 use oprc_tests::{copy, free_port, guests, oprc, root};
 
 /// What the commands need of the repository.
@@ -59,76 +54,18 @@ pub(crate) enum Network {
     Shared,
 }
 
-/// A command on a page.
-#[derive(Debug, PartialEq, Eq)]
-struct Step {
-    command: String,
-    /// Empty if the page shows no output.
-    output: String,
-}
-
 /// Runs the commands of a page, and compares what they print.
 ///
 /// # Panics
 /// If a command does not do what the page says.
 pub(crate) fn check_page(page: &str, network: Network) {
-    let works = isolated("true", network)
-        .output()
-        .is_ok_and(|done| done.status.success());
-    if !works {
-        return println!("not tested: this machine does not permit namespaces");
-    }
     let steps = steps(&fs::read_to_string(root().join(page)).unwrap());
     assert!(steps.len() > 5, "{page} has commands: {steps:?}");
-    let session = Session::new(network);
-    session.run(&steps, network);
-    let failures: Vec<_> = steps
-        .iter()
-        .enumerate()
-        .filter_map(|(n, step)| session.failure(n, step))
-        .collect();
-    assert!(failures.is_empty(), "{page}:\n\n{}", failures.join("\n\n"));
-}
-
-/// The commands of all `console` blocks, and those that write the files.
-fn steps(page: &str) -> Vec<Step> {
-    let mut steps: Vec<Step> = Vec::new();
-    let mut in_console = false;
-    let mut in_file = false;
-    for line in page.lines() {
-        if line.starts_with("```") {
-            in_console = line == "```console";
-            if in_file {
-                steps
-                    .last_mut()
-                    .expect("the block has a step")
-                    .command
-                    .push_str("END_OF_FILE");
-            }
-            let path = line.split_once(" file=").map(|(_, path)| path);
-            in_file = path.is_some();
-            steps.extend(path.map(|path| Step {
-                command: format!("cat >{path} <<'END_OF_FILE'\n"),
-                output: String::new(),
-            }));
-        } else if in_file {
-            let file = &mut steps.last_mut().expect("the block has a step").command;
-            file.push_str(line);
-            file.push('\n');
-        } else if let Some(command) = line.strip_prefix("$ ").filter(|_| in_console) {
-            steps.push(Step {
-                command: command.to_owned(),
-                output: String::new(),
-            });
-        } else if in_console {
-            let step = steps
-                .last_mut()
-                .expect("a console block begins with a command");
-            step.output.push_str(line);
-            step.output.push('\n');
-        }
+    let session = Session::new();
+    if network == Network::Isolated {
+        session.add_compiled_dependencies();
     }
-    steps
+    session.check(page, &steps, network);
 }
 
 /// Whether `text` has the form of `pattern`, in which `...` stands for any text.
@@ -153,12 +90,12 @@ fn matches(text: &str, pattern: &str) -> bool {
 }
 
 /// A copy of the repository, and a directory for what the commands print.
-struct Session {
+pub(crate) struct Session {
     dir: tempfile::TempDir,
 }
 
 impl Session {
-    fn new(network: Network) -> Self {
+    pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let repository = dir.path().join("oprc");
         fs::create_dir_all(repository.join("target")).unwrap();
@@ -166,11 +103,18 @@ impl Session {
             copy(&root().join(name), &repository.join(name)).unwrap();
         }
         std::os::unix::fs::symlink(oprc(), repository.join("target/oprc")).unwrap();
-        if network == Network::Shared {
-            return Self { dir };
-        }
-        // with their dependencies compiled, so that a build takes seconds
-        let target = dir.path().join("guests");
+        Self { dir }
+    }
+
+    /// The directory in which the commands begin.
+    pub(crate) fn repository(&self) -> PathBuf {
+        self.dir.path().join("oprc")
+    }
+
+    /// Gives the Rust guests their compiled dependencies, so that a build takes seconds.
+    fn add_compiled_dependencies(&self) {
+        let repository = self.repository();
+        let target = self.dir.path().join("guests");
         guests::copy_target(&target);
         for project in [
             "guest-examples/counter",
@@ -179,7 +123,23 @@ impl Session {
         ] {
             std::os::unix::fs::symlink(&target, repository.join(project).join("target")).unwrap();
         }
-        Self { dir }
+    }
+
+    /// Runs the steps of `page`, and compares what they print.
+    pub(crate) fn check(&self, page: &str, steps: &[Step], network: Network) {
+        let works = isolated("true", network)
+            .output()
+            .is_ok_and(|done| done.status.success());
+        if !works {
+            return println!("not tested: this machine does not permit namespaces");
+        }
+        self.run(steps, network);
+        let failures: Vec<_> = steps
+            .iter()
+            .enumerate()
+            .filter_map(|(n, step)| self.failure(n, step))
+            .collect();
+        assert!(failures.is_empty(), "{page}:\n\n{}", failures.join("\n\n"));
     }
 
     /// Runs all commands in one shell. Each one has its own files for standard output, standard error and
@@ -198,9 +158,8 @@ impl Session {
                 script.push_str(&wait_for_output(&result, output));
             }
         }
-        let repository = self.dir.path().join("oprc");
         let mut shell = isolated(&script, network);
-        shell.current_dir(repository).stdin(Stdio::null());
+        shell.current_dir(self.repository()).stdin(Stdio::null());
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy().into_owned();
             let is_setting = ["OPRC_", "CARGO_", "RUST", "MAKE"]
@@ -303,27 +262,4 @@ fn three_dots_match_any_text() {
         matches("A 1 3s ago: ok", "A ... ago: ok") && !matches("A 1 3s ago: no", "A ... ago: ok")
     );
     assert!(matches("5\n", "5") && !matches("56", "5") && !matches("15", "5"));
-}
-
-#[test]
-fn output_belongs_to_the_command_above() {
-    let page = "text\n```console\n$ a 1\nx\n\ny\n$ b\n```\n```\n$ c\n```\n";
-    let step = |command: &str, output: &str| Step {
-        command: command.into(),
-        output: output.into(),
-    };
-    assert_eq!(steps(page), [step("a 1", "x\n\ny\n"), step("b", "")]);
-}
-
-#[test]
-fn block_with_a_path_writes_the_file() {
-    let page = "```ts file=src/a.ts\nconst a = `$ b`;\n```\n";
-    let command = "cat >src/a.ts <<'END_OF_FILE'\nconst a = `$ b`;\nEND_OF_FILE".to_owned();
-    assert_eq!(
-        steps(page),
-        [Step {
-            command,
-            output: String::new()
-        }]
-    );
 }

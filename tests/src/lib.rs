@@ -42,6 +42,7 @@ pub mod open_loop;
 pub mod openapi;
 mod page_review;
 mod page_server;
+pub mod page_steps;
 mod process;
 pub mod protocols;
 mod proxy;

@@ -20,6 +20,8 @@ mod dead_letters;
 mod deployment;
 mod dev;
 mod doctor;
+#[cfg(test)]
+mod documented_tests;
 mod download;
 mod gateway_limits;
 mod held_turns;

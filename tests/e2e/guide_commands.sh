@@ -1,0 +1,51 @@
+# What the hidden commands of the guide use; see guide_commands.rs.
+export PATH=$PWD/target:$PATH
+
+# Also fails if the server responds with an error. The guide shows 412 on purpose.
+curl() {
+  command curl --silent --show-error --write-out '%{stderr}%{http_code}' "$@" 2>status.txt && [[ $(<status.txt) == @(2??|412) ]]
+}
+
+# Repeats a command until it succeeds, for at most a minute.
+eventually() {
+  local end=$((SECONDS + 60))
+  until "$@"; do
+    ((SECONDS < end)) || return
+    sleep 0.1
+  done
+}
+
+# Waits for the server that was started last.
+ready() {
+  server=$!
+  eventually oprc ready
+}
+
+start() {
+  (umask 077 && printf '%064d' 1 >secrets-key)
+  oprc up --secrets-key-file secrets-key "$@" &
+  ready
+}
+
+start_with_keys() {
+  start --auth && export OPRC_KEY_FILE=$PWD/.oprc/root-key
+}
+
+stop() {
+  kill "$server" && wait "$server"
+}
+
+# Gives a component another digest, by an empty custom section.
+change() {
+  printf '\0\2\1x' >>"$1"
+}
+
+# Deploys a folder of guest-examples.
+example() {
+  oprc deploy --manifest "guest-examples/$1/oprc.toml" "${@:2}"
+}
+
+# Deploys a class whose methods do nothing.
+empty_class() {
+  oprc deploy empty.wasm --class "$@"
+}

@@ -1,11 +1,11 @@
 //! Measures the disk space that each team uses on this host, for `storage/team_quota.rs`. Also frees the space of deleted
 //! data while a team exceeds its quota, so that the refusal of its writes ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oprc_types::access::{ClassPattern, ClassPatterns};
+use oprc_types::access::{ClassPattern, ClassPatterns, Team};
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
 use oprc_types::limits::MIB_U64;
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
 use crate::node::Odgm;
-use crate::storage::team_quota::{Growth, PATTERN_SEPARATOR, team_name, team_of};
+use crate::storage::team_quota::{Growth, TeamUploads, TeamUsage};
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
 use crate::storage::{GroupState, StateDb, compaction};
 
@@ -42,8 +42,8 @@ const OUTBOX_SAMPLE_DIVISOR: u64 = 256;
 const COMPONENT_BYTES_MIN: u64 = 64 * 1024;
 
 /// A team, with everything that counts for it.
-struct Team {
-    name: String,
+struct MeasuredTeam {
+    id: Team,
     /// The classes that its key can deploy. No pattern covers another one.
     patterns: Vec<ClassPattern>,
     classes: TeamClasses,
@@ -58,7 +58,7 @@ struct StoredPartition {
 /// The last scan of the teams' timers. A scan reads a record for each object with timers, so its pause has no upper limit.
 #[derive(Default)]
 struct TimerScan {
-    bytes_by_team: BTreeMap<String, u64>,
+    bytes_by_team: BTreeMap<Team, u64>,
     paused_until: Option<Instant>,
 }
 
@@ -73,7 +73,7 @@ struct CompactionBackoff {
 /// If any of this changes, a compaction may free space again.
 #[derive(Default, PartialEq, Eq)]
 struct CompactionCause {
-    exceeded_teams: Vec<String>,
+    exceeded_teams: Vec<Team>,
     deletions: u64,
     /// Changes with the purge of a class.
     catalog_revision: u64,
@@ -119,8 +119,8 @@ impl Odgm {
 
     /// The usage of the team of a class; `None` if the class has no team, or the team was not measured yet.
     pub fn team_storage(&self, class: &str) -> Option<TeamStorage> {
-        let team = team_of(self.catalog.view().class(class)?)?;
-        self.state_db().teams.get(&team)
+        let team = self.catalog.view().class(class)?.settings.team()?;
+        self.state_db().teams.get(team)
     }
 
     /// The teams that exceed their quota on this host, ordered by name.
@@ -136,14 +136,14 @@ impl Odgm {
     /// `disk-full` beyond twice the quota. Up to there, the team can deploy code that deletes data.
     pub fn check_team_component(&self, deployable: &ClassPatterns) -> Result<(), Problem> {
         let teams = &self.state_db().teams;
-        teams.check_team(&team_name(deployable), Growth::Cleanup)
+        teams.check_team(Team::of(deployable), Growth::Cleanup)
     }
 
     /// Counts an uploaded component for the team that can deploy these classes, until this host deletes it.
     pub fn add_team_component(&self, deployable: &ClassPatterns, digest: Digest, bytes: u64) {
         let teams = &self.state_db().teams;
         let bytes = bytes.max(COMPONENT_BYTES_MIN);
-        teams.add_upload(team_name(deployable), digest, bytes);
+        teams.add_upload(deployable, digest, bytes);
     }
 
     fn state_db(&self) -> &StateDb {
@@ -194,11 +194,14 @@ impl Odgm {
             }
             timers.repeat_if_due(Instant::now, || timer_bytes(&teams, &partitions))?;
             for (team, bytes) in teams.iter().zip(&mut bytes) {
-                *bytes += timers.bytes_by_team.get(&team.name).copied().unwrap_or(0);
+                *bytes += timers.bytes_by_team.get(&team.id).copied().unwrap_or(0);
             }
         }
-        let names = teams.into_iter().map(|team| team.name);
-        db.teams.set_usage(quota_bytes, names.zip(bytes).collect());
+        let usage = teams.into_iter().zip(bytes).map(|(team, bytes)| TeamUsage {
+            deployable: team.classes.deployable,
+            bytes,
+        });
+        db.teams.set_usage(quota_bytes, usage);
         Ok(())
     }
 
@@ -208,12 +211,9 @@ impl Odgm {
         stop: &CancellationToken,
     ) -> Result<(), OdgmError> {
         let db = self.state_db();
-        let exceeded = self.exceeded_teams();
+        let exceeded = db.teams.exceeded();
         let is_due = backoff.take_turn(CompactionCause {
-            exceeded_teams: exceeded
-                .iter()
-                .map(|storage| storage.team.clone())
-                .collect(),
+            exceeded_teams: exceeded.keys().copied().collect(),
             deletions: db.teams.deletions(),
             catalog_revision: self.catalog.view().revision,
         });
@@ -221,7 +221,7 @@ impl Odgm {
             return Ok(());
         }
         let mut teams = self.teams(BTreeMap::new());
-        teams.retain(|team| exceeded.iter().any(|storage| storage.team == team.name));
+        teams.retain(|team| exceeded.contains_key(&team.id));
         let partitions = self.stored_partitions();
         let ranges = partitions
             .iter()
@@ -232,17 +232,20 @@ impl Odgm {
     }
 
     /// The teams with classes or `uploads`. Those that exceed their quota stay, because messages outlast a purge.
-    fn teams(&self, uploads: BTreeMap<String, BTreeSet<Digest>>) -> Vec<Team> {
+    fn teams(&self, uploads: BTreeMap<Team, TeamUploads>) -> Vec<MeasuredTeam> {
         let mut teams = self.catalog.teams();
-        for (name, uploaded) in uploads {
-            teams.entry(name).or_default().components.extend(uploaded);
+        for (team, uploaded) in uploads {
+            let classes = teams
+                .entry(team)
+                .or_insert(TeamClasses::new(uploaded.deployable));
+            classes.components.extend(uploaded.components);
         }
-        for storage in self.exceeded_teams() {
-            teams.entry(storage.team).or_default();
+        for (team, deployable) in self.state_db().teams.exceeded() {
+            teams.entry(team).or_insert(TeamClasses::new(deployable));
         }
-        let team = |(name, classes): (String, TeamClasses)| Team {
-            patterns: distinct_patterns(name.split(PATTERN_SEPARATOR)),
-            name,
+        let team = |(id, classes): (Team, TeamClasses)| MeasuredTeam {
+            id,
+            patterns: distinct_patterns(&classes.deployable),
             classes,
         };
         teams.into_iter().map(team).collect()
@@ -262,12 +265,12 @@ impl Odgm {
 }
 
 impl StoredPartition {
-    fn classes<'t>(&self, team: &'t Team) -> &'t [u64] {
+    fn classes<'t>(&self, team: &'t MeasuredTeam) -> &'t [u64] {
         let classes = team.classes.by_grid.get(&self.grid);
         classes.map_or(&[], Vec::as_slice)
     }
 
-    fn ranges(&self, team: &Team) -> Vec<KeyRange> {
+    fn ranges(&self, team: &MeasuredTeam) -> Vec<KeyRange> {
         let classes = self.classes(team).iter();
         let of_classes = classes.flat_map(|class| self.state.class_ranges(*class));
         let patterns = team.patterns.iter();
@@ -278,7 +281,7 @@ impl StoredPartition {
     /// Adds what each team uses in this partition, except for timers, to its element of `bytes`.
     fn add_usage(
         &self,
-        teams: &[Team],
+        teams: &[MeasuredTeam],
         quota_bytes: u64,
         bytes: &mut [u64],
     ) -> Result<(), OdgmError> {
@@ -303,7 +306,7 @@ impl TimerScan {
     fn repeat_if_due(
         &mut self,
         now: impl Fn() -> Instant,
-        scan: impl FnOnce() -> Result<BTreeMap<String, u64>, OdgmError>,
+        scan: impl FnOnce() -> Result<BTreeMap<Team, u64>, OdgmError>,
     ) -> Result<(), OdgmError> {
         let begun = now();
         if self.paused_until.is_some_and(|until| begun < until) {
@@ -340,11 +343,11 @@ impl CompactionBackoff {
     }
 }
 
-/// The size of the timers of each team, by its name.
+/// The size of the timers of each team.
 fn timer_bytes(
-    teams: &[Team],
+    teams: &[MeasuredTeam],
     partitions: &[StoredPartition],
-) -> Result<BTreeMap<String, u64>, OdgmError> {
+) -> Result<BTreeMap<Team, u64>, OdgmError> {
     let mut bytes_by_team = BTreeMap::new();
     for team in teams {
         let mut bytes = 0;
@@ -353,7 +356,7 @@ fn timer_bytes(
                 bytes += partition.state.timer_bytes(*class)?;
             }
         }
-        bytes_by_team.insert(team.name.clone(), bytes);
+        bytes_by_team.insert(team.id, bytes);
     }
     Ok(bytes_by_team)
 }
@@ -405,14 +408,15 @@ mod tests {
     fn slow_scan_of_timers_earns_a_pause_without_limit() {
         let clock = Cell::new(Instant::now());
         let mut timers = TimerScan::default();
+        let team = Team::of(&ClassPatterns::default());
         let mut bytes_after = |wait: Duration, stored_bytes: u64| {
             clock.set(clock.get() + wait);
             let scan = || {
                 clock.set(clock.get() + PAUSE_MAX);
-                Ok([("Shop*".to_owned(), stored_bytes)].into())
+                Ok([(team, stored_bytes)].into())
             };
             timers.repeat_if_due(|| clock.get(), scan).unwrap();
-            timers.bytes_by_team["Shop*"]
+            timers.bytes_by_team[&team]
         };
         let instant = Duration::from_nanos(1);
         assert_eq!(bytes_after(Duration::ZERO, 1), 1);

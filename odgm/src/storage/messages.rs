@@ -1,6 +1,8 @@
 //! A group's messages in the state database: reads and writes of the messaging state machine, and pages of
 //! messages for the tasks that deliver and run them.
 
+use std::ops::ControlFlow;
+
 use oprc_types::id::ClassName;
 use rocksdb::WriteBatch;
 
@@ -72,6 +74,32 @@ impl MessageStore for GroupState {
 }
 
 impl GroupState {
+    /// Calls `visit` with the key and the value of each message record that has this prefix, until it breaks. The scan does
+    /// not push other records out of the cache.
+    ///
+    /// # Errors
+    /// Those of `visit`; the database cannot be read.
+    pub(super) fn visit_message_records(
+        &self,
+        prefix: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, OdgmError>,
+    ) -> Result<(), OdgmError> {
+        let start = self.space().message_record(prefix);
+        let skip = start.len() - prefix.len();
+        let mut options = scan_through(start.clone());
+        options.fill_cache(false);
+        let mut stored = self.db.db.raw_iterator_opt(options);
+        stored.seek(start);
+        while let Some((key, value)) = stored.item()
+            && visit(&key[skip..], value)?.is_continue()
+        {
+            stored.next();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))
+    }
+
     /// Adds an entry's changes of messages to a batch. Returns the listeners to notify once the batch is
     /// written.
     pub(crate) fn put_messages(

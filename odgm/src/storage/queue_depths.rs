@@ -1,10 +1,11 @@
 //! How many messages a group stores, for metrics and limits. Records are counted when asked for, up to a bound; no
 //! counter is kept.
 
+use std::ops::ControlFlow;
+
 use oprc_types::access::ClassPatterns;
 
 use super::group_state::{GroupState, decode};
-use super::state_db::scan_through;
 use super::team_usage::distinct_patterns;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
@@ -69,29 +70,24 @@ impl GroupState {
         classes: &ClassPatterns,
         queues_max: u64,
     ) -> Result<u64, OdgmError> {
-        let space = self.space();
-        let skip = space.message_record(&[]).len();
         let mut queues = 0;
         let mut messages = 0;
-        for pattern in distinct_patterns(classes.patterns.iter().map(String::as_str)) {
-            let prefix =
-                space.message_record(&message_keys::pattern_queues_prefix(pattern.as_str()));
-            let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
-            stored.seek(prefix);
-            while let Some((key, value)) = stored.item().filter(|_| queues < queues_max) {
-                let sender = message_keys::parse_sender_class(&key[skip..])
+        for pattern in distinct_patterns(classes) {
+            let prefix = message_keys::pattern_queues_prefix(pattern.as_str());
+            self.visit_message_records(&prefix, |key, value| {
+                if queues == queues_max {
+                    return Ok(ControlFlow::Break(()));
+                }
+                queues += 1;
+                let sender = message_keys::parse_sender_class(key)
                     .ok_or_else(|| OdgmError::corrupt("a delivery queue", "its key"))?;
                 // Otherwise another team that may send to a class could stop all messages of its team.
                 if classes.contain(&sender) {
                     let QueueRecord { head, next } = decode(value, "a delivery queue")?;
                     messages += next.saturating_sub(head);
                 }
-                queues += 1;
-                stored.next();
-            }
-            stored
-                .status()
-                .map_err(OdgmError::database("read the state"))?;
+                Ok(ControlFlow::Continue(()))
+            })?;
         }
         Ok(messages)
     }
@@ -108,17 +104,14 @@ impl GroupState {
     }
 
     fn count(&self, prefix: &[u8], counted_max: u64) -> Result<u64, OdgmError> {
-        let prefix = self.space().message_record(prefix);
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
-        stored.seek(prefix);
         let mut count = 0;
-        while stored.valid() && count < counted_max {
+        self.visit_message_records(prefix, |_, _| {
+            if count == counted_max {
+                return Ok(ControlFlow::Break(()));
+            }
             count += 1;
-            stored.next();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
+            Ok(ControlFlow::Continue(()))
+        })?;
         Ok(count)
     }
 }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use oprc_types::access::ClassPatterns;
-use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::access::{ClassPatterns, Team};
+use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 use oprc_types::wire::TeamStorage;
@@ -21,17 +21,28 @@ use crate::state_machine::holds::HoldChange;
 
 /// Beyond this multiple of the quota, a host also refuses [`Growth::Cleanup`].
 const CLEANUP_FACTOR: u64 = 2;
-/// Separates the patterns in the name of a team.
-pub(crate) const PATTERN_SEPARATOR: &str = ",";
 
-/// The name of the team whose key can deploy these classes.
-pub(crate) fn team_name(deployable: &ClassPatterns) -> String {
-    deployable.patterns.join(PATTERN_SEPARATOR)
+/// The disk space that a team uses.
+#[derive(Debug)]
+pub(crate) struct TeamUsage {
+    /// The classes that its keys can deploy.
+    pub(crate) deployable: ClassPatterns,
+    pub(crate) bytes: u64,
 }
 
-/// The name of the team that has deployed a class; `None` if its deployer can deploy all classes.
-pub(crate) fn team_of(class: &Class) -> Option<String> {
-    class.settings.team_classes().map(team_name)
+impl TeamUsage {
+    /// How errors, logs and metrics name the team.
+    fn name(&self) -> String {
+        self.deployable.patterns.join(",")
+    }
+}
+
+/// The stored components that a team has uploaded since the start, whether or not a class uses them.
+#[derive(Debug, Clone)]
+pub(crate) struct TeamUploads {
+    /// The classes that its keys can deploy.
+    pub(crate) deployable: ClassPatterns,
+    pub(crate) components: BTreeSet<Digest>,
 }
 
 /// Why an operation needs space.
@@ -53,18 +64,17 @@ pub(crate) struct TeamQuotas {
     usage: Mutex<Usage>,
     /// A check reads the teams of classes from the catalog. Otherwise a new class would be free until the next measurement.
     catalog: OnceLock<watch::Receiver<Arc<CatalogView>>>,
-    /// The stored components that each team has uploaded since the start, whether or not a class uses them.
-    uploads: Mutex<BTreeMap<String, BTreeSet<Digest>>>,
+    uploads: Mutex<BTreeMap<Team, TeamUploads>>,
 }
 
 #[derive(Default)]
 struct Usage {
     /// `None` before the first measurement.
     quota_bytes: Option<u64>,
-    bytes_by_team: BTreeMap<String, u64>,
+    by_team: BTreeMap<Team, TeamUsage>,
     /// The revision of the catalog that the next two fields are from.
     revision: u64,
-    team_by_class: HashMap<u64, String>,
+    team_by_class: HashMap<u64, Team>,
     class_by_name: HashMap<String, u64>,
 }
 
@@ -75,47 +85,76 @@ impl TeamQuotas {
     }
 
     /// Replaces the last measurement.
-    pub(crate) fn set_usage(&self, quota_bytes: u64, bytes_by_team: BTreeMap<String, u64>) {
+    pub(crate) fn set_usage(&self, quota_bytes: u64, teams: impl IntoIterator<Item = TeamUsage>) {
+        let by_team: BTreeMap<Team, TeamUsage> = teams
+            .into_iter()
+            .map(|used| (Team::of(&used.deployable), used))
+            .collect();
         let mut usage = self.usage.lock();
-        let is_exceeded = |bytes: Option<&u64>| bytes.is_some_and(|bytes| *bytes > quota_bytes);
-        for (team, bytes) in &bytes_by_team {
-            let before = usage.bytes_by_team.get(team);
-            match (is_exceeded(before), is_exceeded(Some(bytes))) {
+        let is_exceeded = |used: &TeamUsage| used.bytes > quota_bytes;
+        for (team, used) in &by_team {
+            let was_exceeded = usage.by_team.get(team).is_some_and(is_exceeded);
+            match (was_exceeded, is_exceeded(used)) {
                 (false, true) => tracing::warn!(
-                    team,
-                    bytes,
+                    team = used.name(),
+                    bytes = used.bytes,
                     quota_bytes,
                     "a team exceeds its storage quota: its classes accept only reads and deletions"
                 ),
-                (true, false) => tracing::info!(team, "a team is within its storage quota again"),
+                (true, false) => tracing::info!(
+                    team = used.name(),
+                    "a team is within its storage quota again"
+                ),
                 _ => {}
             }
         }
-        let is_any_exceeded = is_exceeded(bytes_by_team.values().max());
+        let is_any_exceeded = by_team.values().any(is_exceeded);
         usage.quota_bytes = Some(quota_bytes);
-        usage.bytes_by_team = bytes_by_team;
+        usage.by_team = by_team;
         self.is_any_exceeded
             .store(is_any_exceeded, Ordering::Relaxed);
     }
 
     /// The usage of a team; `None` if it was not measured yet.
-    pub(crate) fn get(&self, team: &str) -> Option<TeamStorage> {
+    pub(crate) fn get(&self, team: Team) -> Option<TeamStorage> {
         self.usage.lock().get(team)
     }
 
     /// The usage of all teams, ordered by name.
     pub(crate) fn all(&self) -> Vec<TeamStorage> {
         let usage = self.usage.lock();
-        let teams = usage.bytes_by_team.keys();
-        teams.filter_map(|team| usage.get(team)).collect()
+        let teams = usage.by_team.keys();
+        let mut all: Vec<_> = teams.filter_map(|team| usage.get(*team)).collect();
+        all.sort_by(|one, other| one.team.cmp(&other.team));
+        all
     }
 
-    /// Counts a component for the team that has uploaded it, until the host deletes it.
-    pub(crate) fn add_upload(&self, team: String, digest: Digest, bytes: u64) {
+    /// The teams that exceed their quota, with the classes that they can deploy.
+    pub(crate) fn exceeded(&self) -> BTreeMap<Team, ClassPatterns> {
+        let usage = self.usage.lock();
+        let teams = usage.by_team.iter();
+        teams
+            .filter(|(team, _)| usage.is_exceeded(**team))
+            .map(|(team, used)| (*team, used.deployable.clone()))
+            .collect()
+    }
+
+    /// Counts an uploaded component for the team that can deploy these classes, until the host deletes it.
+    pub(crate) fn add_upload(&self, deployable: &ClassPatterns, digest: Digest, bytes: u64) {
+        let team = Team::of(deployable);
         let mut uploads = self.uploads.lock();
-        if uploads.entry(team.clone()).or_default().insert(digest) {
+        let uploaded = uploads.entry(team).or_insert_with(|| TeamUploads {
+            deployable: deployable.clone(),
+            components: BTreeSet::new(),
+        });
+        if uploaded.components.insert(digest) {
             // Uploads can be faster than measurements.
-            *self.usage.lock().bytes_by_team.entry(team).or_default() += bytes;
+            let mut usage = self.usage.lock();
+            let used = usage.by_team.entry(team).or_insert_with(|| TeamUsage {
+                deployable: deployable.clone(),
+                bytes: 0,
+            });
+            used.bytes += bytes;
         }
     }
 
@@ -123,15 +162,15 @@ impl TeamQuotas {
     pub(crate) fn stored_uploads(
         &self,
         is_stored: impl Fn(&Digest) -> bool,
-    ) -> BTreeMap<String, BTreeSet<Digest>> {
+    ) -> BTreeMap<Team, TeamUploads> {
         // Uploads must not wait while all files are checked.
         let known = self.uploads.lock().clone();
-        let digests = known.into_values().flatten();
+        let digests = known.into_values().flat_map(|uploaded| uploaded.components);
         let deleted: BTreeSet<Digest> = digests.filter(|digest| !is_stored(digest)).collect();
         let mut uploads = self.uploads.lock();
-        uploads.retain(|_, digests| {
-            digests.retain(|digest| !deleted.contains(digest) || is_stored(digest));
-            !digests.is_empty()
+        uploads.retain(|_, TeamUploads { components, .. }| {
+            components.retain(|digest| !deleted.contains(digest) || is_stored(digest));
+            !components.is_empty()
         });
         uploads.clone()
     }
@@ -140,7 +179,7 @@ impl TeamQuotas {
     ///
     /// # Errors
     /// `disk-full`, with usage and quota.
-    pub(crate) fn check_team(&self, team: &str, growth: Growth) -> Result<(), Problem> {
+    pub(crate) fn check_team(&self, team: Team, growth: Growth) -> Result<(), Problem> {
         self.usage.lock().check_team(team, growth)
     }
 
@@ -165,7 +204,8 @@ impl TeamQuotas {
             let mut commits = commit.linked.iter().chain([commit]);
             commits.try_for_each(|commit| {
                 usage.check_commit(commit)?;
-                if deletes_data(commit) && usage.is_exceeded(commit.class) {
+                let team = usage.team_by_class.get(&commit.class);
+                if deletes_data(commit) && team.is_some_and(|team| usage.is_exceeded(*team)) {
                     self.count_deletion();
                 }
                 Ok(())
@@ -197,18 +237,17 @@ impl TeamQuotas {
 }
 
 impl Usage {
-    fn get(&self, team: &str) -> Option<TeamStorage> {
+    fn get(&self, team: Team) -> Option<TeamStorage> {
+        let used = self.by_team.get(&team)?;
         Some(TeamStorage {
-            used_bytes: *self.bytes_by_team.get(team)?,
+            used_bytes: used.bytes,
             quota_bytes: self.quota_bytes?,
-            team: team.to_owned(),
+            team: used.name(),
         })
     }
 
-    fn is_exceeded(&self, class: u64) -> bool {
-        let team = self.team_by_class.get(&class);
-        team.and_then(|team| self.get(team))
-            .is_some_and(|storage| storage.is_exceeded())
+    fn is_exceeded(&self, team: Team) -> bool {
+        self.get(team).is_some_and(|storage| storage.is_exceeded())
     }
 
     fn read_classes(&mut self, view: &CatalogView) {
@@ -219,7 +258,7 @@ impl Usage {
         self.team_by_class.clear();
         self.class_by_name.clear();
         for class in &view.classes {
-            if let Some(team) = team_of(class) {
+            if let Some(team) = class.settings.team() {
                 self.team_by_class.insert(class.id, team);
                 self.class_by_name.insert(class.name.clone(), class.id);
             }
@@ -240,10 +279,10 @@ impl Usage {
 
     fn check_class(&self, class: u64, growth: Growth) -> Result<(), Problem> {
         let team = self.team_by_class.get(&class);
-        team.map_or(Ok(()), |team| self.check_team(team, growth))
+        team.map_or(Ok(()), |team| self.check_team(*team, growth))
     }
 
-    fn check_team(&self, team: &str, growth: Growth) -> Result<(), Problem> {
+    fn check_team(&self, team: Team, growth: Growth) -> Result<(), Problem> {
         let Some(storage) = self.get(team).filter(TeamStorage::is_exceeded) else {
             return Ok(());
         };

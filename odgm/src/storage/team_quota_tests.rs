@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::access::Scopes;
+use oprc_types::catalog::Class;
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::Tag;
@@ -30,6 +31,12 @@ fn class(id: u64, name: &str, scope: &str) -> Class {
     class
 }
 
+fn deployable(pattern: &str) -> ClassPatterns {
+    ClassPatterns {
+        patterns: vec![pattern.to_owned()],
+    }
+}
+
 /// Class 1 is of the team `Shop*`, which uses `bytes`. Class 2 is of another team, and class 3 of none.
 fn quotas(bytes: u64) -> (TeamQuotas, watch::Sender<Arc<CatalogView>>) {
     let catalog = watch::Sender::new(Arc::new(CatalogView {
@@ -43,7 +50,11 @@ fn quotas(bytes: u64) -> (TeamQuotas, watch::Sender<Arc<CatalogView>>) {
     }));
     let quotas = TeamQuotas::default();
     quotas.follow(catalog.subscribe());
-    quotas.set_usage(QUOTA, [("Shop*".into(), bytes), ("Pay*".into(), 0)].into());
+    let usage = [("Shop*", bytes), ("Pay*", 0)].map(|(pattern, bytes)| TeamUsage {
+        deployable: deployable(pattern),
+        bytes,
+    });
+    quotas.set_usage(QUOTA, usage);
     (quotas, catalog)
 }
 
@@ -188,15 +199,16 @@ fn new_class_is_refused_before_the_next_measurement() {
 #[test]
 fn upload_counts_at_once_and_until_it_is_deleted() {
     let (quotas, _catalog) = quotas(0);
-    let check = || quotas.check_team("Shop*", Growth::Cleanup);
+    let shop = deployable("Shop*");
+    let check = || quotas.check_team(Team::of(&shop), Growth::Cleanup);
     let first = Digest::of(b"first");
     let second = Digest::of(b"second");
-    quotas.add_upload("Shop*".into(), first, 2 * QUOTA);
-    quotas.add_upload("Shop*".into(), first, 2 * QUOTA);
+    quotas.add_upload(&shop, first, 2 * QUOTA);
+    quotas.add_upload(&shop, first, 2 * QUOTA);
     assert!(check().is_ok());
-    quotas.add_upload("Shop*".into(), second, 1);
+    quotas.add_upload(&shop, second, 1);
     assert!(check().is_err());
     let stored = quotas.stored_uploads(|digest| *digest == second);
-    assert_eq!(stored, [("Shop*".to_owned(), [second].into())].into());
+    assert_eq!(stored[&Team::of(&shop)].components, [second].into());
     assert!(quotas.stored_uploads(|_| false).is_empty());
 }

@@ -5,14 +5,14 @@
 //! outboxes are not ordered by class. Events are left out, because the event log has a fixed limit.
 
 use std::collections::HashMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
-use oprc_types::access::ClassPattern;
+use oprc_types::access::{ClassPattern, ClassPatterns};
 use prost::Message as _;
 
 use super::group_state::{GroupState, decode};
 use super::key_encoding::prefix_end;
-use super::state_db::{StateDb, scan_through};
+use super::state_db::StateDb;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{Message, MessageStore as _, TimerTotals, message_keys};
 
@@ -70,21 +70,12 @@ impl GroupState {
     /// # Errors
     /// The database cannot be read.
     pub(crate) fn timer_bytes(&self, class: u64) -> Result<u64, OdgmError> {
-        const TOTALS: &str = "the totals of timers";
-        let space = self.space();
-        let prefix = space.message_record(&message_keys::class_timer_totals_prefix(class));
-        let mut options = scan_through(prefix.clone());
-        options.fill_cache(false);
-        let mut stored = self.db.db.raw_iterator_opt(options);
-        stored.seek(&prefix);
+        let prefix = message_keys::class_timer_totals_prefix(class);
         let mut bytes = 0;
-        while let Some(value) = stored.value() {
-            bytes += decode::<TimerTotals>(value, TOTALS)?.bytes;
-            stored.next();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
+        self.visit_message_records(&prefix, |_, value| {
+            bytes += decode::<TimerTotals>(value, "the totals of timers")?.bytes;
+            Ok(ControlFlow::Continue(()))
+        })?;
         Ok(bytes)
     }
 
@@ -143,8 +134,9 @@ impl GroupState {
 }
 
 /// The patterns of a team, without those that another one covers. No class matches two of them.
-pub(crate) fn distinct_patterns<'t>(texts: impl Iterator<Item = &'t str>) -> Vec<ClassPattern> {
-    let all: Vec<_> = texts.filter_map(ClassPattern::parse).collect();
+pub(crate) fn distinct_patterns(deployable: &ClassPatterns) -> Vec<ClassPattern> {
+    let texts = deployable.patterns.iter();
+    let all: Vec<_> = texts.filter_map(|text| ClassPattern::parse(text)).collect();
     let is_covered = |pattern: &ClassPattern| {
         all.iter()
             .any(|other| other != pattern && other.covers(pattern))
@@ -225,7 +217,8 @@ mod tests {
 
     #[test]
     fn covered_patterns_do_not_count_twice() {
-        let patterns = distinct_patterns(["Audit", "Shop", "Shop*", "ShopOrder*"].into_iter());
+        let patterns = ["Audit", "Shop", "Shop*", "ShopOrder*"].map(ClassPattern::parse);
+        let patterns = distinct_patterns(&ClassPatterns::new(patterns.into_iter().flatten()));
         let texts: Vec<_> = patterns.iter().map(ClassPattern::as_str).collect();
         assert_eq!(texts, ["Audit", "Shop*"]);
     }

@@ -18,25 +18,33 @@ use crate::turn::executor::{TurnExecutor, take_snapshot};
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::object_location::ObjectLocation;
 use crate::turn::request::{MethodCall, TurnRequest};
+use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::write_set::WriteSet;
 
 /// The outcome under a gateway's key is stored for as long as the call could have run.
 const CALLER_WAITS: Duration = Duration::from_mins(2);
 
-/// The location of a held object for a turn that runs `class`.
-pub(super) fn location(
+/// Returns the request of a held turn that runs `class`, and a snapshot of its object.
+///
+/// # Errors
+/// Those of [`take_snapshot`].
+pub(super) fn request_and_snapshot<'a>(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
-    key: &HeldObjectKey,
+    key: &'a HeldObjectKey,
     class: &Class,
-) -> ObjectLocation {
-    ObjectLocation {
+    call: MethodCall<'a>,
+) -> Result<(TurnRequest<'a>, TurnSnapshot), Problem> {
+    let request = TurnRequest::method(&key.name, &key.object, call);
+    let location = ObjectLocation {
         class: key.class,
         revision: class.revision,
         limits: class.settings.limits,
         partition: partition.clone(),
         catalog: turns.locator.catalog(),
-    }
+    };
+    let snapshot = take_snapshot(&request, location, None)?;
+    Ok((request, snapshot))
 }
 
 /// Ends the hold of an object, and stores `problem` as the outcome of the held call, with a dead letter. Only
@@ -56,14 +64,8 @@ pub(super) async fn give_up(
     let HeldCall { invoke, class, .. } = &held_call;
     let method = MethodName::parse(&invoke.method)?;
     let deadline = Instant::now() + CALLER_WAITS;
-    let call = MethodCall {
-        method: &method,
-        invoke,
-        source: held_call.source(),
-        deadline,
-    };
-    let request = TurnRequest::method(&key.name, &key.object, call);
-    let snapshot = take_snapshot(&request, location(turns, partition, key, class), None)?;
+    let call = held_call.method_call(&method, deadline);
+    let (request, snapshot) = request_and_snapshot(turns, partition, key, class, call)?;
     let mut write_set = WriteSet::of_given_up(
         class,
         &snapshot,

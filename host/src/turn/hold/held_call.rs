@@ -4,11 +4,12 @@ use bytes::Bytes;
 use oprc_odgm::ReadyKey;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, Transaction, TurnAge};
 use prost::Message as _;
+use tokio::time::Instant;
 
-use crate::turn::request::{Delivery, TurnSource};
+use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::wasm::CallContext;
 
 /// The stored form of a turn.
@@ -147,6 +148,20 @@ impl HeldCall {
                 format!("the stored call of a held turn cannot be read: {error}"),
             )
         })
+    }
+
+    /// The call for another run or commit of the turn. `method` is its parsed name.
+    pub(super) fn method_call<'a>(
+        &'a self,
+        method: &'a MethodName,
+        deadline: Instant,
+    ) -> MethodCall<'a> {
+        MethodCall {
+            method,
+            invoke: &self.invoke,
+            source: self.source(),
+            deadline,
+        }
     }
 
     /// Why the turn runs.

@@ -13,17 +13,16 @@ use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
 
-use super::given_up_turn::{give_up, location};
+use super::given_up_turn::{give_up, request_and_snapshot};
 use super::held_call::{HeldCall, TransactionRecord, stored_class};
 use super::recovery::is_too_old;
 use super::unfinished_turns::HeldObjectKey;
 use crate::components::class_registry::LoadedClass;
 use crate::turn::atomic::recovery::drop_change;
 use crate::turn::commit::{CommitResult, commit};
-use crate::turn::executor::{TurnExecutor, take_snapshot};
+use crate::turn::executor::TurnExecutor;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
-use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::write_set::WriteSet;
 
 /// How long a run may go on after it was interrupted, until it is interrupted again: another run may have begun.
@@ -138,18 +137,8 @@ pub(crate) async fn retry_latest(
         turn: call.encode_to_vec().into(),
     };
     let method = MethodName::parse(&call.invoke.method)?;
-    let method_call = MethodCall {
-        method: &method,
-        invoke: &call.invoke,
-        source: call.source(),
-        deadline,
-    };
-    let request = TurnRequest::method(&key.name, &key.object, method_call);
-    let snapshot = take_snapshot(
-        &request,
-        location(turns, partition, &key, &class.class),
-        None,
-    )?;
+    let method_call = call.method_call(&method, deadline);
+    let (_, snapshot) = request_and_snapshot(turns, partition, &key, &class.class, method_call)?;
     let write_set = WriteSet {
         hold: Some(HoldChange::Replace(turn)),
         ..WriteSet::unchanged()

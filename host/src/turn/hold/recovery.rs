@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::given_up_turn::{give_up, location};
+use super::given_up_turn::{give_up, request_and_snapshot};
 use super::held_call::HeldCall;
 use super::lazy_hold::TurnDurability;
 use super::turn_hold::TurnHold;
@@ -27,10 +27,9 @@ use crate::journal::{EffectList, Journal};
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
 use crate::turn::completed_run::CompletedRun;
-use crate::turn::executor::{TurnExecutor, take_snapshot};
+use crate::turn::executor::TurnExecutor;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
-use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::transaction::turn_transaction::TurnTransaction;
 
 /// Held turns that run at the same time on one host, without those that other turns have called. Half of them can be of one
@@ -309,18 +308,9 @@ async fn run_turn(
     let method = MethodName::parse(&call.invoke.method)?;
     let wall_ms = class.class.settings.limits.wall_ms;
     let deadline = Instant::now() + Duration::from_millis(wall_ms) + CALLER_WAITS;
-    let method_call = MethodCall {
-        method: &method,
-        invoke: &call.invoke,
-        source: call.source(),
-        deadline,
-    };
-    let request = TurnRequest::method(&key.name, &key.object, method_call);
-    let snapshot = take_snapshot(
-        &request,
-        location(turns, partition, key, &class.class),
-        None,
-    )?;
+    let method_call = call.method_call(&method, deadline);
+    let (request, snapshot) =
+        request_and_snapshot(turns, partition, key, &class.class, method_call)?;
     let inputs = partition.turn_inputs(key.class, &key.object, &held)?;
     let seed = call.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
     let journal = Arc::new(Journal::replay(seed, &inputs)?.with_effects(effects));

@@ -40,8 +40,8 @@ const STOP_MAX: Duration = Duration::from_secs(8);
 const RETRY_PROBLEM_VERSION: u32 = 8;
 /// The log version from which on dead letters list the effects of released turns.
 const RELEASED_TURNS_VERSION: u32 = 8;
-/// The log version from which on the ids of stored outcomes are also counted by team.
-const TEAM_OUTCOMES_VERSION: u32 = 8;
+/// The log version from which on stored outcomes and held turns are counted by team.
+const TEAM_SHARES_VERSION: u32 = 8;
 
 /// A commit to one of the log's partitions, and its caller.
 pub(super) struct QueuedCommit {
@@ -218,8 +218,8 @@ impl Proposer {
             if log_version < RELEASED_TURNS_VERSION {
                 commit.omit_released_turn();
             }
-            if commit.outcome.is_some() && log_version >= TEAM_OUTCOMES_VERSION {
-                commit.team = teams.of(commit.class).map_or(0, Team::number);
+            if log_version >= TEAM_SHARES_VERSION {
+                commit.set_teams(&|class| teams.of(class).map_or(0, Team::number));
             }
             callers.push(caller);
             drop((work.permit, work.team_permit));

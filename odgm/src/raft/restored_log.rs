@@ -153,7 +153,7 @@ mod tests {
         let result = |stored_ms| {
             ResultRecord {
                 stored_ms,
-                result: None,
+                ..ResultRecord::default()
             }
             .encode_to_vec()
         };

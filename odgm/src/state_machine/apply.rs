@@ -321,7 +321,7 @@ fn apply_hold<'a>(
     let before = state.held_turn(class, object)?;
     match (change, before) {
         (HoldChange::Begin(begin), before) => {
-            let held = HeldTurn::new(begin, &commit.invocation, messages.now_ms()?);
+            let held = HeldTurn::new(begin, &commit.invocation, commit.team, messages.now_ms()?);
             writes.push(StateWrite::AddTurnInputs {
                 class,
                 object,

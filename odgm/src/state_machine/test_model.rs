@@ -10,7 +10,7 @@ use oprc_types::wire::Tag;
 use super::apply::apply_batch;
 use super::committed_state::CommittedState;
 use super::events::StoredEvent;
-use super::holds::{HeldTurn, HeldTurns, HoldTotals};
+use super::holds::{HeldTurn, HeldTurns, HoldTotals, ShareChange};
 use super::messaging::{MessageTransaction, ReadyKey};
 use super::outcome_retention::model::StoredCalls;
 use super::outcome_retention::{Expiry, RetainedOutcomes, SeparateResult};
@@ -57,10 +57,12 @@ impl HeldTurns for Model {
         totals
     }
 
-    fn class_hold_totals(&self, class: u64) -> HoldTotals {
+    fn share_hold_totals(&self, share: u64) -> HoldTotals {
         let mut totals = HoldTotals::default();
-        let of_class = self.held.iter().filter(|((other, _), _)| *other == class);
-        of_class.for_each(|(_, held)| totals.replace(None, Some(held)));
+        let held = self.held.iter();
+        held.flat_map(|((class, _), held)| ShareChange::all(*class, None, Some(held)))
+            .filter(|change| change.share == share)
+            .for_each(|change| totals.replace(change.before, change.after));
         totals
     }
 }

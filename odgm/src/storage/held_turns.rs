@@ -43,8 +43,8 @@ impl HeldTurns for GroupState {
         self.holds.totals()
     }
 
-    fn class_hold_totals(&self, class: u64) -> HoldTotals {
-        self.holds.class_totals(class)
+    fn share_hold_totals(&self, share: u64) -> HoldTotals {
+        self.holds.share_totals(share)
     }
 }
 
@@ -182,27 +182,29 @@ mod tests {
     use crate::testing::{TestDataDir, applied, commit};
 
     #[test]
-    fn totals_of_classes_are_the_same_after_a_restart() {
+    fn totals_of_shares_are_the_same_after_a_restart() {
+        const TEAM: u64 = u64::MAX;
         let dir = TestDataDir::new();
         let group = dir.group(1);
-        for (index, class, object) in [(1, 1, "a"), (2, 2, "a"), (3, 2, "b")] {
+        for (index, class, team) in [(1, 1, 0), (2, 2, TEAM), (3, 3, TEAM)] {
             let hold = HoldChange::Begin(BeginHold {
                 id: index,
                 turn: "turn".into(),
                 ..BeginHold::default()
             });
-            let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
+            let unchanged = commit("a", Tag::default(), Change::Keep, &[]);
             applied(
                 &group,
                 index,
                 CommitRecord {
                     class,
+                    team,
                     hold: Some(hold),
                     ..unchanged
                 },
             );
         }
-        let totals = |group: &GroupState| [1, 2, 3].map(|class| group.class_hold_totals(class));
+        let totals = |group: &GroupState| [1, TEAM, 2].map(|share| group.share_hold_totals(share));
         assert_eq!(totals(&group).map(|totals| totals.turns), [1, 2, 0]);
         assert_eq!(totals(&dir.group(1)), totals(&group));
     }

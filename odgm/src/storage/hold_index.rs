@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::state_machine::holds::{HeldTurn, HoldTotals};
+use crate::state_machine::holds::{HeldTurn, HoldTotals, ShareChange};
 use crate::state_machine::messaging::ReadyKey;
 
 /// Number, size, age and messages of a group's held turns.
@@ -28,8 +28,8 @@ struct StagedChange {
 #[derive(Default)]
 struct HeldRecords {
     totals: HoldTotals,
-    /// The same for each class that has held turns.
-    by_class: HashMap<u64, HoldTotals>,
+    /// The same for each team or class that has held turns.
+    by_share: HashMap<u64, HoldTotals>,
     /// The messages that held turns were run for.
     messages: HashSet<ReadyKey>,
     /// The number of held turns with each invocation id. The objects of a transaction all have its id.
@@ -91,11 +91,11 @@ impl HoldIndex {
         self.held.read().totals
     }
 
-    pub(super) fn class_totals(&self, class: u64) -> HoldTotals {
+    pub(super) fn share_totals(&self, share: u64) -> HoldTotals {
         self.held
             .read()
-            .by_class
-            .get(&class)
+            .by_share
+            .get(&share)
             .copied()
             .unwrap_or_default()
     }
@@ -113,10 +113,12 @@ impl HoldIndex {
 impl HeldRecords {
     fn replace(&mut self, class: u64, before: Option<&HeldTurn>, after: Option<&HeldTurn>) {
         self.totals.replace(before, after);
-        let of_class = self.by_class.entry(class).or_default();
-        of_class.replace(before, after);
-        if of_class.turns == 0 {
-            self.by_class.remove(&class);
+        for change in ShareChange::all(class, before, after) {
+            let of_share = self.by_share.entry(change.share).or_default();
+            of_share.replace(change.before, change.after);
+            if of_share.turns == 0 {
+                self.by_share.remove(&change.share);
+            }
         }
         if let Some(message) = before.and_then(|turn| turn.message) {
             self.messages.remove(&message);
@@ -224,12 +226,12 @@ mod tests {
         index.replace(2, None, Some(&held(2, 20)));
         index.replace(2, None, Some(&held(3, 30)));
         index.replace(2, Some(&held(3, 30)), Some(&held(3, 35)));
-        let totals = [1, 2, 3].map(|class| index.class_totals(class));
+        let totals = [1, 2, 3].map(|class| index.share_totals(class));
         assert_eq!(
             totals.map(|totals| (totals.turns, totals.bytes)),
             [(1, 10), (2, 55), (0, 0)]
         );
         index.replace(1, Some(&held(1, 10)), None);
-        assert!(index.held.read().by_class.keys().eq([&2]));
+        assert!(index.held.read().by_share.keys().eq([&2]));
     }
 }

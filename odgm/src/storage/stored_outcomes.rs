@@ -64,6 +64,7 @@ impl GroupState {
                     let result = ResultRecord {
                         stored_ms,
                         result: outcome.result.clone(),
+                        team: expiry.record.team,
                     };
                     batch.put(result_key(space, share, number), result.encode_to_vec());
                 }
@@ -220,12 +221,17 @@ impl RetainedOutcomes for GroupState {
         let Some((_, StateKey::OutcomeResult { number, .. })) = StateKey::parse(key) else {
             return Err(OdgmError::corrupt("a state key", "not a stored result"));
         };
-        let ResultRecord { stored_ms, result } = decode(value, "a stored result")?;
+        let ResultRecord {
+            stored_ms,
+            result,
+            team,
+        } = decode(value, "a stored result")?;
         let bytes = result.map_or(0, |result| result.encoded_len()) as u64 + RESULT_OVERHEAD_BYTES;
         Ok(Some(SeparateResult {
             number,
             stored_ms,
             bytes,
+            team,
         }))
     }
 }

@@ -1,9 +1,10 @@
-//! The messages and timers of a team do not delay those of others.
+//! The messages, timers and held turns of a team do not delay those of others.
 
 use std::time::Duration;
 
 use oprc_odgm::{
-    Commit, CommitReply, NewRevision, Odgm, OutgoingMessage, Partition, ReadyEntry, ReadyKey,
+    BeginHold, Commit, CommitReply, HoldChange, NewRevision, Odgm, OutgoingMessage, Partition,
+    ReadyEntry, ReadyKey,
 };
 use oprc_types::catalog::{Class, ClassSettings};
 use oprc_types::error::{Code, Problem};
@@ -59,6 +60,30 @@ async fn team_cannot_fill_an_outbox() {
     assert_eq!(problem.kind(), Code::Overloaded, "{problem}");
     let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
     send(&partition, &blue, "blue", one()).await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holds_count_for_the_teams_of_their_classes() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    let begin = |class: &Class| Commit {
+        class: class.id,
+        revision: class.revision,
+        hold: Some(HoldChange::Begin(BeginHold::default())),
+        ..with(&partition, "o", sending(Vec::new()))
+    };
+    let both = Commit {
+        linked: vec![begin(&blue)],
+        ..begin(&red)
+    };
+    partition.commit(both).await.unwrap();
+    let held = partition.held_turns(None, 3).unwrap();
+    let teams: Vec<_> = held.iter().map(|object| object.held.team).collect();
+    assert_eq!(teams, [red.share_number(), blue.share_number()]);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

@@ -45,8 +45,8 @@ pub(in crate::turn) fn new_hold_id() -> u64 {
 /// The problem of a turn whose class cannot hold another object of the partition.
 pub(in crate::turn) fn too_many_holds(class: &str) -> Problem {
     let detail = format!(
-        "too many turns of class {class} wait for others: all classes of a partition share its room for such turns, \
-         and one class can use up to half of it"
+        "too many turns of class {class} or its team wait for others: all classes of a partition share its room for such \
+         turns, and one class or team can use up to half of it"
     );
     Problem::new(Code::Overloaded, detail)
         .with_execution(Execution::NotRun)

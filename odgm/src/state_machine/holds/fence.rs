@@ -1,16 +1,17 @@
 //! Decides whether the holds of a partition permit a commit.
 
 use super::held_turns::{HOLD_BYTES_MAX, HOLDS_MAX, HeldTurns};
-use super::records::HoldChange;
+use super::records::{HoldChange, share_number};
 use crate::commit::{Change, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
-/// The log version from which on each class has a share of the room. Before, one class could use all of it.
+/// The log version from which on each team, and each class without one, has a share of the room.
+/// Before, one class could use all of it.
 const CLASS_SHARE_VERSION: u32 = 8;
 /// The log version from which on the timers of a held object cannot be cancelled from outside.
 const HELD_TIMERS_VERSION: u32 = 8;
-/// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
+/// The room divided by this is reserved for each share: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
 
 /// Returns why a commit may not take effect because of a hold. `None` if it may. `log_version` is that of its entry.
@@ -39,7 +40,8 @@ pub(in crate::state_machine) fn check_hold(
         return Ok(Some(Rejection::Held));
     }
     let begins = matches!(commit.hold, Some(HoldChange::Begin(_)));
-    Ok((begins && !has_room(state, commit.class, log_version)).then_some(Rejection::TooManyHolds))
+    let share = share_number(commit.class, commit.team);
+    Ok((begins && !has_room(state, share, log_version)).then_some(Rejection::TooManyHolds))
 }
 
 /// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
@@ -49,19 +51,19 @@ fn leaves_object(commit: &CommitRecord, log_version: u32) -> bool {
     commit.change == Change::Keep as i32 && commit.ignores_version && !cancels_timers
 }
 
-/// Whether a class may begin another hold. A hold that began may still grow: its turn must be finished.
-fn has_room(state: &impl HeldTurns, class: u64, log_version: u32) -> bool {
+/// Whether a team or class may begin another hold. A hold that began may still grow: its turn must be finished.
+fn has_room(state: &impl HeldTurns, share: u64, log_version: u32) -> bool {
     let all = state.hold_totals();
     if log_version < CLASS_SHARE_VERSION {
         return all.turns < HOLDS_MAX && all.bytes < HOLD_BYTES_MAX;
     }
-    let own = state.class_hold_totals(class);
+    let own = state.share_hold_totals(share);
     is_in_share(own.turns, all.turns, HOLDS_MAX)
         && is_in_share(own.bytes, all.bytes, HOLD_BYTES_MAX)
 }
 
-/// A class may use as much room as is still free, so that one class alone can use half and leaves room for the next.
-/// Holds that grow can use up the free room. Therefore each class also has a reserve.
+/// A team counts as one class. A class may use as much room as is still free, so that one class alone can use half and
+/// leaves room for the next. Holds that grow can use up the free room. Therefore each class also has a reserve.
 ///
 /// `outcome_retention/bounds.rs` has the same rule with another factor, and its source.
 fn is_in_share(own: u64, all: u64, max: u64) -> bool {

@@ -87,6 +87,14 @@ pub struct HeldTurn {
     /// Approximate size with all inputs.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
+    /// The number of the team that it counts for; 0 if it counts for its class. From log version 8 on.
+    #[prost(fixed64, tag = "8")]
+    pub team: u64,
+}
+
+/// The number of the share that a hold counts for: that of its team, or that of its class if `team` is 0.
+pub(crate) fn share_number(class: u64, team: u64) -> u64 {
+    if team == 0 { class } else { team }
 }
 
 impl HoldChange {
@@ -113,7 +121,7 @@ impl HoldChange {
 
 impl HeldTurn {
     /// The record of a hold that begins now. The inputs are stored under number 0.
-    pub(crate) fn new(begin: &BeginHold, invocation: &str, now_ms: u64) -> Self {
+    pub(crate) fn new(begin: &BeginHold, invocation: &str, team: u64, now_ms: u64) -> Self {
         let BeginHold {
             id,
             message,
@@ -129,6 +137,7 @@ impl HeldTurn {
             begun_ms: now_ms,
             inputs: 1,
             bytes,
+            team,
         }
     }
 

@@ -25,6 +25,9 @@
 //! that has none yet. (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet
 //! switches", 1998.) The ids of all classes of a team also have such a share together.
 //!
+//! The **results of a team** must leave room for its other classes too, because a class drops only its own results. So a class
+//! and its team together may use four times the space that is free: 2/3 for one class alone, and less than 4/5 for a team.
+//!
 //! Bounds and shares are part of the log's meaning. Another value needs a new log version.
 
 use oprc_types::limits::MIB_U64;
@@ -33,6 +36,10 @@ use crate::storage::records::{OutcomeSpaces, SpaceUsage};
 
 /// A class may use up to this many times the space that is free.
 const CLASS_SHARE: u64 = 4;
+
+/// The space for nested results divided by this is reserved for each team or class: 32 MiB. The results of held turns are
+/// stored even without room, so they can use up the free space.
+pub(super) const NESTED_RESERVE_DIVISOR: u64 = 64;
 
 /// How long the result of a nested call is kept at least. As long as the turn that made the call may run again.
 pub(super) const NESTED_RESULT_MS_MIN: u64 = 30 * 60_000;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oprc_types::wire::Tag;
 use prost::Message as _;
 
-use super::bounds::{NESTED_RESULT_MS_MIN, has_room_for, is_half_full};
+use super::bounds::{NESTED_RESERVE_DIVISOR, NESTED_RESULT_MS_MIN, has_room_for, is_half_full};
 use super::result_place::{ResultPlace, bytes_apart, without_result};
 use super::stored_outcomes::{Expiry, RetainedOutcomes, SeparateResult};
 use crate::commit::CommitOutcome;
@@ -22,6 +22,8 @@ use crate::storage::records::{
 const BY_CLASS_VERSION: u32 = 1;
 /// The log version from which on an outcome has the time at which it was stored.
 const STORED_TIME_VERSION: u32 = 8;
+/// The log version from which on there is a reserve for the results of nested calls.
+const NESTED_RESERVE_VERSION: u32 = 8;
 /// An entry deletes up to this many outcomes, plus two for each of its commits.
 const DELETED_BASE: usize = 8;
 /// The same while ids use half of their space, so that expired ones do not keep others out.
@@ -97,14 +99,14 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             Some(_) => id_usage(commit, &without_result(outcome)),
             None => id_usage(commit, outcome),
         };
-        for share in [share].into_iter().chain(share.of_team(commit.team)) {
+        for share in share.with_team(commit.team) {
             if !self.fits(id, share)? {
                 return Ok(false);
             }
         }
         match result_bytes.filter(|_| outcome.is_nested) {
             Some(bytes) => Ok(self
-                .room_for_result(bytes, result_share(commit, outcome))?
+                .room_for_result(bytes, result_share(commit, outcome), commit.team)?
                 .is_some()),
             None => Ok(true),
         }
@@ -150,11 +152,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 class: *class,
                 space,
             };
-            self.add(id, share)?;
-            if let Some(team) = share.of_team(record.team) {
-                let usage = &mut self.class(team)?.usage;
-                *usage = usage.plus(id);
-            }
+            self.add(id, share, commit.team)?;
         } else {
             record.bytes = id_usage(commit, outcome).bytes;
             self.now.outcomes += 1;
@@ -210,7 +208,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(ResultPlace::WithOutcome);
         };
         let share = result_share(commit, outcome);
-        match self.room_for_result(bytes, share)? {
+        match self.room_for_result(bytes, share, commit.team)? {
             Some(dropped) => dropped
                 .into_iter()
                 .try_for_each(|result| self.drop_result(result, share))?,
@@ -220,16 +218,17 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         }
         record.result_space = share.space as u32;
         record.result_bytes = bytes;
-        self.add(SpaceUsage { count: 1, bytes }, share)?;
+        self.add(SpaceUsage { count: 1, bytes }, share, commit.team)?;
         Ok(ResultPlace::Apart)
     }
 
     /// Returns the results of a class to drop, the oldest first, so that there is room for another one of
-    /// `bytes`. `None` if there is no room even then. Results of other classes remain.
+    /// `bytes`. `None` if there is no room even then. Results of other classes remain. `team` is 0 if the class has none.
     fn room_for_result(
         &mut self,
         bytes: u64,
         share: ClassShare,
+        team: u64,
     ) -> Result<Option<Vec<SeparateResult>>, OdgmError> {
         let new = SpaceUsage { count: 1, bytes };
         let bounds = self.stored.bounds();
@@ -239,12 +238,24 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             dropped_through,
         } = *self.class(share)?;
         let mut total = *self.now.spaces.of(share.space);
-        if !has_room_for(new, SpaceUsage::default(), total.minus(class), max) {
+        // With the new result; 0 without a team.
+        let mut team_bytes = match share.of_team(team) {
+            Some(team) => self.class(team)?.usage.bytes + bytes,
+            None => 0,
+        };
+        let has_reserve = share.space == OutcomeSpace::NestedResults
+            && self.log_version >= NESTED_RESERVE_VERSION;
+        if has_reserve && team_bytes.max(class.bytes + bytes) <= max.bytes / NESTED_RESERVE_DIVISOR
+        {
+            return Ok(Some(Vec::new()));
+        }
+        let others = only_bytes(team_bytes.saturating_sub(class.bytes));
+        if !has_room_for(new, others, total.minus(class), max) {
             return Ok(None);
         }
         let mut after = dropped_through;
         let mut dropped = Vec::new();
-        while !has_room_for(new, class, total, max) {
+        while !has_room_for(new, class.plus(only_bytes(team_bytes)), total, max) {
             let Some(oldest) = self.stored.oldest_result(share, after)? else {
                 return Ok(None);
             };
@@ -255,12 +266,13 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             }
             after = oldest.number;
             if !self.deleted_numbers.contains(&oldest.number) {
-                let freed = SpaceUsage {
-                    count: 0,
-                    bytes: oldest.bytes,
-                };
+                let freed = only_bytes(oldest.bytes);
                 class = class.minus(freed);
                 total = total.minus(freed);
+                // The class may have had another team then.
+                if team != 0 && oldest.team == team {
+                    team_bytes = team_bytes.saturating_sub(oldest.bytes);
+                }
                 dropped.push(oldest);
             }
         }
@@ -268,8 +280,8 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
     }
 
     fn drop_result(&mut self, result: SeparateResult, share: ClassShare) -> Result<(), OdgmError> {
-        let SeparateResult { number, bytes, .. } = result;
-        self.remove(SpaceUsage { count: 0, bytes }, share)?;
+        let number = result.number;
+        self.remove(only_bytes(result.bytes), share, result.team)?;
         self.class(share)?.dropped_through = number;
         self.dropped.push(StateWrite::DropResult { share, number });
         Ok(())
@@ -298,11 +310,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 count: 1,
                 bytes: record.bytes,
             };
-            self.remove(id, share)?;
-            if let Some(team) = share.of_team(record.team) {
-                let usage = &mut self.class(team)?.usage;
-                *usage = usage.minus(id);
-            }
+            self.remove(id, share, record.team)?;
         } else {
             self.now.outcomes = self.now.outcomes.saturating_sub(1);
             self.now.bytes = self.now.bytes.saturating_sub(record.bytes);
@@ -310,7 +318,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         if let Some(share) = record.result_share() {
             let is_dropped = *number <= self.class(share)?.dropped_through;
             let bytes = if is_dropped { 0 } else { record.result_bytes };
-            self.remove(SpaceUsage { count: 1, bytes }, share)?;
+            self.remove(SpaceUsage { count: 1, bytes }, share, record.team)?;
         }
         self.deleted_numbers.insert(*number);
         self.deleted.push(expiry);
@@ -347,19 +355,23 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         ))
     }
 
-    fn add(&mut self, new: SpaceUsage, share: ClassShare) -> Result<(), OdgmError> {
+    fn add(&mut self, new: SpaceUsage, share: ClassShare, team: u64) -> Result<(), OdgmError> {
         let total = self.now.spaces.of_mut(share.space);
         *total = total.plus(new);
-        let class = &mut self.class(share)?.usage;
-        *class = class.plus(new);
+        for share in share.with_team(team) {
+            let usage = &mut self.class(share)?.usage;
+            *usage = usage.plus(new);
+        }
         Ok(())
     }
 
-    fn remove(&mut self, old: SpaceUsage, share: ClassShare) -> Result<(), OdgmError> {
+    fn remove(&mut self, old: SpaceUsage, share: ClassShare, team: u64) -> Result<(), OdgmError> {
         let total = self.now.spaces.of_mut(share.space);
         *total = total.minus(old);
-        let class = &mut self.class(share)?.usage;
-        *class = class.minus(old);
+        for share in share.with_team(team) {
+            let usage = &mut self.class(share)?.usage;
+            *usage = usage.minus(old);
+        }
         Ok(())
     }
 
@@ -370,6 +382,10 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             Entry::Vacant(new) => new.insert(self.stored.class_usage(share)?),
         })
     }
+}
+
+fn only_bytes(bytes: u64) -> SpaceUsage {
+    SpaceUsage { count: 0, bytes }
 }
 
 fn result_share(commit: &CommitRecord, outcome: &CommitOutcome) -> ClassShare {

@@ -22,6 +22,8 @@ mod result_place;
 mod room_check;
 mod stored_outcomes;
 #[cfg(test)]
+mod team_tests;
+#[cfg(test)]
 mod tests;
 
 pub(super) use self::entry_retention::OutcomeRetention;

@@ -31,6 +31,7 @@ pub(in crate::state_machine) struct StoredCalls {
 pub(in crate::state_machine) struct ModelResult {
     pub(in crate::state_machine) stored_ms: u64,
     pub(in crate::state_machine) result: StoredResult,
+    pub(in crate::state_machine) team: u64,
 }
 
 /// An outcome, without its result if that is stored apart.
@@ -105,8 +106,15 @@ impl StoredCalls {
                     };
                     let stored_ms = expiry.at_ms - outcome.retention_ms;
                     let result = outcome.result.clone().unwrap();
-                    self.results
-                        .insert((share, number), ModelResult { stored_ms, result });
+                    let team = expiry.record.team;
+                    self.results.insert(
+                        (share, number),
+                        ModelResult {
+                            stored_ms,
+                            result,
+                            team,
+                        },
+                    );
                 }
                 let stored = StoredOutcome { outcome: kept, tag };
                 assert!(
@@ -189,6 +197,7 @@ impl RetainedOutcomes for StoredCalls {
             number: *number,
             stored_ms: stored.stored_ms,
             bytes: stored.result.encoded_len() as u64 + RESULT_OVERHEAD_BYTES,
+            team: stored.team,
         };
         Ok(next.map(result))
     }

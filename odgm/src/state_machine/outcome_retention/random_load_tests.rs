@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use oprc_types::access::Team;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 
@@ -29,10 +30,12 @@ fn any_entry() -> impl Strategy<Value = Entry> {
         retention,
         0..1_500_usize,
         any::<bool>(),
+        prop_oneof![Just(0), Just(u64::MAX - 1), Just(u64::MAX)],
     );
-    let any_call = parts.prop_map(|(class, id, retention_ms, bytes, is_nested)| {
+    let any_call = parts.prop_map(|(class, id, retention_ms, bytes, is_nested, team)| {
         let mut call = call(class, &id.to_string(), retention_ms, bytes);
         call.outcome.as_mut().unwrap().is_nested = is_nested;
+        call.team = team;
         call
     });
     let pause = prop_oneof![3 => 0..1_000_u64, 1 => 0..HOUR];
@@ -108,22 +111,21 @@ fn check_replies(
 fn check_usage(model: &Model) -> Result<(), TestCaseError> {
     let calls = &model.calls;
     let mut classes: BTreeMap<ClassShare, SpaceUsage> = BTreeMap::new();
-    let mut add = |share: ClassShare, count, bytes| {
-        let usage = classes.entry(share).or_default();
-        *usage = usage.plus(SpaceUsage { count, bytes });
+    let mut add = |share: ClassShare, team, count, bytes| {
+        for share in share.with_team(team) {
+            let usage = classes.entry(share).or_default();
+            *usage = usage.plus(SpaceUsage { count, bytes });
+        }
     };
     for record in calls.expiries.values() {
-        add(record.id_share().unwrap(), 1, record.bytes);
+        add(record.id_share().unwrap(), record.team, 1, record.bytes);
         if let Some(share) = record.result_share() {
-            add(share, 1, 0);
+            add(share, record.team, 1, 0);
         }
     }
     for ((share, _), stored) in &calls.results {
-        add(
-            *share,
-            0,
-            stored.result.encoded_len() as u64 + RESULT_OVERHEAD_BYTES,
-        );
+        let bytes = stored.result.encoded_len() as u64 + RESULT_OVERHEAD_BYTES;
+        add(*share, stored.team, 0, bytes);
     }
     let counted: BTreeMap<_, _> = calls
         .classes
@@ -131,6 +133,7 @@ fn check_usage(model: &Model) -> Result<(), TestCaseError> {
         .map(|(share, record)| (*share, record.usage))
         .collect();
     prop_assert_eq!(&classes, &counted);
+    classes.retain(|share, _| Team::from_number(share.class).is_none());
     for share in classes.keys() {
         let same_space = classes
             .iter()

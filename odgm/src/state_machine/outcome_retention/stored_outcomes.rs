@@ -24,6 +24,8 @@ pub(crate) struct SeparateResult {
     /// When it was stored, by the partition's clock.
     pub(crate) stored_ms: u64,
     pub(crate) bytes: u64,
+    /// See [`ExpiryRecord::team`].
+    pub(crate) team: u64,
 }
 
 /// The stored outcomes of a partition.

@@ -76,7 +76,7 @@ pub(crate) struct CommitRecord {
     /// See [`MessageEffects::released`]. From log version 8 on.
     #[prost(message, optional, boxed, tag = "25")]
     pub(crate) released: Option<Box<ReleasedCall>>,
-    /// The number of the team that the id of `outcome` also counts for; 0 for none. From log version 8 on.
+    /// The number of the team that `outcome` and a new hold count for; 0 for none. From log version 8 on.
     #[prost(fixed64, tag = "26")]
     pub(crate) team: u64,
 }
@@ -139,6 +139,17 @@ impl CommitRecord {
         self.released = None;
         if let Some(settle) = &mut self.settle {
             settle.effects = None;
+        }
+    }
+
+    /// Sets the team of this commit and the linked ones, if they use a share. `team_of` maps the number of a class to that
+    /// of its team, or to 0.
+    pub(crate) fn set_teams(&mut self, team_of: &impl Fn(u64) -> u64) {
+        if self.outcome.is_some() || matches!(self.hold, Some(HoldChange::Begin(_))) {
+            self.team = team_of(self.class);
+        }
+        for linked in &mut self.linked {
+            linked.set_teams(team_of);
         }
     }
 

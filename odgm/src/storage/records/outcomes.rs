@@ -30,6 +30,9 @@ pub(crate) struct ResultRecord {
     pub(crate) stored_ms: u64,
     #[prost(oneof = "StoredResult", tags = "3, 4, 5, 6, 7")]
     pub(crate) result: Option<StoredResult>,
+    /// See [`ExpiryRecord::team`].
+    #[prost(fixed64, tag = "8")]
+    pub(crate) team: u64,
 }
 
 /// Names a stored outcome under the time at which it expires.
@@ -53,7 +56,7 @@ pub(crate) struct ExpiryRecord {
     /// The size of a result that is stored apart.
     #[prost(uint64, tag = "7")]
     pub(crate) result_bytes: u64,
-    /// The number of the team that the id also counts for; 0 for none.
+    /// The number of the team that the id and the result also count for; 0 for none.
     #[prost(fixed64, tag = "8")]
     pub(crate) team: u64,
 }
@@ -142,6 +145,11 @@ impl ClassShare {
             class: team,
             ..self
         })
+    }
+
+    /// This share, and that of the team unless `team` is 0.
+    pub(crate) fn with_team(self, team: u64) -> impl Iterator<Item = Self> {
+        [self].into_iter().chain(self.of_team(team))
     }
 }
 

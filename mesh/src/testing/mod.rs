@@ -9,7 +9,7 @@
 //! let one = network.join(NodeId(1)); // an `Arc<LocalPeers>`, which implements `PeerNetwork`
 //! let two = network.join(NodeId(2));
 //! // one.receive_datagrams(..); one.serve(..);
-//! network.set_faults(Faults { lost_per_mille: 20, delay_max_ms: 5 });
+//! network.set_faults(Faults { lost_per_mille: 20, delay_max_ms: 5, ..Faults::default() });
 //! network.cut(NodeId(1), NodeId(2)); // one direction; `isolate` cuts all links of a node in both
 //! network.heal();
 //! network.leave(NodeId(2)); // like a killed process; `join` starts a new one

@@ -25,6 +25,8 @@ pub struct Faults {
     pub lost_per_mille: u32,
     /// Maximum delay of each message. Messages with one priority on one link keep their order.
     pub delay_max_ms: u64,
+    /// Larger datagrams are lost, as on a slow link: Zenoh gives up a message after 5 s.
+    pub datagram_bytes_max: Option<usize>,
 }
 
 pub(super) struct SharedNetwork {
@@ -267,6 +269,13 @@ impl SharedNetwork {
         let Some(delay) = state.delay(from, to) else {
             return Ok(());
         };
+        if state
+            .faults
+            .datagram_bytes_max
+            .is_some_and(|max| bytes.len() > max)
+        {
+            return Ok(());
+        }
         let lane = Lane { from, to, priority };
         let sender = state.lanes.entry(lane).or_insert_with(|| {
             let (sender, messages) = mpsc::channel(MESSAGES_IN_TRANSIT_MAX);

@@ -98,6 +98,7 @@ async fn arrivals(seed: u64) -> Vec<Bytes> {
     network.set_faults(Faults {
         lost_per_mille: 300,
         delay_max_ms: 3,
+        ..Faults::default()
     });
     (0..500).for_each(|n| one.send_datagram(TWO, Priority::Data, number(n)).unwrap());
     network.set_faults(Faults::default());
@@ -130,6 +131,7 @@ async fn datagrams_of_different_priorities_overtake_each_other() {
     network.set_faults(Faults {
         lost_per_mille: 0,
         delay_max_ms: 200,
+        ..Faults::default()
     });
     // with random delays, some of the pairs arrive in the other order
     for n in 0..50 {
@@ -178,6 +180,7 @@ async fn calls_fail_as_on_a_real_mesh() {
     network.set_faults(Faults {
         lost_per_mille: 1_000,
         delay_max_ms: 0,
+        ..Faults::default()
     });
     let lost = one
         .call(TWO, Op::ReadStatus(oprc_types::wire::Empty {}), soon(20))
@@ -194,6 +197,7 @@ async fn restarted_process_does_not_get_datagrams_of_the_old_one() {
     network.set_faults(Faults {
         lost_per_mille: 0,
         delay_max_ms: 50,
+        ..Faults::default()
     });
     (0..100).for_each(|n| one.send_datagram(TWO, Priority::Data, number(n)).unwrap());
     network.leave(TWO);

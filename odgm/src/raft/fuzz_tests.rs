@@ -7,12 +7,15 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message as _;
 
+use super::entry_parts::PartBuffer;
 use super::log_codec::{self, decode_entry, encode_entry};
 use super::log_codec_tests::entries;
 use super::rpc_conversion::{
     append_request, append_response, transfer_request, vote_request, vote_response,
 };
-use super::rpc_messages::{Append, Appended, Ballot, Body, Chunk, GroupMessage, Transfer, Voted};
+use super::rpc_messages::{
+    Append, AppendParts, Appended, Ballot, Body, Chunk, EntryPart, GroupMessage, Transfer, Voted,
+};
 use crate::clock::HostClock;
 use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 
@@ -68,6 +71,8 @@ fn damage(mut bytes: Vec<u8>, position: Index, byte: u8) -> Bytes {
 fn convert(body: Body) -> bool {
     match body {
         Body::Append(append) => append_request(append).is_ok(),
+        Body::Part(part) => PartBuffer::default().add(1, &part).is_ok(),
+        Body::AppendParts(parts) => PartBuffer::default().take(1, parts).is_ok(),
         Body::Vote(ballot) | Body::PreVote(ballot) => vote_request(&ballot).leadership_transfer,
         Body::Transfer(transfer) => transfer_request(&transfer).last_log_id().is_some(),
         Body::Chunk(Chunk { end: Some(end), .. }) => log_codec::applied(&end).0.is_some(),
@@ -93,6 +98,8 @@ proptest! {
     ) {
         let applied = AppliedRecord { last_applied: last, ..AppliedRecord::default() };
         for body in [
+            Body::Part(EntryPart { term: vote.term, index: append.first, offset: 0, data: "part".into() }),
+            Body::AppendParts(AppendParts { append: append.clone(), bytes: 4 }),
             Body::Append(append),
             Body::Vote(Ballot { vote, last, transfer: true }),
             Body::Transfer(Transfer { from: vote, to: 1, last }),

@@ -19,6 +19,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::bounded_staleness::Staleness;
 use super::config::{LEASE_MS, QUORUM_LOST_MS, config};
 use super::entry_applier::{EntryApplier, GroupKind};
+use super::entry_parts::PartBuffer;
 use super::first_election::{enable_elections_after, is_sole_voter};
 use super::group_context::GroupContext;
 use super::group_log::GroupLog;
@@ -143,6 +144,7 @@ impl Group {
             raft: raft.clone(),
             poison: poison.clone(),
             snapshot_receiver: SnapshotReceiver::new(&state, &context.store.partitions),
+            parts: PartBuffer::default(),
             votes_from: tokio::time::Instant::now() + vote_delay,
             staleness: staleness.clone(),
             heartbeats: rpc.client().heartbeats().clone(),

@@ -16,6 +16,7 @@ mod entry_applier;
 mod entry_cache;
 #[cfg(test)]
 mod entry_cache_tests;
+mod entry_parts;
 mod first_election;
 #[cfg(test)]
 mod fuzz_tests;

@@ -19,6 +19,7 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use oprc_mesh::Priority;
+use oprc_types::limits::MIB;
 use tokio::time::Instant;
 
 use super::append_flow_control::{HostWindow, InFlightBytes};
@@ -26,15 +27,17 @@ use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
 use super::rpc::RaftRpc;
 use super::rpc_client::{Destination, PendingRequest};
-use super::rpc_messages::{Append, Appended, Body};
+use super::rpc_messages::{Append, Appended, Body, EntryPart};
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{LogId, RaftVote, TypeConfig};
-use super::{rpc_conversion, snapshot_sender};
+use super::{entry_parts, rpc_conversion, snapshot_sender};
 
 /// Append requests in flight to one replica.
 const REQUESTS_IN_FLIGHT_MAX: usize = 32;
-/// After this time without a reply, openraft sends the entries again.
+/// After this time without a reply, openraft sends the entries again. Failure detection has its own heartbeats.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// A request gets one second more for this many bytes, because the follower must store them.
+const STORED_BYTES_PER_S: usize = 8 * MIB;
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -103,22 +106,30 @@ impl Peer {
         )
     }
 
-    /// Sends an append request, with what the follower needs to determine its staleness.
-    fn send_append(
-        &self,
-        request: &AppendEntriesRequest<TypeConfig>,
-    ) -> (PendingRequest, InFlightBytes) {
+    /// Makes an append request, with what the follower needs to determine its staleness. These values must not be younger than
+    /// the request's commit index, however long its transfer takes.
+    fn append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Append {
         let heartbeats = self.rpc.client().heartbeats();
         let voters = self.quorum_contact.get();
-        let append = Append {
+        Append {
             seen: heartbeats.to_return(self.to.node),
             unconfirmed_ms: voters.and_then(QuorumContact::unconfirmed_ms),
             majority_is_full: voters
                 .is_some_and(|voters| !self.peers.have_space(voters, heartbeats)),
             ..rpc_conversion::append(request)
-        };
-        let in_flight = self.window.add(append.entries.iter().map(Bytes::len).sum());
-        (self.request(Body::Append(append)), in_flight)
+        }
+    }
+
+    /// Sends a request that carries this many bytes of entries.
+    fn send_entries(&self, body: Body, bytes: usize) -> (PendingRequest, InFlightBytes) {
+        let in_flight = self.window.add(bytes);
+        (self.request(body), in_flight)
+    }
+
+    async fn exchange_part(&self, part: EntryPart) -> Result<Body, String> {
+        let bytes = part.data.len();
+        let (mut pending, _bytes) = self.send_entries(Body::Part(part), bytes);
+        pending.reply(Instant::now() + APPEND_TIMEOUT).await
     }
 
     fn append_response(&self, appended: &Appended) -> AppendEntriesResponse<TypeConfig> {
@@ -161,30 +172,51 @@ struct Pipeline<'p, S> {
     has_ended: bool,
     timeout: Duration,
     in_flight: VecDeque<InFlightRequest>,
+    /// A request to be sent in parts, after the replies to all earlier ones.
+    large: Option<(Append, RequestBounds)>,
 }
 
-/// An append request without a reply. `prev` and `last` are what openraft needs to interpret the reply.
+/// What the pipeline keeps of an append request. `prev` and `last` are what openraft needs to interpret the reply.
+#[derive(Clone, Copy)]
+struct RequestBounds {
+    prev: Option<LogId>,
+    last: Option<LogId>,
+    /// The size of its entries.
+    bytes: usize,
+}
+
+/// An append request without a reply.
 struct InFlightRequest {
     request: PendingRequest,
     _bytes: InFlightBytes,
-    deadline: Instant,
-    prev: Option<LogId>,
-    last: Option<LogId>,
+    /// Set when it is the oldest request. Before, it may wait behind the others on a slow link.
+    deadline: Option<Instant>,
+    bounds: RequestBounds,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S> {
-    fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
-        let (pending, bytes) = self.peer.send_append(request);
-        self.in_flight.push_back(InFlightRequest {
-            request: pending,
-            _bytes: bytes,
-            deadline: Instant::now() + self.timeout,
+    fn add(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
+        let append = self.peer.append(request);
+        let last = request.entries.last().map(|entry| entry.log_id);
+        let bounds = RequestBounds {
             prev: request.prev_log_id,
-            last: request
-                .entries
-                .last()
-                .map(|entry| entry.log_id)
-                .or(request.prev_log_id),
+            last: last.or(request.prev_log_id),
+            bytes: entry_bytes(&append),
+        };
+        if entry_parts::is_large(&append) {
+            self.large = Some((append, bounds));
+        } else {
+            self.send(Body::Append(append), bounds);
+        }
+    }
+
+    fn send(&mut self, body: Body, bounds: RequestBounds) {
+        let (request, bytes) = self.peer.send_entries(body, bounds.bytes);
+        self.in_flight.push_back(InFlightRequest {
+            request,
+            _bytes: bytes,
+            deadline: None,
+            bounds,
         });
     }
 
@@ -193,24 +225,36 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
     async fn next(&mut self) -> Option<Rpc<StreamAppendResult<TypeConfig>>> {
         loop {
             let may_send = !self.has_ended
+                && self.large.is_none()
                 && self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX
                 && !self.peer.window.is_full();
             let Some(oldest) = self.in_flight.front_mut() else {
-                if self.has_ended {
+                if let Some((append, bounds)) = self.large.take() {
+                    let peer = self.peer;
+                    match entry_parts::send(append, |part| peer.exchange_part(part)).await {
+                        Ok(body) => self.send(body, bounds),
+                        Err(reason) => return Some(Err(peer.unreachable(reason).into())),
+                    }
+                } else if self.has_ended {
                     return None;
+                } else {
+                    let request = self.requests.next().await?;
+                    self.add(&request);
                 }
-                let request = self.requests.next().await?;
-                self.send(&request);
                 continue;
             };
+            let storing = Duration::from_secs((oldest.bounds.bytes / STORED_BYTES_PER_S) as u64);
+            let deadline = *oldest
+                .deadline
+                .get_or_insert_with(|| Instant::now() + self.timeout + storing);
             tokio::select! {
                 biased;
-                reply = oldest.request.reply(oldest.deadline) => {
+                reply = oldest.request.reply(deadline) => {
                     let oldest = self.in_flight.pop_front()?;
                     return Some(self.result(&oldest, reply));
                 }
                 request = self.requests.next(), if may_send => match request {
-                    Some(request) => self.send(&request),
+                    Some(request) => self.add(&request),
                     None => self.has_ended = true,
                 },
             }
@@ -225,12 +269,16 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         match reply {
             Ok(Body::Appended(appended)) => {
                 let response = self.peer.append_response(&appended);
-                Ok(response.into_stream_result(request.prev, request.last))
+                Ok(response.into_stream_result(request.bounds.prev, request.bounds.last))
             }
             Ok(other) => Err(self.peer.unexpected(&other)),
             Err(reason) => Err(self.peer.unreachable(reason).into()),
         }
     }
+}
+
+fn entry_bytes(append: &Append) -> usize {
+    append.entries.iter().map(Bytes::len).sum()
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -241,7 +289,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let (pending, _bytes) = self.send_append(&request);
+        let append = self.append(&request);
+        let bytes = entry_bytes(&append);
+        let (pending, _bytes) = self.send_entries(Body::Append(append), bytes);
         match self.reply(pending, option.hard_ttl()).await? {
             Body::Appended(appended) => Ok(self.append_response(&appended)),
             other => Err(self.unexpected(&other)),
@@ -268,6 +318,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             has_ended: false,
             timeout,
             in_flight: VecDeque::new(),
+            large: None,
         };
         let results = stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;

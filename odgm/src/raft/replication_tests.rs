@@ -233,6 +233,7 @@ async fn commits_over_lossy_links_take_effect_once() {
     network.set_faults(Faults {
         lost_per_mille: 30,
         delay_max_ms: 8,
+        ..Faults::default()
     });
     for n in 0..60 {
         committed(&all, &format!("o{n}"), "1").await;
@@ -246,6 +247,29 @@ async fn commits_over_lossy_links_take_effect_once() {
                 .then_some(())
         })
         .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_entry_passes_a_link_that_loses_large_messages() {
+    const MIB: usize = 1 << 20;
+    let network = LocalNetwork::new(2);
+    network.set_faults(Faults {
+        datagram_bytes_max: Some(2 * MIB),
+        ..Faults::default()
+    });
+    let [a, b, c] = three(&network).await;
+    let all = [&a, &b, &c];
+    let large = "abc".repeat(MIB);
+    let commits = async {
+        committed(&all, "large", &large).await;
+        committed(&all, "next", "1").await;
+    };
+    let in_time = tokio::time::timeout(Duration::from_mins(2), commits).await;
+    in_time.expect("the log does not stall");
+    for host in all {
+        until("the replica has both objects", || host.value("next")).await;
+        assert!(host.value("large").unwrap() == large);
     }
 }
 

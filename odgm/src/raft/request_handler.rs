@@ -11,11 +11,12 @@ use tokio::time::Instant;
 
 use super::bounded_staleness::Staleness;
 use super::entry_applier::EntryApplier;
+use super::entry_parts::PartBuffer;
 use super::hibernation::Hibernation;
 use super::host_heartbeats::HostHeartbeats;
 use super::rpc_conversion;
 use super::rpc_messages::{
-    Append, Appended, Ballot, Body, Chunk, DiskState, Nothing, Refused, Transfer,
+    Append, Appended, Ballot, Body, Chunk, DiskState, Nothing, Refused, Transfer, UNKNOWN_REQUEST,
 };
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::TypeConfig;
@@ -24,11 +25,15 @@ use crate::storage::GroupState;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::LogIdRecord;
 
+/// Why a replica rejects data. The other replicas go on without this one, and it catches up later.
+const DISK_FULL: &str = "the disk of this host is full";
+
 /// One replica, as other hosts see it.
 pub(super) struct RequestHandler {
     pub(super) raft: Raft<TypeConfig, EntryApplier>,
     pub(super) poison: Poison,
     pub(super) snapshot_receiver: SnapshotReceiver,
+    pub(super) parts: PartBuffer,
     /// No vote is granted before this time. This replica may have granted a lease before it restarted, and a
     /// leader may still rely on it.
     pub(super) votes_from: Instant,
@@ -68,19 +73,18 @@ impl RequestHandler {
                 {
                     Err("the replica was hibernating and waits for its leader first".to_owned())
                 }
-                // The other replicas go on without this one, and it catches up later.
-                Body::Append(append) if !self.has_room_for(&append) => {
-                    Err("the disk of this host is full".to_owned())
-                }
-                Body::Chunk(_) if !self.has_room() => {
-                    Err("the disk of this host is full".to_owned())
-                }
+                Body::Chunk(_) if !self.has_room() => Err(DISK_FULL.to_owned()),
                 Body::Append(append) => self.append(append).await,
+                Body::Part(part) => self.parts.add(from, &part).map(Body::Received),
+                Body::AppendParts(parts) => match self.parts.take(from, parts) {
+                    Ok(append) => self.append(append).await,
+                    Err(reason) => Err(reason),
+                },
                 Body::Vote(ballot) => self.vote(false, &ballot).await,
                 Body::PreVote(ballot) => self.vote(true, &ballot).await,
                 Body::Transfer(transfer) => self.transfer(&transfer).await,
                 Body::Chunk(chunk) => self.chunk(from, chunk).await,
-                _ => Err("this host does not know this kind of request".to_owned()),
+                _ => Err(UNKNOWN_REQUEST.to_owned()),
             };
             response.unwrap_or_else(refused)
         }
@@ -102,6 +106,13 @@ impl RequestHandler {
     }
 
     async fn append(&self, append: Append) -> Result<Body, String> {
+        if !append.entries.is_empty() {
+            // Parts that remain are of a transfer that its leader has given up.
+            self.parts.clear();
+        }
+        if !self.has_room_for(&append) {
+            return Err(DISK_FULL.to_owned());
+        }
         let current_as_of = self.current_as_of(&append);
         let mut request =
             rpc_conversion::append_request(append).map_err(|error| error.to_string())?;

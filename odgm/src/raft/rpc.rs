@@ -23,7 +23,7 @@ use super::hibernation::Hibernation;
 use super::old_copy_detector::OldCopyDetector;
 use super::request_handler::RequestHandler;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
-use super::rpc_messages::{Body, GroupMessage, Refused};
+use super::rpc_messages::{Body, GroupMessage, Refused, UNKNOWN_REQUEST};
 use super::snapshot_sender::SnapshotSenders;
 use crate::clock::HostClock;
 use crate::load_statistics::MachineLoads;
@@ -194,7 +194,7 @@ impl RaftRpc {
             }
             _ if self.client.is_held_back() => Err(HELD_BACK),
             (None, _) => Err("this host has no replica of the group"),
-            (_, None) => Err("this host does not know this kind of request"),
+            (_, None) => Err(UNKNOWN_REQUEST),
             (Some(handler), Some(body)) => Ok(handler.handle(from.0, body)),
         };
         match response {

@@ -10,6 +10,9 @@ use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 /// last number there is no further one, so one damaged message could end all elections of a group.
 const TERM_END: u64 = 1 << 62;
 
+/// Why a host rejects a request that its build does not know. Newer builds compare the text, so it never changes.
+pub(super) const UNKNOWN_REQUEST: &str = "this host does not know this kind of request";
+
 /// One request or reply.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct GroupMessage {
@@ -28,7 +31,7 @@ pub(super) struct GroupMessage {
     /// host unreachable.
     #[prost(
         oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub(super) body: Option<Body>,
 }
@@ -71,6 +74,11 @@ pub(super) enum Body {
     /// A heartbeat between hosts, which concerns no group.
     #[prost(message, tag = "16")]
     Alive(Heartbeat),
+    #[prost(message, tag = "17")]
+    Part(EntryPart),
+    /// Not a field of [`Append`], because an older build would take it for a heartbeat, and acknowledge it.
+    #[prost(message, tag = "18")]
+    AppendParts(AppendParts),
     #[prost(message, tag = "20")]
     Appended(Appended),
     #[prost(message, tag = "21")]
@@ -85,6 +93,8 @@ pub(super) enum Body {
     /// Reply to [`Body::Sleep`]: the replica hibernates.
     #[prost(message, tag = "25")]
     Slept(Nothing),
+    #[prost(message, tag = "26")]
+    Received(Received),
 }
 
 /// Why a message of another host is dropped.
@@ -112,6 +122,7 @@ impl Body {
     fn term(&self) -> u64 {
         let vote = match self {
             Self::Append(append) => Some(append.vote),
+            Self::AppendParts(parts) => Some(parts.append.vote),
             Self::Vote(ballot) | Self::PreVote(ballot) => Some(ballot.vote),
             Self::Transfer(transfer) => Some(transfer.from),
             Self::Chunk(chunk) => Some(chunk.vote),
@@ -120,7 +131,11 @@ impl Body {
             Self::Voted(voted) => Some(voted.vote),
             Self::Transferred(transferred) => transferred.vote,
             Self::Stored(stored) => stored.vote,
-            Self::Alive(_) | Self::Refused(_) | Self::Slept(_) => None,
+            Self::Alive(_)
+            | Self::Part(_)
+            | Self::Refused(_)
+            | Self::Slept(_)
+            | Self::Received(_) => None,
         };
         vote.map_or(0, |vote| vote.term)
     }
@@ -134,6 +149,7 @@ impl Body {
                 | Self::Stored(_)
                 | Self::Refused(_)
                 | Self::Slept(_)
+                | Self::Received(_)
         )
     }
 }
@@ -163,6 +179,41 @@ pub(super) struct Append {
     /// replica to store them.
     #[prost(bool, tag = "8")]
     pub(super) majority_is_full: bool,
+}
+
+/// A part of a large entry (see `entry_parts.rs`).
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct EntryPart {
+    /// The term of the leader that sends it.
+    #[prost(uint64, tag = "1")]
+    pub(super) term: u64,
+    /// The index of the entry.
+    #[prost(uint64, tag = "2")]
+    pub(super) index: u64,
+    /// The position of `data` in the encoded entry.
+    #[prost(uint64, tag = "3")]
+    pub(super) offset: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(super) data: Bytes,
+}
+
+/// Reply to [`EntryPart`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(super) struct Received {
+    /// How much of the entry the replica has in memory.
+    #[prost(uint64, tag = "1")]
+    pub(super) bytes: u64,
+}
+
+/// Append the entry that was sent in parts. The reply is [`Appended`].
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct AppendParts {
+    /// The request without its only entry.
+    #[prost(message, required, tag = "1")]
+    pub(super) append: Append,
+    /// The size of the entry.
+    #[prost(uint64, tag = "2")]
+    pub(super) bytes: u64,
 }
 
 /// Identifies a heartbeat of a host by its time.

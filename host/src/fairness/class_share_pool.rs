@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::shareholder::Shareholder;
+use super::shareholder_queues::ShareholderQueues;
 
 /// Levels of nested calls.
 const LEVELS: usize = CALL_DEPTH.cap as usize;
@@ -28,8 +29,7 @@ struct Inner {
     usage: Mutex<Usage>,
     /// Notified when units were returned.
     returned: Notify,
-    /// A lock for each class that waits. It lets the requests of the class take units in the order of their arrival.
-    queues: Mutex<HashMap<Shareholder, Arc<tokio::sync::Mutex<()>>>>,
+    queues: ShareholderQueues,
 }
 
 /// The size of a pool, and what one class may use of it.
@@ -95,7 +95,7 @@ impl FairPool {
             size,
             usage: Mutex::default(),
             returned: Notify::new(),
-            queues: Mutex::default(),
+            queues: ShareholderQueues::default(),
         };
         Self(Arc::new(inner))
     }
@@ -133,7 +133,7 @@ impl FairPool {
 
     /// Takes one unit as soon as the class may have it.
     pub(crate) async fn wait(&self, holder: &Shareholder) -> Share {
-        let queue = self.queue(holder);
+        let queue = self.0.queues.of(holder);
         let _first = queue.lock().await;
         loop {
             let mut returned = pin!(self.0.returned.notified());
@@ -143,12 +143,6 @@ impl FairPool {
             }
             returned.await;
         }
-    }
-
-    fn queue(&self, holder: &Shareholder) -> Arc<tokio::sync::Mutex<()>> {
-        let mut queues = self.0.queues.lock();
-        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
-        queues.entry(holder.clone()).or_default().clone()
     }
 
     /// Returns whether the class may take one unit now.

@@ -133,7 +133,7 @@ async fn dropped_request_does_not_delay_the_next_one() {
     drop(next);
     drop(pool.wait(&class("B")).await);
     assert_eq!(
-        pool.0.queues.lock().len(),
+        pool.0.queues.count(),
         1,
         "classes that no longer wait are forgotten"
     );

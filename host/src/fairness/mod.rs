@@ -8,6 +8,9 @@
 
 mod class_share_pool;
 mod shareholder;
+mod shareholder_queues;
+mod step_permits;
 
 pub(crate) use class_share_pool::{FairPool, PoolSize, PoolUsage, Share, ShareReached};
 pub(crate) use shareholder::Shareholder;
+pub(crate) use step_permits::StepPermits;

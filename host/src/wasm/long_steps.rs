@@ -3,6 +3,8 @@
 //! A step is one poll of a turn. An interrupt ends most steps within a tick, but not a large `memory.copy`, or the engine's copy
 //! of a large value. These take up to a second, and the host does not know that before. So after a long step, all turns of the
 //! class or its team run on spare threads for [`PENALTY_FACTOR`] times as long. The operating system can preempt those.
+//!
+//! A turn is busy after [`FIRST_SLICE`]. Each further step on a runtime thread then needs one of the [`StepPermits`].
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -21,10 +23,12 @@ use tokio::task::block_in_place;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::{nanos, thread_nanos};
 use super::epoch_ticker::TICK;
-use crate::fairness::{FairPool, Shareholder};
+use crate::fairness::{FairPool, Shareholder, StepPermits};
 
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);
+/// The steps of a turn need no permit until they have taken this long together.
+const FIRST_SLICE: Duration = TICK;
 /// Long steps of a class take about one part in this many of the time of a runtime thread.
 const PENALTY_FACTOR: u32 = 20;
 
@@ -38,6 +42,8 @@ thread_local! {
 pub(super) struct LongSteps {
     /// One class can have one for each processor.
     spare_threads: FairPool,
+    /// One for each processor.
+    permits: StepPermits,
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
@@ -50,31 +56,46 @@ impl LongSteps {
         let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
             spare_threads: FairPool::new(2 * processors),
+            permits: StepPermits::new(processors),
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
         }
     }
 
-    /// Runs the `work` of a turn. It has a spare thread only during a step, and never while it waits.
+    /// Runs the `work` of a turn. It has a permit or a spare thread only during a step, and never while it waits.
     pub(super) fn run<F: Future>(
         &self,
         mut work: Pin<&mut F>,
         call: &CallContext,
     ) -> impl Future<Output = F::Output> {
         let mut waiting = None;
+        let mut permit_request = None;
+        let mut used = Duration::ZERO;
         poll_fn(move |cx| {
             let now = Instant::now();
             if waiting.is_none() && !self.needs_spare_thread(call, now) {
-                return self.measure(call, now, || work.as_mut().poll(cx));
+                let _permit = if used < FIRST_SLICE {
+                    None
+                } else {
+                    let request = permit_request
+                        .get_or_insert_with(|| self.permits.request(&call.shareholder()));
+                    let permit = ready!(Pin::new(request).poll(cx));
+                    permit_request = None;
+                    permit.ok()
+                };
+                return self.measure(call, now, &mut used, || work.as_mut().poll(cx));
             }
+            permit_request = None;
             let wait = waiting.get_or_insert_with(|| {
                 Box::pin(async move { self.spare_threads.wait(&call.shareholder()).await })
             });
             let _thread = ready!(wait.as_mut().poll(cx));
             waiting = None;
             // this thread becomes the spare one, and another one takes over its tasks
-            block_in_place(|| self.measure(call, Instant::now(), || work.as_mut().poll(cx)))
+            block_in_place(|| {
+                self.measure(call, Instant::now(), &mut used, || work.as_mut().poll(cx))
+            })
         })
     }
 
@@ -99,11 +120,19 @@ impl LongSteps {
         self.last_penalty_end.fetch_max(end, Ordering::Relaxed);
     }
 
-    /// Runs a step that begins at `start`, and extends the penalty if it is long.
-    fn measure<T>(&self, call: &CallContext, start: Instant, step: impl FnOnce() -> T) -> T {
+    /// Runs a step that begins at `start`, and adds its duration to `total`. Extends the penalty if it is long.
+    fn measure<T>(
+        &self,
+        call: &CallContext,
+        start: Instant,
+        total: &mut Duration,
+        step: impl FnOnce() -> T,
+    ) -> T {
         let before = recent_thread_nanos(start);
         let output = step();
-        if start.elapsed() >= LONG_STEP {
+        let duration = start.elapsed();
+        *total += duration;
+        if duration >= LONG_STEP {
             // on a busy machine, the thread may not have run
             let used = Duration::from_nanos(thread_nanos().saturating_sub(before));
             if used >= LONG_STEP {
@@ -131,8 +160,10 @@ fn recent_thread_nanos(now: Instant) -> u64 {
 mod tests {
     use std::pin::pin;
     use std::sync::mpsc;
+    use std::task::Poll;
 
     use futures::FutureExt as _;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::wasm::bench::call;
@@ -142,9 +173,12 @@ mod tests {
         let steps = LongSteps::new();
         let [slow, other] = ["A", "B"].map(|class| call(class, "m").unwrap());
         let start = Instant::now();
-        steps.measure(&slow, start, || std::thread::sleep(2 * LONG_STEP));
+        let mut total = Duration::ZERO;
+        steps.measure(&slow, start, &mut total, || {
+            std::thread::sleep(2 * LONG_STEP)
+        });
         assert!(!steps.needs_spare_thread(&slow, start));
-        steps.measure(&slow, Instant::now(), || {
+        steps.measure(&slow, Instant::now(), &mut total, || {
             let end = thread_nanos() + nanos(LONG_STEP + TICK);
             while thread_nanos() < end {
                 std::hint::spin_loop();
@@ -154,6 +188,45 @@ mod tests {
         assert!(steps.needs_spare_thread(&slow, during));
         assert!(!steps.needs_spare_thread(&other, during));
         assert!(!steps.needs_spare_thread(&slow, start + Duration::from_hours(1)));
+    }
+
+    #[tokio::test]
+    async fn busy_turn_needs_a_permit_only_for_its_steps() {
+        let steps = LongSteps {
+            permits: StepPermits::with_lease(1, Duration::from_hours(1)),
+            ..LongSteps::new()
+        };
+        let call = call("A", "m").unwrap();
+        let permit = || {
+            timeout(
+                Duration::from_mins(1),
+                steps.permits.request(&call.shareholder()),
+            )
+        };
+        let taken = permit().await.unwrap();
+        assert!(steps.run(pin!(async {}), &call).now_or_never().is_some());
+
+        let done = Cell::new(0);
+        let work = pin!(poll_fn(|_| {
+            done.set(done.get() + 1);
+            std::thread::sleep(FIRST_SLICE);
+            Poll::<()>::Pending
+        }));
+        let mut run = pin!(steps.run(work, &call));
+        for _ in 0..3 {
+            assert!(run.as_mut().now_or_never().is_none());
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(done.get(), 1, "the second step waits");
+        drop(taken);
+        while done.get() < 2 {
+            tokio::task::yield_now().await;
+            assert!(run.as_mut().now_or_never().is_none());
+        }
+        permit()
+            .await
+            .expect("a turn that waits has no permit")
+            .unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

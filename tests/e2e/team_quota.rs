@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use oprc_tests::metrics::Metrics;
+use oprc_tests::values::large_fields;
 use oprc_tests::{Class, Http, Kind, Server, eventually, guests};
 use oprc_types::error::Code;
-use oprc_types::id::Digest;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use crate::authorization::close;
 
@@ -20,15 +20,6 @@ async fn team_token(root: &Http, team: &str) -> String {
         .as_str()
         .unwrap()
         .to_owned()
-}
-
-/// Fields with half a MiB more than the quota. The database compresses each of them apart, so they can be equal.
-fn large_fields() -> Value {
-    let digests = (0..1_024_u32).map(|number| Digest::of(&number.to_be_bytes()).to_string());
-    let text: String = digests.collect();
-    let count = (QUOTA_MIB * MIB + MIB / 2) / text.len();
-    let fields = (0..count).map(|number| (format!("k{number}"), json!(text)));
-    fields.collect::<Map<_, _>>().into()
 }
 
 /// The counter with a custom section of twice the quota.
@@ -58,8 +49,10 @@ async fn data_past_the_quota_stops_only_its_team(server: &Server, root: &Http, b
     let full = Class::deploy(&red, "Red", guests::counter(), manifest).await;
     let other = Class::deploy(&red, "Red", guests::counter(), "").await;
     let unlimited = Class::deploy(root, "Red", guests::counter(), "").await;
+    let caller = Class::deploy(root, "Caller", guests::caller(), "").await;
     let large = full.object("large");
-    large.put(&large_fields()).send().await.expect(201);
+    let fields = large_fields(QUOTA_MIB * MIB + MIB / 2);
+    large.put(&fields).send().await.expect(201);
     eventually("the team's writes are refused", || async {
         (increment(&other).await == 507).then_some(())
     })
@@ -73,6 +66,10 @@ async fn data_past_the_quota_stops_only_its_team(server: &Server, root: &Http, b
     for part in ["team Red* uses", "quota of 4 MiB", "--team-quota-mib"] {
         assert!(problem.contains(part), "{problem}");
     }
+    let nested =
+        json!({ "class": other.name, "id": "o", "method": "increment", "payload": r#"{"by": 1}"# });
+    let told = caller.object("o").invoke("ask", nested).await;
+    assert_eq!(told.expect(200).json(), "disk-full");
     assert_eq!(increment(blue).await, 200);
     assert_eq!(increment(&unlimited).await, 200);
     large.field("GET", "k0").send().await.expect(200);

@@ -1,13 +1,22 @@
-//! Random values that a JSON schema allows, and values that it rejects.
+//! Random values that a JSON schema allows, values that it rejects, and large fields.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oprc_types::id::Digest;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngCore as _};
 use serde_json::{Map, Number, Value, json};
 
 use crate::openapi::Schema;
+
+/// Fields with up to `bytes` of hexadecimal digits. The database compresses each of them apart, so they can be equal.
+pub fn large_fields(bytes: usize) -> Value {
+    let digests = (0..1_024_u32).map(|number| Digest::of(&number.to_be_bytes()).to_string());
+    let text: String = digests.collect();
+    let fields = (0..bytes / text.len()).map(|number| (format!("k{number}"), json!(text)));
+    fields.collect::<Map<_, _>>().into()
+}
 
 /// Generates values for one schema of a document.
 pub struct Values<'a> {

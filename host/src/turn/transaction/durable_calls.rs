@@ -175,6 +175,15 @@ async fn call_method(
             let outcome = withdrawal.run(&client, problem, waits_until).await?;
             Ok(outcome.unwrap_or_else(|| CallOutcome::Failed(withdrawn(&subject))))
         }
+        // An earlier attempt may still be on its way, and find space later.
+        (Ok(CallOutcome::Failed(refusal)), Some(withdrawal))
+            if refusal.kind() == Code::DiskFull =>
+        {
+            let detail = format!("{} could not be withdrawn: {refusal}", withdrawal.callee);
+            let unanswered = Problem::new(Code::CallTimeout, detail);
+            let outcome = withdrawal.run(&client, unanswered, waits_until).await?;
+            Ok(outcome.unwrap_or(CallOutcome::Failed(refusal)))
+        }
         (outcome, _) => outcome,
     }
 }

@@ -312,6 +312,9 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
         | Code::Denied
         | Code::Conflict
         | Code::Suspended => Ok(CallOutcome::Failed(problem)),
+        Code::DiskFull if problem.execution() == Execution::NotRun => {
+            Ok(CallOutcome::Failed(problem))
+        }
         Code::IdempotencyMismatch => Err(different_call(subject)),
         Code::NondeterministicRerun => {
             let detail = format!("{subject} was run again for this call: {}", problem.detail);

@@ -17,7 +17,8 @@ use tokio_util::sync::CancellationToken;
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
 use crate::node::Odgm;
-use crate::storage::team_quota::{Growth, TeamUploads, TeamUsage};
+use crate::storage::commit_growth::Growth;
+use crate::storage::team_quota::{TeamUploads, TeamUsage};
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
 use crate::storage::{GroupState, StateDb, compaction};
 
@@ -33,6 +34,8 @@ const FREED_DIVISOR: u64 = 1024;
 const PAUSE_FACTOR: u32 = 20;
 /// The longest pause, unless the work itself took longer.
 const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// The same for a scan of timers.
+const TIMER_PAUSE_MAX: Duration = Duration::from_mins(1);
 /// A measurement does not wait for the end of its pause if the disk has lost this part of the quota. It also begins with a
 /// flush if more than this is only in memory.
 const UNMEASURED_DIVISOR: u64 = 16;
@@ -55,11 +58,13 @@ struct StoredPartition {
     grid: String,
 }
 
-/// The last scan of the teams' timers. A scan reads a record for each object with timers, so its pause has no upper limit.
+/// The last scan of the teams' timers. A scan reads a record for each object with timers, so it has a pause of its own.
 #[derive(Default)]
 struct TimerScan {
     bytes_by_team: BTreeMap<Team, u64>,
     paused_until: Option<Instant>,
+    /// The smallest size that the timers of all classes have had on the disk since their growth last ended a pause.
+    stored_bytes_min: u64,
 }
 
 /// Skips more and more compactions while they free little, because each one flushes the database of all classes.
@@ -192,6 +197,10 @@ impl Odgm {
             for partition in &partitions {
                 partition.add_usage(&teams, quota_bytes, &mut bytes)?;
             }
+            let stored = partitions
+                .iter()
+                .map(|partition| partition.state.estimate_timers());
+            timers.end_pause_if_grown(stored.sum(), quota_bytes / UNMEASURED_DIVISOR);
             timers.repeat_if_due(Instant::now, || timer_bytes(&teams, &partitions))?;
             for (team, bytes) in teams.iter().zip(&mut bytes) {
                 *bytes += timers.bytes_by_team.get(&team.id).copied().unwrap_or(0);
@@ -302,6 +311,16 @@ impl StoredPartition {
 }
 
 impl TimerScan {
+    /// Ends the pause if the timers on the disk have grown by more than `growth_bytes_max`. A team can make scans slow, and must
+    /// not gain much by that.
+    fn end_pause_if_grown(&mut self, stored_bytes: u64, growth_bytes_max: u64) {
+        self.stored_bytes_min = self.stored_bytes_min.min(stored_bytes);
+        if stored_bytes - self.stored_bytes_min > growth_bytes_max {
+            self.stored_bytes_min = stored_bytes;
+            self.paused_until = None;
+        }
+    }
+
     /// Replaces the result with that of `scan`, unless the pause after the last one lasts.
     fn repeat_if_due(
         &mut self,
@@ -314,7 +333,7 @@ impl TimerScan {
         }
         self.bytes_by_team = scan()?;
         let ended = now();
-        self.paused_until = Some(ended + (ended - begun) * PAUSE_FACTOR);
+        self.paused_until = Some(ended + earned_pause(ended - begun, TIMER_PAUSE_MAX));
         Ok(())
     }
 }
@@ -373,8 +392,12 @@ async fn run_blocking(
         Ok(Err(error)) => tracing::warn!(%error, "cannot measure or free the disk space of teams"),
         Err(error) => tracing::warn!(%error, "the task for the disk space of teams has panicked"),
     }
-    let duration = begun.elapsed();
-    (duration * PAUSE_FACTOR).min(PAUSE_MAX).max(duration)
+    earned_pause(begun.elapsed(), PAUSE_MAX)
+}
+
+/// The pause after work of this duration: at most `max`, unless the work itself took longer.
+fn earned_pause(duration: Duration, max: Duration) -> Duration {
+    (duration * PAUSE_FACTOR).min(max).max(duration)
 }
 
 #[cfg(test)]
@@ -405,7 +428,18 @@ mod tests {
     }
 
     #[test]
-    fn slow_scan_of_timers_earns_a_pause_without_limit() {
+    fn growth_of_timers_ends_the_pause_of_their_scan() {
+        let mut timers = TimerScan::default();
+        let is_ended = [100, 110, 50, 60, 61, 71].map(|stored_bytes| {
+            timers.paused_until = Some(Instant::now());
+            timers.end_pause_if_grown(stored_bytes, 10);
+            timers.paused_until.is_none()
+        });
+        assert_eq!(is_ended, [true, false, false, false, true, false]);
+    }
+
+    #[test]
+    fn slow_scan_of_timers_earns_a_limited_pause() {
         let clock = Cell::new(Instant::now());
         let mut timers = TimerScan::default();
         let team = Team::of(&ClassPatterns::default());
@@ -420,7 +454,7 @@ mod tests {
         };
         let instant = Duration::from_nanos(1);
         assert_eq!(bytes_after(Duration::ZERO, 1), 1);
-        let almost = (PAUSE_MAX * PAUSE_FACTOR).saturating_sub(instant);
+        let almost = TIMER_PAUSE_MAX.saturating_sub(instant);
         assert_eq!(bytes_after(almost, 2), 1);
         assert_eq!(bytes_after(instant, 3), 3);
     }

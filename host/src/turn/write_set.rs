@@ -226,20 +226,20 @@ impl WriteSet {
         }
     }
 
-    /// Size of the changed fields, events and messages, in bytes.
+    /// Size of the changed fields, events, messages and cancelled timers, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.change.bytes()
-            + self
-                .events
-                .iter()
-                .map(|event| event.topic.len() + event.payload.len())
-                .sum::<usize>()
-            + self
-                .messages
-                .sends
-                .iter()
-                .map(OutgoingMessage::bytes)
-                .sum::<usize>()
+        let MessageEffects {
+            sends,
+            cancels,
+            // A transaction has at most one of each, and their sizes are limited.
+            settle: _,
+            released: _,
+        } = &self.messages;
+        let writes = self.change.writes.iter().map(prost::Message::encoded_len);
+        let events = self.events.iter().map(prost::Message::encoded_len);
+        let sends = sends.iter().map(OutgoingMessage::bytes);
+        let cancels = cancels.iter().map(String::len);
+        writes.chain(events).chain(sends).chain(cancels).sum()
     }
 
     /// The write set of a write from outside.

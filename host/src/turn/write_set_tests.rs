@@ -107,3 +107,10 @@ fn next_turn_builds_on_the_end_of_a_hold_but_not_on_its_continuation() {
         None
     );
 }
+
+#[test]
+fn cancelled_timers_count_for_the_size_of_a_transaction() {
+    let mut write_set = WriteSet::unchanged();
+    write_set.messages.cancels = vec!["x".repeat(200); 3];
+    assert_eq!(write_set.bytes(), 600);
+}

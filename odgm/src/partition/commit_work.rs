@@ -15,6 +15,8 @@ use crate::storage::{GroupState, Reader};
 
 /// Counted for each timer that a commit may cancel or send: each replica changes several records for it.
 const TIMER_OVERHEAD_BYTES: u64 = 512;
+/// The leader looks up the named timers of a commit until it has counted this much. Then it counts all timers of the object.
+const LOOKED_UP_BYTES_MAX: u64 = 1024 * 1024;
 /// Counted in the share of a team for each message that a commit sends, for the same reason.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
 /// Commits up to this size, with their work and messages, do not use the share of their team. The places of hosts and gateways
@@ -73,7 +75,7 @@ impl CommitWork<'_> {
         commit: &CommitRecord,
         used: &mut Vec<Arc<WorkShare>>,
     ) -> Result<usize, OdgmError> {
-        let mut bytes = self.timer_bytes(commit)? + self.held_turn_bytes(commit)?;
+        let mut bytes = self.held_turn_bytes(commit)?;
         for commit in commit.linked.iter().chain([commit]) {
             let write = ObjectWrite {
                 class: commit.class,
@@ -82,7 +84,7 @@ impl CommitWork<'_> {
                 change: commit.change(),
                 writes: &commit.writes,
             };
-            bytes += self.index_bytes(write, used)?;
+            bytes += self.timer_bytes(commit)? as usize + self.index_bytes(write, used)?;
         }
         Ok(bytes)
     }
@@ -108,15 +110,26 @@ impl CommitWork<'_> {
         Ok(work.bytes)
     }
 
-    /// Size of the timers that a commit may cancel or send.
-    fn timer_bytes(&self, commit: &CommitRecord) -> Result<usize, OdgmError> {
-        let mut bytes = 0;
-        for commit in commit.ending_timers() {
-            let reader = Reader::newest(self.state.clone());
-            let totals = reader.timer_totals(commit.class, &commit.object)?;
-            bytes += totals.bytes + totals.timers * TIMER_OVERHEAD_BYTES;
+    /// Size of the timers that a commit may cancel, replace or send, without its linked commits.
+    fn timer_bytes(&self, commit: &CommitRecord) -> Result<u64, OdgmError> {
+        if !commit.ends_all_timers() && commit.timer_names().next().is_none() {
+            return Ok(0);
         }
-        Ok(bytes as usize)
+        let reader = Reader::newest(self.state.clone());
+        let totals = reader.timer_totals(commit.class, &commit.object)?;
+        let all_bytes = totals.bytes + totals.timers * TIMER_OVERHEAD_BYTES;
+        if commit.ends_all_timers() {
+            return Ok(all_bytes);
+        }
+        let mut bytes = 0;
+        for name in commit.timer_names() {
+            if bytes >= all_bytes.min(LOOKED_UP_BYTES_MAX) {
+                return Ok(all_bytes.max(bytes));
+            }
+            let timer = self.state.timer_size(commit.class, &commit.object, name)?;
+            bytes += timer as u64 + TIMER_OVERHEAD_BYTES;
+        }
+        Ok(bytes)
     }
 
     /// Size of the held turn, with the arguments of its call, that replicas store again when a commit adds inputs.
@@ -137,8 +150,9 @@ mod tests {
     use oprc_types::wire::{FieldWrite, Tag};
 
     use super::*;
-    use crate::state_machine::messaging::OutgoingMessage;
-    use crate::testing::{TestDataDir, commit};
+    use crate::raft::LOG_VERSION;
+    use crate::state_machine::messaging::{OutgoingMessage, send};
+    use crate::testing::{TestDataDir, commit, message_entry};
 
     /// A commit of this size.
     fn sized(class: u64, bytes: usize) -> CommitRecord {
@@ -147,8 +161,71 @@ mod tests {
             writes: vec![FieldWrite::default()],
             ..commit("o", Tag::default(), Change::Merge, &[])
         };
-        commit.writes[0].value = Some(vec![0; bytes - commit.bytes()].into());
+        // The lengths in the encoding grow with the value.
+        let mut value_bytes = bytes;
+        while commit.bytes() != bytes {
+            commit.writes[0].value = Some(vec![0; value_bytes].into());
+            value_bytes -= 1;
+        }
         commit
+    }
+
+    fn timer(name: &str, payload_bytes: u64) -> OutgoingMessage {
+        let mut timer = OutgoingMessage {
+            due_ms: 9_000,
+            key: Some(name.to_owned()),
+            ..OutgoingMessage::default()
+        };
+        timer.message.from_object = "o".into();
+        timer.message.payload = vec![0; payload_bytes as usize].into();
+        timer
+    }
+
+    #[test]
+    fn commit_counts_with_the_timers_that_it_removes() {
+        const HALF: u64 = LOOKED_UP_BYTES_MAX / 2;
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        message_entry(&group, 1, 1_000, |messages| {
+            messages.log_version = LOG_VERSION;
+            for name in ["a", "b", "c", "d"] {
+                send(messages, 1, &timer(name, HALF)).unwrap();
+            }
+        });
+        let work = CommitWork {
+            state: &group,
+            shares: &WorkShares::default(),
+        };
+        let counted_timers = |linked: CommitRecord| {
+            let commit = CommitRecord {
+                linked: vec![linked],
+                ..CommitRecord::default()
+            };
+            work.bytes(&commit, &mut Vec::new()).unwrap() as u64 / HALF
+        };
+        let changing = |change| commit("o", Tag::default(), change, &[]);
+        let cancelling = |names: &[&str]| CommitRecord {
+            cancels: names.iter().map(|name| (*name).to_owned()).collect(),
+            ..changing(Change::Keep)
+        };
+        let setting = |name| CommitRecord {
+            sends: vec![timer(name, 0)],
+            ..changing(Change::Keep)
+        };
+        let end = CommitRecord {
+            hold: Some(HoldChange::End(1)),
+            ..changing(Change::Keep)
+        };
+        let commits = [
+            changing(Change::Merge),
+            setting("new"),
+            setting("a"),
+            cancelling(&["a", "b"]),
+            cancelling(&["a", "b", "c"]),
+            changing(Change::Delete),
+            end,
+        ];
+        assert_eq!(commits.map(counted_timers), [0, 0, 1, 2, 4, 4, 4]);
     }
 
     #[test]

@@ -329,7 +329,7 @@ impl Partition {
 
     async fn submit_record(
         &self,
-        commit: CommitRecord,
+        mut commit: CommitRecord,
         space: Space,
     ) -> Result<PendingCommit, Problem> {
         self.check_replica()?;
@@ -337,11 +337,9 @@ impl Partition {
             return Err(no_quorum());
         }
         if space == Space::Needed {
-            if commit.needs_space() {
-                self.check_space()?;
-            }
-            self.state.db().teams.check_commit(&commit)?;
+            self.fit_into_space(&mut commit)?;
         }
+        let commit_bytes = Self::checked_bytes(&commit)?;
         let (work_bytes, work) = self
             .work()
             .admit(&commit, || self.team_of(commit.class))
@@ -357,7 +355,7 @@ impl Partition {
             // Boxed, because it would make the future of the usual case larger.
             Box::pin(self.send_limits.admit(&self.state, &teams, &commit)).await?;
         }
-        let bytes = commit.bytes() + work_bytes;
+        let bytes = commit_bytes + work_bytes;
         let (reply_sender, reply) = oneshot::channel();
         let (end_sender, end) = oneshot::channel();
         let caller = CommitCaller {

@@ -6,6 +6,7 @@
 
 mod async_invocations;
 mod batch_proposer;
+mod commit_space;
 mod commit_work;
 pub(crate) mod group_command;
 pub(crate) mod handle;

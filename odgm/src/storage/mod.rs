@@ -11,6 +11,7 @@ mod cached_state;
 mod call_pages;
 mod class_purge;
 pub(crate) mod cluster_identity;
+pub(crate) mod commit_growth;
 pub(crate) mod compaction;
 pub(crate) mod counters;
 mod data_dir;

@@ -15,11 +15,11 @@ use oprc_types::wire::TeamStorage;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::commit_growth::{Growth, growth};
 use super::records::CommitRecord;
-use crate::commit::{Change, StoredResult};
-use crate::state_machine::holds::HoldChange;
+use crate::commit::Change;
 
-/// Beyond this multiple of the quota, a host also refuses [`Growth::Cleanup`].
+/// Beyond this multiple of the quota, a host refuses every [`Growth`].
 const CLEANUP_FACTOR: u64 = 2;
 
 /// The disk space that a team uses.
@@ -43,16 +43,6 @@ pub(crate) struct TeamUploads {
     /// The classes that its keys can deploy.
     pub(crate) deployable: ClassPatterns,
     pub(crate) components: BTreeSet<Digest>,
-}
-
-/// Why an operation needs space.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Growth {
-    /// It stores new data.
-    Data,
-    /// A team may need it to delete data: the stored outcome of a deletion, the message of its trigger, or a new component.
-    /// The large end of a held turn counts too, because it frees an object.
-    Cleanup,
 }
 
 /// The usage of all teams on this host.
@@ -191,15 +181,22 @@ impl TeamQuotas {
         self.check(|usage| usage.check_class(class, Growth::Data))
     }
 
-    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds. The small end of a held
-    /// turn always may.
+    /// Checks that the class with this name may use more space for its messages.
+    ///
+    /// # Errors
+    /// `disk-full`, with usage and quota.
+    pub(crate) fn check_receiver(&self, name: &str, growth: Growth) -> Result<(), Problem> {
+        self.check(|usage| {
+            let class = usage.class_by_name.get(name);
+            class.map_or(Ok(()), |class| usage.check_class(*class, growth))
+        })
+    }
+
+    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
     ///
     /// # Errors
     /// `disk-full`, with usage and quota.
     pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        if matches!(commit.hold, Some(HoldChange::End(_))) && !commit.needs_space() {
-            return Ok(());
-        }
         self.check(|usage| {
             let mut commits = commit.linked.iter().chain([commit]);
             commits.try_for_each(|commit| {
@@ -301,35 +298,6 @@ impl Usage {
                  about an hour; an operator can raise --team-quota-mib on the hosts",
             ))
     }
-}
-
-/// Why a commit needs space; `None` if it stores nothing, or no more than it deletes.
-fn growth(commit: &CommitRecord) -> Option<Growth> {
-    if matches!(commit.hold, Some(HoldChange::End(_))) {
-        return commit.needs_space().then_some(Growth::Cleanup);
-    }
-    let existed = commit.base.version > 0;
-    let creates_object = !existed && !matches!(commit.change(), Change::Keep | Change::Delete);
-    if commit.needs_space() || creates_object {
-        return Some(Growth::Data);
-    }
-    let deletes_record = commit.settle.is_some() || (existed && commit.change() == Change::Delete);
-    let adds_records = !commit.sends.is_empty()
-        || (commit.outcome.is_some() && !deletes_record && !revokes_call(commit));
-    adds_records.then_some(Growth::Cleanup)
-}
-
-/// Whether a commit withdraws a nested call or cancels an asynchronous one. A caller holds its object until the withdrawal
-/// is stored, and a cancellation lets the partition delete the waiting call.
-fn revokes_call(commit: &CommitRecord) -> bool {
-    let result = commit
-        .outcome
-        .as_ref()
-        .and_then(|outcome| outcome.result.as_ref());
-    let Some(StoredResult::Failed(problem)) = result else {
-        return false;
-    };
-    commit.ignores_version && matches!(problem.kind(), Code::CallTimeout | Code::Conflict)
 }
 
 /// Whether a commit that adds no data deletes an object, fields, timers or a message.

@@ -9,7 +9,8 @@ use oprc_types::limits::MIB_U64;
 use oprc_types::wire::Tag;
 
 use super::*;
-use crate::commit::CommitOutcome;
+use crate::commit::{CommitOutcome, StoredResult};
+use crate::state_machine::holds::{HoldChange, NewInputs};
 use crate::state_machine::messaging::{OutgoingMessage, SettleMessage};
 use crate::testing::commit;
 
@@ -123,6 +124,15 @@ fn messages_are_settled_and_held_turns_finished_past_the_quota() {
         ..write(1)
     };
     assert_eq!(accepted(&end), ALWAYS);
+}
+
+#[test]
+fn inputs_of_a_held_turn_are_refused_past_twice_the_quota() {
+    let inputs = CommitRecord {
+        hold: Some(HoldChange::AddInputs(NewInputs::default())),
+        ..commit("o", EXISTING, Change::Keep, &[])
+    };
+    assert_eq!(accepted(&inputs), CLEANUP);
 }
 
 #[test]

@@ -65,6 +65,12 @@ impl GroupState {
         })
     }
 
+    /// Estimates the size of the timers of all classes. This reads no records.
+    pub(crate) fn estimate_timers(&self) -> u64 {
+        let prefix = self.space().message_record(&message_keys::timers_prefix());
+        prefix_range(prefix).map_or(0, |range| self.db.estimate_bytes(&range))
+    }
+
     /// Returns the size of the timers of a class, before compression. Reads one record for each of its objects with timers.
     ///
     /// # Errors
@@ -234,6 +240,7 @@ mod tests {
         store(&group, &[1, 2, 2].map(|class| (class, timer.clone())));
         let counted = [0, 1, 2].map(|class| large_messages(group.timer_bytes(class).unwrap()));
         assert_eq!(counted, [0, 1, 2]);
+        assert_eq!(large_messages(group.estimate_timers()), 3);
     }
 
     #[test]

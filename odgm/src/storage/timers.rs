@@ -76,6 +76,22 @@ impl GroupState {
         Ok(entries)
     }
 
+    /// The size of the record of an object's timer; 0 if it has none of this name. Parked timers have 0 too: only the end of
+    /// their hold changes them.
+    pub(crate) fn timer_size(
+        &self,
+        class: u64,
+        object: &str,
+        name: &str,
+    ) -> Result<usize, OdgmError> {
+        let key = message_keys::timer_name(class, object, name);
+        let Some(at) = self.message_record(&key, "the name of a timer")? else {
+            return Ok(0);
+        };
+        let key = self.space().message_record(&message_keys::timer(at));
+        Ok(self.db.get(&key)?.map_or(0, |record| record.len()))
+    }
+
     /// Up to `limit` timers of an object whose names follow `after`, ordered by name. Timers that delete the
     /// object or a field are not listed: names of others do not begin with a zero byte.
     pub(crate) fn timers_of_object(

@@ -8,6 +8,7 @@ mod cluster;
 mod common;
 mod damage;
 mod data_dir;
+mod disk_space;
 mod fences;
 mod group_commit;
 mod indexes;

@@ -8,7 +8,7 @@ use oprc_types::id::FieldKey;
 
 use crate::wasm::GuestMessage;
 
-/// Counted for each message in addition to its texts and payload.
+/// Counted for each message and each cancelled timer in addition to its texts and payload.
 const OVERHEAD_BYTES: usize = 64;
 
 /// The messages that a turn has sent and cancelled so far.
@@ -75,21 +75,29 @@ impl SentMessages {
             return Err(Problem::new(Code::WriteLimit, detail)
                 .hint("send fewer per call, or raise the limit in the manifest"));
         }
+        self.check_bytes(limits)
+    }
+
+    fn check_bytes(&self, limits: &ClassLimits) -> Result<(), Problem> {
         if self.bytes as u64 > limits.write_kib * 1024 {
             let detail = format!(
-                "the messages of the turn take more than write_kib = {} KiB",
+                "the messages and cancelled timers of the turn take more than write_kib = {} KiB",
                 limits.write_kib
             );
             return Err(Problem::new(Code::WriteLimit, detail)
-                .hint("send less per call, or raise the limit in the manifest"));
+                .hint("send or cancel less per call, or raise the limit in the manifest"));
         }
         Ok(())
     }
 
     /// Cancels the timer of that name. `committed` says whether the committed state has one. Returns whether there was one.
+    ///
+    /// # Errors
+    /// `write-limit` above the class's `write_kib`, and those of `committed`.
     pub(super) fn cancel(
         &mut self,
         key: &FieldKey,
+        limits: &ClassLimits,
         committed: impl FnOnce() -> Result<bool, Problem>,
     ) -> Result<bool, Problem> {
         let before = self.named.get(key).copied().unwrap_or_default();
@@ -105,6 +113,10 @@ impl SentMessages {
             );
         } else {
             self.named.remove(key);
+        }
+        if exists {
+            self.bytes += key.as_str().len() + OVERHEAD_BYTES;
+            self.check_bytes(limits)?;
         }
         Ok(before.sent.is_some() || exists)
     }
@@ -125,8 +137,19 @@ impl SentMessages {
 }
 
 fn bytes(message: &GuestMessage) -> usize {
-    let names = message.class.as_str().len() + message.method.as_str().len();
-    message.payload.len() + names + OVERHEAD_BYTES
+    let GuestMessage {
+        class,
+        object,
+        method,
+        payload,
+        key,
+        due_ms: _,
+    } = message;
+    let names = class.as_str().len()
+        + object.as_ref().map_or(0, |object| object.as_str().len())
+        + method.as_str().len()
+        + key.as_ref().map_or(0, |key| key.as_str().len());
+    payload.len() + names + OVERHEAD_BYTES
 }
 
 #[cfg(test)]
@@ -177,7 +200,7 @@ mod tests {
         );
         let mut messages = SentMessages::default();
         messages
-            .send(message(&"x".repeat(1024 - 66), None), &limits(9))
+            .send(message(&"x".repeat(1024 - 67), None), &limits(9))
             .unwrap();
         assert_eq!(
             messages
@@ -189,12 +212,32 @@ mod tests {
     }
 
     #[test]
+    fn names_of_timers_count_for_the_write_limit() {
+        let cancel_all = |name_bytes: usize| {
+            let mut messages = SentMessages::default();
+            let named = message("", Some(&"s".repeat(256 - 67)));
+            messages.send(named, &limits(9)).unwrap();
+            for name in ["a".repeat(192), "b".repeat(192), "c".repeat(name_bytes)] {
+                let key = FieldKey::parse(&name).unwrap();
+                messages.cancel(&key, &limits(9), || Ok(true))?;
+            }
+            Ok::<_, Problem>(messages.bytes())
+        };
+        assert_eq!(cancel_all(192), Ok(1024));
+        assert_eq!(cancel_all(193).unwrap_err().kind(), Code::WriteLimit);
+    }
+
+    #[test]
     fn replaced_and_cancelled_messages_take_no_memory() {
         let mut messages = SentMessages::default();
         for n in 0..100 {
             messages.send(message("a", Some("k")), &limits(1)).unwrap();
             messages
-                .cancel(&FieldKey::parse(&format!("k{n}")).unwrap(), || Ok(false))
+                .cancel(
+                    &FieldKey::parse(&format!("k{n}")).unwrap(),
+                    &limits(1),
+                    || Ok(false),
+                )
                 .unwrap();
         }
         assert_eq!((messages.messages.len(), messages.named.len()), (1, 1));
@@ -205,18 +248,18 @@ mod tests {
         let key = FieldKey::parse("k").unwrap();
         let mut messages = SentMessages::default();
         assert!(
-            !messages.cancel(&key, || Ok(false)).unwrap(),
+            !messages.cancel(&key, &limits(9), || Ok(false)).unwrap(),
             "there is none"
         );
-        assert!(messages.cancel(&key, || Ok(true)).unwrap());
+        assert!(messages.cancel(&key, &limits(9), || Ok(true)).unwrap());
         assert!(
-            !messages.cancel(&key, || Ok(true)).unwrap(),
+            !messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
             "it is cancelled already"
         );
         messages.send(message("a", Some("k")), &limits(9)).unwrap();
         messages.send(message("b", None), &limits(9)).unwrap();
         assert!(
-            messages.cancel(&key, || Ok(true)).unwrap(),
+            messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
             "the turn's own"
         );
         assert_eq!(
@@ -230,7 +273,7 @@ mod tests {
         let mut messages = SentMessages::default();
         messages.send(message("a", Some("k")), &limits(9)).unwrap();
         assert!(
-            messages.cancel(&key, || Ok(true)).unwrap(),
+            messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
             "both the committed one and the turn's own"
         );
         assert_eq!(changes(messages), (vec![], vec!["k".to_owned()]));

@@ -301,7 +301,8 @@ impl ObjectAccess for TurnTransaction {
     fn cancel(&mut self, key: &FieldKey) -> Result<bool, Problem> {
         self.check_writable("cancel")?;
         let mut has_timer = false;
-        let is_cancelled = self.changes.messages.cancel(key, || {
+        let limits = &self.snapshot.location.limits;
+        let is_cancelled = self.changes.messages.cancel(key, limits, || {
             has_timer = self.snapshot.has_timer(key.as_str())?;
             Ok(has_timer)
         })?;

@@ -98,16 +98,6 @@ pub(crate) fn share_number(class: u64, team: u64) -> u64 {
 }
 
 impl HoldChange {
-    /// The approximate size in the log.
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            Self::Begin(begin) => begin.turn.len() + begin.inputs.len() + 48,
-            Self::AddInputs(new) => new.inputs.len() + 16,
-            Self::Replace(new) => new.turn.len() + 16,
-            Self::End(_) => 9,
-        }
-    }
-
     /// The id of the hold that this continues or ends. `None` if it begins one.
     pub(crate) fn continued(&self) -> Option<u64> {
         match self {

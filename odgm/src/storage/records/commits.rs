@@ -12,11 +12,6 @@ use crate::state_machine::messaging::{
     MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage,
 };
 
-/// A larger commit needs space on the disk, although it adds no values: it may have a large result.
-const DELETION_BYTES_MAX: usize = 64 * 1024;
-/// The end of a held turn needs space on the disk if it adds more values, messages and events than this.
-const HOLD_END_BYTES_MAX: usize = 4 * 1024;
-
 /// The commits of one Raft entry. Each of them is accepted or rejected on its own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CommitBatch {
@@ -99,41 +94,6 @@ impl CommitRecord {
         1 + self.linked.len()
     }
 
-    /// Whether the commit needs space on the disk. Deletions do not, and neither does the end of a held turn that adds
-    /// little or releases the turn. Otherwise objects would remain held on a full disk.
-    pub(crate) fn needs_space(&self) -> bool {
-        let has_values = self.writes.iter().any(|write| write.value.is_some());
-        // The triggers of an object may send messages when it is deleted.
-        let deletes_object = self.change == Change::Delete as i32 && self.base != Tag::default();
-        let has_messages = !self.sends.is_empty() && !deletes_object;
-        let adds_data = has_values || has_messages || !self.emitted.is_empty();
-        match &self.hold {
-            Some(HoldChange::End(_)) => {
-                !self.releases_turn() && self.added_bytes() > HOLD_END_BYTES_MAX
-            }
-            Some(HoldChange::Begin(_)) => true,
-            _ => {
-                adds_data
-                    || self.bytes() > DELETION_BYTES_MAX
-                    || self.linked.iter().any(Self::needs_space)
-            }
-        }
-    }
-
-    /// Whether the host gives up a held turn. The commit then has none of the turn's own changes.
-    fn releases_turn(&self) -> bool {
-        let settle = self.settle.as_ref();
-        self.released.is_some() || settle.is_some_and(|settle| settle.effects.is_some())
-    }
-
-    /// The size of the fields that the commit sets, and of its messages and events.
-    fn added_bytes(&self) -> usize {
-        let values = self.writes.iter().filter(|write| write.value.is_some());
-        values.map(write_bytes).sum::<usize>()
-            + self.emitted.iter().map(event_bytes).sum::<usize>()
-            + self.sends.iter().map(OutgoingMessage::bytes).sum::<usize>()
-    }
-
     /// Removes what only hosts with log version 8 store of a released turn.
     pub(crate) fn omit_released_turn(&mut self) {
         self.released = None;
@@ -163,44 +123,21 @@ impl CommitRecord {
         self.with_linked().flat_map(|commit| &commit.sends)
     }
 
-    /// The commits, among this and the linked ones, that may cancel or send all timers of their objects.
-    pub(crate) fn ending_timers(&self) -> impl Iterator<Item = &Self> {
-        self.with_linked().filter(|commit| {
-            commit.change == Change::Delete as i32
-                || matches!(commit.hold, Some(HoldChange::End(_)))
-        })
+    /// Whether the commit may cancel or send all timers of its object.
+    pub(crate) fn ends_all_timers(&self) -> bool {
+        self.change == Change::Delete as i32 || matches!(self.hold, Some(HoldChange::End(_)))
     }
 
-    /// The approximate size in the log.
+    /// The names of the timers that the commit cancels or replaces.
+    pub(crate) fn timer_names(&self) -> impl Iterator<Item = &str> {
+        let replaced = self.sends.iter().filter_map(|sent| sent.key.as_deref());
+        self.cancels.iter().map(String::as_str).chain(replaced)
+    }
+
+    /// The size in the log, with the linked commits.
     pub(crate) fn bytes(&self) -> usize {
-        let outcome = self.outcome.as_ref().map_or(0, prost::Message::encoded_len);
-        let effects = self
-            .settle
-            .as_ref()
-            .and_then(|settle| settle.effects.as_ref());
-        self.writes.iter().map(write_bytes).sum::<usize>()
-            + self.emitted.iter().map(event_bytes).sum::<usize>()
-            + self.sends.iter().map(OutgoingMessage::bytes).sum::<usize>()
-            + self.hold.as_ref().map_or(0, HoldChange::bytes)
-            + self.linked.iter().map(Self::bytes).sum::<usize>()
-            + self
-                .released
-                .as_deref()
-                .map_or(0, prost::Message::encoded_len)
-            + effects.map_or(0, prost::Message::encoded_len)
-            + self.object.len()
-            + self.invocation.len()
-            + outcome
-            + 32
+        self.encoded_len()
     }
-}
-
-fn write_bytes(write: &FieldWrite) -> usize {
-    write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + 8
-}
-
-fn event_bytes(event: &Emitted) -> usize {
-    event.topic.len() + event.payload.len() + 8
 }
 
 impl From<Commit> for CommitRecord {
@@ -263,126 +200,5 @@ impl Commit {
             hold: record.hold,
             linked: Vec::new(),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn timers_end_with_their_object_and_with_a_hold() {
-        let delete = CommitRecord {
-            change: Change::Delete as i32,
-            ..CommitRecord::default()
-        };
-        let end = CommitRecord {
-            hold: Some(HoldChange::End(1)),
-            ..CommitRecord::default()
-        };
-        let linked = vec![CommitRecord::default(), delete, end];
-        let commit = CommitRecord {
-            linked: linked.clone(),
-            ..CommitRecord::default()
-        };
-        assert_eq!(
-            commit.ending_timers().collect::<Vec<_>>(),
-            [&linked[1], &linked[2]]
-        );
-    }
-
-    #[test]
-    fn only_deletions_need_no_space() {
-        let write = |value: Option<Bytes>| CommitRecord {
-            writes: vec![FieldWrite {
-                key: "k".into(),
-                value,
-            }],
-            ..CommitRecord::default()
-        };
-        assert!(!write(None).needs_space() && write(Some(Bytes::new())).needs_space());
-        let linked = CommitRecord {
-            linked: vec![write(Some(Bytes::new()))],
-            ..CommitRecord::default()
-        };
-        assert!(linked.needs_space());
-        let named = |bytes: usize| CommitRecord {
-            invocation: "x".repeat(bytes),
-            ..CommitRecord::default()
-        };
-        let sending = |base| CommitRecord {
-            change: Change::Delete as i32,
-            base,
-            sends: vec![OutgoingMessage::default()],
-            ..CommitRecord::default()
-        };
-        assert!(
-            !sending(Tag {
-                incarnation: 1,
-                version: 1
-            })
-            .needs_space()
-        );
-        assert!(
-            sending(Tag::default()).needs_space(),
-            "the object does not exist"
-        );
-        let overhead = named(0).bytes();
-        assert!(!named(DELETION_BYTES_MAX - overhead).needs_space());
-        assert!(named(DELETION_BYTES_MAX - overhead + 1).needs_space());
-        let end = CommitRecord {
-            hold: Some(HoldChange::End(1)),
-            ..write(Some(Bytes::new()))
-        };
-        assert!(!end.needs_space());
-    }
-
-    /// Ends of a hold that add this many bytes: as a value, as a message and as an event.
-    fn ends_adding(bytes: usize) -> [CommitRecord; 3] {
-        let filler = |overhead: usize| Bytes::from(vec![0; bytes - overhead]);
-        let mut ends = [(); 3].map(|()| CommitRecord {
-            hold: Some(HoldChange::End(1)),
-            // A deletion adds nothing.
-            writes: vec![FieldWrite::default()],
-            ..CommitRecord::default()
-        });
-        ends[0].writes.push(FieldWrite {
-            key: "k".into(),
-            value: Some(filler(9)),
-        });
-        let mut sent = OutgoingMessage::default();
-        sent.message.payload = filler(sent.bytes());
-        ends[1].sends.push(sent);
-        ends[2].emitted.push(Emitted {
-            payload: filler(8),
-            ..Emitted::default()
-        });
-        ends
-    }
-
-    #[test]
-    fn large_end_of_a_hold_needs_space() {
-        let needs_space = |bytes| ends_adding(bytes).map(|end| end.needs_space());
-        assert_eq!(needs_space(HOLD_END_BYTES_MAX), [false; 3]);
-        assert_eq!(needs_space(HOLD_END_BYTES_MAX + 1), [true; 3]);
-    }
-
-    #[test]
-    fn release_of_a_held_turn_needs_no_space_for_its_triggers() {
-        let [_, sending, _] = ends_adding(HOLD_END_BYTES_MAX + 1);
-        let of_call = CommitRecord {
-            released: Some(Box::default()),
-            ..sending.clone()
-        };
-        assert!(!of_call.needs_space());
-        let of_message = |effects| CommitRecord {
-            settle: Some(SettleMessage {
-                effects,
-                ..SettleMessage::default()
-            }),
-            ..sending.clone()
-        };
-        assert!(!of_message(Some(ReleasedCall::default().effects)).needs_space());
-        assert!(of_message(None).needs_space());
     }
 }

@@ -1,0 +1,94 @@
+//! Checks a commit against the disk's reserve and the quotas of teams before it is proposed.
+
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::limits::MIB;
+
+use super::handle::Partition;
+use crate::storage::commit_growth::{Growth, growth, omit_details};
+use crate::storage::records::CommitRecord;
+
+/// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
+/// entry that followers refuse.
+const COMMIT_BYTES_MAX: usize = 192 * MIB;
+
+impl Partition {
+    /// Checks that there is space for a commit. Otherwise removes what the commit can do without, and checks again.
+    ///
+    /// # Errors
+    /// `disk-full`. The database cannot be read.
+    pub(super) fn fit_into_space(&self, commit: &mut CommitRecord) -> Result<(), Problem> {
+        match self.check_growth(commit) {
+            Err(problem) if problem.kind() == Code::DiskFull && omit_details(commit) => {
+                self.check_growth(commit)
+            }
+            checked => checked,
+        }
+    }
+
+    fn check_growth(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        let db = self.state().db();
+        let largest = commit.with_linked().filter_map(growth).max();
+        match largest {
+            None => {}
+            Some(Growth::Deletion) if db.disk.has_room_for_replication() => {}
+            Some(Growth::Deletion | Growth::Cleanup | Growth::Data) => self.check_space()?,
+        }
+        // A message that is settled without a turn has no class in its commit.
+        if let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0)
+            && let Some(largest) = largest
+            && let Some(ready) = self.state().ready_entries(settle.key, 1)?.pop()
+        {
+            db.teams.check_receiver(ready.class.as_str(), largest)?;
+        }
+        db.teams.check_commit(commit)
+    }
+
+    /// Returns the size of a commit in the log.
+    ///
+    /// # Errors
+    /// `write-limit` above [`COMMIT_BYTES_MAX`].
+    pub(super) fn checked_bytes(commit: &CommitRecord) -> Result<usize, Problem> {
+        let bytes = commit.bytes();
+        if bytes <= COMMIT_BYTES_MAX {
+            return Ok(bytes);
+        }
+        let detail = format!(
+            "the commit of object {:?} has {bytes} bytes; {COMMIT_BYTES_MAX} are allowed",
+            commit.object
+        );
+        Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use bytes::Bytes;
+    use oprc_types::wire::FieldWrite;
+
+    use super::*;
+
+    #[test]
+    fn oversized_commit_is_rejected() {
+        let value = Bytes::from(vec![0; 2 * MIB]);
+        let write = |bytes| FieldWrite {
+            key: "k".into(),
+            value: Some(value.slice(..bytes)),
+        };
+        let with_last = |bytes| CommitRecord {
+            writes: [
+                vec![write(MIB); COMMIT_BYTES_MAX / MIB - 1],
+                vec![write(bytes)],
+            ]
+            .concat(),
+            ..CommitRecord::default()
+        };
+        let free = MIB + COMMIT_BYTES_MAX - with_last(MIB).bytes();
+        assert_eq!(
+            Partition::checked_bytes(&with_last(free)),
+            Ok(COMMIT_BYTES_MAX)
+        );
+        let problem = Partition::checked_bytes(&with_last(free + 1)).unwrap_err();
+        assert_eq!(problem.kind(), Code::WriteLimit);
+    }
+}

@@ -1,0 +1,286 @@
+//! Each exemption from the need for space, at its limit and past it.
+
+#![allow(clippy::unwrap_used)]
+
+use bytes::Bytes;
+use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TurnEffects};
+
+use super::*;
+use crate::state_machine::holds::{BeginHold, NewInputs, ReplaceTurn};
+use crate::state_machine::messaging::OutgoingMessage;
+use crate::testing::commit;
+
+const EXISTING: Tag = Tag {
+    incarnation: 1,
+    version: 1,
+};
+const DATA: Option<Growth> = Some(Growth::Data);
+const CLEANUP: Option<Growth> = Some(Growth::Cleanup);
+const DELETION: Option<Growth> = Some(Growth::Deletion);
+
+/// The value that `make` builds from a text, and for which `size` returns `bytes`.
+fn sized<T>(bytes: usize, make: impl Fn(String) -> T, size: impl Fn(&T) -> usize) -> T {
+    let mut values = (0..=bytes).rev().map(|length| make("x".repeat(length)));
+    values.find(|value| size(value) == bytes).unwrap()
+}
+
+fn problem(bytes: usize) -> Problem {
+    let make = |error| Problem {
+        error,
+        ..Problem::new(Code::FunctionError, "")
+    };
+    sized(bytes, make, Problem::encoded_len)
+}
+
+fn result(bytes: usize) -> StoredResult {
+    let make = |text: String| {
+        StoredResult::Invoked(Invoked {
+            payload: Some(text.into()),
+            ..Invoked::default()
+        })
+    };
+    sized(bytes, make, StoredResult::encoded_len)
+}
+
+fn unchanged() -> CommitRecord {
+    commit("o", EXISTING, Change::Keep, &[])
+}
+
+fn deletion() -> CommitRecord {
+    commit("o", EXISTING, Change::Delete, &[])
+}
+
+fn end() -> CommitRecord {
+    CommitRecord {
+        hold: Some(HoldChange::End(1)),
+        ..unchanged()
+    }
+}
+
+fn settling(action: SettleAction, problem: Option<Problem>) -> CommitRecord {
+    let settle = SettleMessage {
+        action: action as i32,
+        problem,
+        ..SettleMessage::default()
+    };
+    CommitRecord {
+        settle: Some(settle),
+        ..unchanged()
+    }
+}
+
+fn storing(mut commit: CommitRecord, result: StoredResult) -> CommitRecord {
+    commit.outcome = Some(CommitOutcome {
+        result: Some(result),
+        ..CommitOutcome::default()
+    });
+    commit
+}
+
+fn sending(mut commit: CommitRecord, bytes: usize) -> CommitRecord {
+    let make = |text: String| {
+        let mut sent = OutgoingMessage::default();
+        sent.message.payload = text.into();
+        vec![sent]
+    };
+    commit.sends = sized(bytes, make, |sends| list_bytes(sends));
+    commit
+}
+
+#[test]
+fn anything_new_is_data() {
+    let emitting = CommitRecord {
+        emitted: vec![Emitted::default()],
+        ..deletion()
+    };
+    let released = CommitRecord {
+        released: Some(Box::default()),
+        ..unchanged()
+    };
+    for commit in [
+        commit("o", EXISTING, Change::Merge, &[("k", Some(""))]),
+        commit("o", Tag::default(), Change::Merge, &[]),
+        sending(unchanged(), 10),
+        sending(commit("o", Tag::default(), Change::Delete, &[]), 10),
+        emitting,
+        released,
+    ] {
+        assert_eq!(growth(&commit), DATA, "{commit:?}");
+    }
+}
+
+#[test]
+fn large_deletion_needs_space_for_its_entry() {
+    let cancelling = |name| CommitRecord {
+        cancels: vec![name],
+        ..unchanged()
+    };
+    let growth_at = |bytes| growth(&sized(bytes, cancelling, CommitRecord::encoded_len));
+    assert_eq!(growth_at(DELETION_BYTES_MAX), None);
+    assert_eq!(growth_at(DELETION_BYTES_MAX + 1), DATA);
+}
+
+#[test]
+fn outcomes_and_messages_need_space_unless_a_record_ends() {
+    let fields = commit("o", EXISTING, Change::Merge, &[("k", None)]);
+    assert_eq!(growth(&fields), None);
+    assert_eq!(growth(&storing(fields, result(10))), DELETION);
+    assert_eq!(growth(&sending(deletion(), 10)), DELETION);
+    assert_eq!(growth(&sending(deletion(), DELETION_BYTES_MAX)), DATA);
+    assert_eq!(growth(&storing(unchanged(), result(10))), CLEANUP);
+    let retry = settling(SettleAction::Retry, None);
+    assert_eq!(growth(&storing(retry, result(10))), CLEANUP);
+}
+
+#[test]
+fn stored_problem_is_data_until_its_texts_are_omitted() {
+    for action in [
+        SettleAction::Dead,
+        SettleAction::Retry,
+        SettleAction::Postpone,
+    ] {
+        let mut small = settling(action, Some(problem(SMALL_PROBLEM_BYTES_MAX)));
+        assert_eq!(growth(&small), None);
+        assert!(!omit_details(&mut small));
+        let mut large = settling(action, Some(problem(SMALL_PROBLEM_BYTES_MAX + 1)));
+        assert_eq!(growth(&large), DATA);
+        assert!(omit_details(&mut large));
+        assert_eq!(growth(&large), None);
+        let stored = large.settle.unwrap().problem.unwrap();
+        assert_eq!(stored.kind(), Code::FunctionError);
+    }
+}
+
+#[test]
+fn large_result_needs_space_until_it_is_omitted() {
+    let consumed = settling(SettleAction::Consumed, None);
+    for (ending, expected) in [(consumed, CLEANUP), (deletion(), DELETION)] {
+        let small = storing(ending.clone(), result(SMALL_RESULT_BYTES_MAX));
+        assert_eq!(growth(&small), None);
+        let failure = StoredResult::Failed(problem(KIB));
+        for result in [result(SMALL_RESULT_BYTES_MAX + 1), failure] {
+            let mut large = storing(ending.clone(), result);
+            assert_eq!(growth(&large), expected);
+            assert!(omit_details(&mut large));
+            assert_eq!(growth(&large), None);
+        }
+    }
+}
+
+#[test]
+fn result_is_kept_for_a_calling_turn_and_if_no_record_ends() {
+    let mut nested = storing(end(), result(2 * HOLD_END_BYTES_MAX));
+    nested.outcome.as_mut().unwrap().is_nested = true;
+    assert!(!omit_details(&mut nested));
+    assert!(!omit_details(&mut storing(unchanged(), result(KIB))));
+}
+
+#[test]
+fn large_revocation_needs_space() {
+    let failure = |detail| StoredResult::Failed(Problem::new(Code::CallTimeout, detail));
+    let growth_at = |bytes| {
+        growth(&CommitRecord {
+            ignores_version: true,
+            ..storing(
+                unchanged(),
+                sized(bytes, failure, StoredResult::encoded_len),
+            )
+        })
+    };
+    assert_eq!(growth_at(REVOCATION_BYTES_MAX), None);
+    assert_eq!(growth_at(REVOCATION_BYTES_MAX + 1), CLEANUP);
+}
+
+#[test]
+fn each_step_of_a_held_turn_needs_space() {
+    let steps = [
+        HoldChange::Begin(BeginHold::default()),
+        HoldChange::AddInputs(NewInputs::default()),
+        HoldChange::Replace(ReplaceTurn::default()),
+    ];
+    let growths = steps.map(|step| {
+        growth(&CommitRecord {
+            hold: Some(step),
+            ..unchanged()
+        })
+    });
+    assert_eq!(growths, [DATA, CLEANUP, CLEANUP]);
+}
+
+/// Ends of a hold that add this many bytes: as a value, an event, a message, a result and a problem.
+fn ends_adding(bytes: usize) -> [CommitRecord; 5] {
+    let write = |text: String| {
+        vec![FieldWrite {
+            key: "k".into(),
+            value: Some(text.into()),
+        }]
+    };
+    let mut writes = sized(bytes, write, |writes| list_bytes(writes));
+    // A deletion adds nothing.
+    writes.push(FieldWrite::default());
+    let event = |topic| {
+        vec![Emitted {
+            topic,
+            ..Emitted::default()
+        }]
+    };
+    let emitted = sized(bytes, event, |events| list_bytes(events));
+    let settle = settling(SettleAction::Dead, Some(problem(bytes))).settle;
+    [
+        CommitRecord { writes, ..end() },
+        CommitRecord { emitted, ..end() },
+        sending(end(), bytes),
+        storing(end(), result(bytes)),
+        CommitRecord { settle, ..end() },
+    ]
+}
+
+#[test]
+fn large_end_of_a_hold_needs_space() {
+    let growths = |bytes| ends_adding(bytes).map(|end| growth(&end));
+    assert_eq!(growths(HOLD_END_BYTES_MAX), [None; 5]);
+    assert_eq!(growths(HOLD_END_BYTES_MAX + 1), [CLEANUP; 5]);
+    let omitted = ends_adding(HOLD_END_BYTES_MAX + 1).map(|mut end| {
+        omit_details(&mut end);
+        growth(&end)
+    });
+    assert_eq!(omitted, [CLEANUP, CLEANUP, CLEANUP, None, None]);
+}
+
+#[test]
+fn dead_letter_of_a_released_call_is_limited() {
+    let call = |text: String| {
+        let mut released = ReleasedCall::default();
+        released.call.payload = Bytes::from(text);
+        Box::new(released)
+    };
+    let growth_at = |bytes| {
+        let released = sized(bytes, call, |released| released.call.encoded_len());
+        growth(&CommitRecord {
+            released: Some(released),
+            ..end()
+        })
+    };
+    assert_eq!(growth_at(RELEASE_BYTES_MAX), None);
+    assert_eq!(growth_at(RELEASE_BYTES_MAX + 1), CLEANUP);
+}
+
+#[test]
+fn release_without_space_keeps_only_small_triggers() {
+    let large = problem(2 * HOLD_END_BYTES_MAX);
+    let mut of_message = CommitRecord {
+        hold: end().hold,
+        ..settling(SettleAction::Dead, Some(large.clone()))
+    };
+    of_message.settle.as_mut().unwrap().effects = Some(TurnEffects::default());
+    let mut of_call = end();
+    of_call.released.get_or_insert_default().problem = large;
+    for release in [of_message, of_call] {
+        for (bytes, kept) in [(HOLD_END_BYTES_MAX, 1), (HOLD_END_BYTES_MAX + 1, 0)] {
+            let mut release = sending(release.clone(), bytes);
+            assert!(omit_details(&mut release));
+            assert_eq!(growth(&release), None);
+            assert_eq!(release.sends.len(), kept);
+        }
+    }
+}

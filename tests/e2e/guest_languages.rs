@@ -1,8 +1,11 @@
-//! TypeScript and Python: the guide pages and the examples work as printed, and the unit tests of the SDKs pass.
+//! TypeScript and Python: the guide pages and the examples work as printed, and the unit tests of the SDKs pass. A guest in C runs.
 
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-use oprc_tests::root;
+use oprc_tests::{Class, Kind, root, run_on};
+use serde_json::json;
 
 use crate::documented_commands::{Network, check_page};
 
@@ -48,6 +51,38 @@ fn python_sdk_passes_its_tests() {
     }
 }
 
+#[test]
+fn guest_in_c_runs() {
+    run_on(Kind::Embedded, |server| async move {
+        const FOLDER: &str = "tests/guests/score";
+        let stem = server.scratch().join(oprc_tests::unique("score"));
+        let [object, component] = ["o", "wasm"].map(|end| format!("{}.{end}", stem.display()));
+        let compile = ["--target=wasm32", "-O2", "-c", "score.c", "-o", &object];
+        succeeds(FOLDER, "clang", &compile);
+        // Rust has a linker for components
+        let libraries = succeeds(FOLDER, "rustc", &["--print", "target-libdir"]);
+        let tools = Path::new(libraries.trim()).with_file_name("bin");
+        let [linker, lld] = ["wasm-component-ld", "gcc-ld/wasm-ld"]
+            .map(|tool| tools.join(tool).display().to_string());
+        let options = [
+            "--wasm-ld-path",
+            &lld,
+            "--no-entry",
+            "--component-type",
+            "wit",
+        ];
+        let files = [&object, "-o", &component];
+        succeeds(FOLDER, &linker, &[&options[..], &files].concat());
+
+        let component = fs::read(component).unwrap().into();
+        let class = Class::deploy(&server, "Score", component, "").await;
+        for (points, score) in [(3, 3), (4, 7)] {
+            let reply = class.object("o").invoke("hit", json!([points])).await;
+            assert_eq!(reply.expect(200).json(), score);
+        }
+    });
+}
+
 fn check_typescript_page(page: &str) {
     if is_installed("node", &["-e", NODE_VERSION_CHECK]) && is_installed("npm", &["--version"]) {
         check_page(page, Network::Shared);
@@ -78,7 +113,8 @@ fn is_installed(program: &str, args: &[&str]) -> bool {
     works
 }
 
-fn succeeds(folder: &str, program: &str, args: &[&str]) {
+/// Returns the output of a command that must succeed.
+fn succeeds(folder: &str, program: &str, args: &[&str]) -> String {
     let done = Command::new(program)
         .args(args)
         .current_dir(root().join(folder))
@@ -86,4 +122,5 @@ fn succeeds(folder: &str, program: &str, args: &[&str]) {
         .unwrap();
     let [out, err] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
     assert!(done.status.success(), "{out}{err}");
+    out.into_owned()
 }

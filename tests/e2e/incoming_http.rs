@@ -221,6 +221,15 @@ async fn sizes_are_bounded(server: Server) {
     path(CLASS_HTTP_PATH_BYTES_MAX + 1).await.expect(414);
 }
 
+/// The headers that the handler has shown, without those that the host adds for components of Spin.
+fn of_client(shown: &Reply) -> String {
+    let added = ["spin-full-url:", "spin-path-info:", "spin-component-route:"];
+    let text = String::from_utf8_lossy(&shown.body);
+    let lines = text.split_inclusive('\n');
+    let of_client = lines.filter(|line| !added.iter().any(|name| line.starts_with(name)));
+    of_client.collect()
+}
+
 async fn headers_are_bounded(server: Server) {
     let class = web(&server, "").await;
     let call = class.http.get(at(&class, "/headers"));
@@ -236,7 +245,7 @@ async fn headers_are_bounded(server: Server) {
         .header("x-request-timeout-ms", 5_000);
     let shown = shown.send().await.expect(200);
     assert_eq!(
-        shown.body,
+        of_client(&shown),
         "cookie: a=b\nx-twice: 1\nx-twice: 2\nx-forwarded-for: 10.0.0.1\n"
     );
     // without authentication at the gateway, credentials go to the class
@@ -246,7 +255,9 @@ async fn headers_are_bounded(server: Server) {
         .send()
         .await
         .expect(200);
-    assert_eq!(own.body, "authorization: Basic eA==\n");
+    assert_eq!(of_client(&own), "authorization: Basic eA==\n");
+    let forged = call.clone().header("spin-client-addr", "10.0.0.1:1");
+    assert_eq!(of_client(&forged.send().await.expect(200)), "");
     let many =
         |count: usize| (0..count).fold(call.clone(), |call, n| call.header(&format!("a{n}"), ""));
     many(CLASS_HTTP_HEADERS_MAX).send().await.expect(200);
@@ -415,7 +426,7 @@ async fn keys_are_required_and_hidden_from_the_class(kind: Kind) {
         .await
         .problem(Code::Unauthenticated);
     get(&reader, "/echo").await.problem(Code::Denied);
-    assert_eq!(get(&invoker, "/headers").await.expect(200).body, "");
+    assert_eq!(of_client(&get(&invoker, "/headers").await.expect(200)), "");
     let who = get(&invoker, "/who").await.expect(200);
     assert!(
         who.body

@@ -62,6 +62,21 @@ pub fn mailer() -> Bytes {
     built("tests/guests/mailer", "mailer")
 }
 
+/// From `tests/guests`: exports resources, and functions of the same name in two interfaces.
+pub fn purse() -> Bytes {
+    built("tests/guests/purse", "purse")
+}
+
+/// From `tests/guests`: an HTTP handler that is built with the SDK of Spin.
+pub fn spin_handler() -> Bytes {
+    built("tests/guests/spin_handler", "spin_handler")
+}
+
+/// From `tests/guests`: an HTTP handler that is built with the SDK of wasmCloud.
+pub fn wasmcloud_handler() -> Bytes {
+    built("tests/guests/wasmcloud_handler", "wasmcloud_handler")
+}
+
 /// From `tests/guests`: sends and serves HTTP requests.
 pub fn web() -> Bytes {
     built("tests/guests/web", "web")

@@ -8,7 +8,7 @@ use oprc_gateway::{Access, GatewayConfig};
 use oprc_types::access::{ApiKey, Token};
 use oprc_types::catalog::ATOMIC_CALLERS_VERSION;
 use oprc_types::id::Digest;
-use oprc_types::limits::COMPONENT_BYTES_MAX;
+use oprc_types::limits::{COMPONENT_BYTES_MAX, DEADLINE_MS_MAX};
 use oprc_types::wire::Op;
 use reqwest::Body;
 use reqwest::header::CONTENT_TYPE;
@@ -36,6 +36,15 @@ fn without_length(bytes: usize) -> Body {
         .step_by(frame.len())
         .map(move |at| Ok::<_, std::io::Error>(frame.slice(..frame.len().min(bytes - at))));
     Body::wrap_stream(stream::iter(frames))
+}
+
+#[tokio::test]
+async fn compilation_has_more_time_than_any_call() {
+    let server = start().await;
+    let begin = tokio::time::Instant::now();
+    json(server.put("/classes/New", "component"), 201).await;
+    let deadline = server.host.deploy_deadline.lock().unwrap().unwrap();
+    assert!((deadline - begin).as_millis() > u128::from(2 * DEADLINE_MS_MAX));
 }
 
 #[tokio::test]

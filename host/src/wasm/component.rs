@@ -13,16 +13,18 @@ use wasmtime::{Engine, Store};
 
 use super::bindings::exports::oprc::odgm::handler::Error as HandlerError;
 use super::call_context::CallContext;
-use super::component_interface::{
-    ComponentExports, ComponentInterface, ExportedFunction, check_imports, invalid, names,
-};
+use super::component_interface::{ComponentExports, ComponentInterface, check_imports, names};
 use super::cpu_time_and_deadline;
 use super::engine_config::places_of;
+use super::error::invalid;
 use super::error_mapping;
+use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::overload::no_memory;
+use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
+use super::spin_imports::with_spin_imports;
 use super::store_data;
 use super::store_data::StoreData;
 use crate::fairness::Share;
@@ -70,7 +72,9 @@ impl LoadedComponent {
     ) -> Result<Self, Problem> {
         let engine = linker.engine().clone();
         check_imports(component, &engine)?;
-        let pre = linker.instantiate_pre(component).map_err(|error| {
+        let linker = with_spin_imports(linker, component);
+        let pre = linker.and_then(|linker| linker.instantiate_pre(component));
+        let pre = pre.map_err(|error| {
             invalid(format!(
                 "an import of the component has another version or type than this host's: {}",
                 error_mapping::error_chain(&error)
@@ -292,6 +296,18 @@ impl LoadedComponent {
                     instance.get_typed_func::<(&[u8],), (Vec<u8>,)>(&mut *store, &export.index)?;
                 let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
                 bytes_output(result, call.accept)
+            }
+            CallPlan::Values(method, arguments, _share)
+                if let Some(constructor) = &method.constructor =>
+            {
+                let resource_call = ResourceCall {
+                    store,
+                    instance,
+                    method,
+                    constructor,
+                };
+                // boxed, so that the futures of other calls stay small
+                Box::pin(resource_call.run(arguments, call)).await?
             }
             CallPlan::Values(export, arguments, _share) => {
                 let result = call_with_values(store, instance, export, &arguments).await?;

@@ -5,34 +5,25 @@
 use std::collections::BTreeMap;
 
 use oprc_types::catalog::Method;
-use oprc_types::error::{Code, Problem};
-use oprc_types::id::MethodName;
+use oprc_types::error::Problem;
 use oprc_types::wit_types::NamedItems;
 use wasmtime::Engine;
-use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
+use wasmtime::component::types::{ComponentInstance, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use crate::value::{
-    NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
+use super::error::invalid;
+use super::exported_functions::{
+    ExportedFunction, FunctionExport, MethodCollector, convert_signature, push_function,
 };
+use super::spin_imports::is_spin_interface;
+use crate::value::WitType;
 
-/// Methods of one component.
-const METHODS_MAX: usize = 500;
-/// Text of all signatures of one component. The catalog stores them.
-const SIGNATURES_BYTES_MAX: usize = 256 * 1024;
-const _: () = assert!(
-    NAMES_BYTES_MAX >= SIGNATURES_BYTES_MAX,
-    "no signature is rejected that could be stored"
-);
 /// The interface of a generic component, in any version 0.1.
 const HANDLER: &str = "oprc:odgm/handler@0.1.";
 /// The interface of a component that serves HTTP, in any version 0.2.
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler@0.2.";
 /// Unsupported imports that an error lists.
 const LISTED_IMPORTS_MAX: usize = 8;
-/// What to do instead of passing handles.
-const RESOURCE_HINT: &str =
-    "export functions with plain values, and keep the state in the fields of an object";
 /// Methods that an error lists.
 const LISTED_METHODS_MAX: usize = 50;
 
@@ -58,6 +49,7 @@ const SUPPORTED_IMPORTS: &[&str] = &[
     "wasi:cli/terminal-stdout",
     "wasi:clocks/monotonic-clock",
     "wasi:clocks/wall-clock",
+    "wasi:config/runtime",
     "wasi:config/store",
     "wasi:filesystem/preopens",
     "wasi:filesystem/types",
@@ -69,6 +61,7 @@ const SUPPORTED_IMPORTS: &[&str] = &[
     "wasi:keyvalue/atomics",
     "wasi:keyvalue/batch",
     "wasi:keyvalue/store",
+    "wasi:logging/logging",
     "wasi:random/insecure",
     "wasi:random/insecure-seed",
     "wasi:random/random",
@@ -94,19 +87,6 @@ pub(super) enum ComponentInterface {
     Typed(BTreeMap<String, ExportedFunction>),
     /// `oprc:odgm/handler.invoke` for all methods.
     Generic(ComponentExportIndex),
-}
-
-/// One exported function.
-pub(super) struct ExportedFunction {
-    pub(super) signature: Signature,
-    pub(super) index: ComponentExportIndex,
-    /// The type is `func(list<u8>) -> list<u8>`. Such a call needs no `Val` for each byte.
-    pub(super) bytes_to_bytes: bool,
-}
-
-/// Returns the problem `invalid-component`.
-pub(super) fn invalid(detail: impl Into<String>) -> Problem {
-    Problem::new(Code::InvalidComponent, detail)
 }
 
 /// Checks the first bytes of an uploaded file, to explain common mistakes.
@@ -139,6 +119,7 @@ pub(super) fn check_imports(component: &Component, engine: &Engine) -> Result<()
         .imports(engine)
         .map(|(name, _)| name)
         .filter(|name| !SUPPORTED_IMPORTS.contains(&name.split('@').next().unwrap_or(name)))
+        .filter(|name| !is_spin_interface(name))
         .collect();
     if unsupported.is_empty() {
         return Ok(());
@@ -157,7 +138,7 @@ pub(super) fn check_imports(component: &Component, engine: &Engine) -> Result<()
         "the component imports {}{more}, which this host does not support",
         listed.join(", ")
     );
-    let hint = "supported are WASI 0.2 (cli, clocks, config, filesystem, http, io, keyvalue, random, sockets) and \
+    let hint = "supported are WASI 0.2 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
                 oprc:odgm@0.1";
     Err(invalid(detail).hint(hint))
 }
@@ -281,119 +262,6 @@ pub(super) fn names(methods: &BTreeMap<String, ExportedFunction>) -> String {
     names.join(", ")
 }
 
-/// An exported function that becomes a method.
-struct FunctionExport {
-    /// The interface, such as `acme:shop/stock@1.0.0`. `None` if the world exports the function itself.
-    interface: Option<String>,
-    name: String,
-    func: ComponentFunc,
-}
-
-impl FunctionExport {
-    /// The name of the method with its interface, such as `stock.get`.
-    fn qualified_name(&self) -> String {
-        let Some(interface) = &self.interface else {
-            return self.name.clone();
-        };
-        let interface = interface.rsplit('/').next().unwrap_or(interface);
-        let interface = interface.split('@').next().unwrap_or(interface);
-        format!("{interface}.{}", self.name)
-    }
-}
-
-/// Appends a function, unless there are too many.
-fn push_function(
-    functions: &mut Vec<FunctionExport>,
-    function: FunctionExport,
-) -> Result<(), Problem> {
-    if functions.len() == METHODS_MAX {
-        return Err(invalid(format!(
-            "the component exports more than {METHODS_MAX} functions"
-        ))
-        .hint("split it into several classes"));
-    }
-    functions.push(function);
-    Ok(())
-}
-
-/// Collects the methods of a component, and checks their names, types and total size.
-struct MethodCollector<'a> {
-    component: &'a Component,
-    methods: BTreeMap<String, ExportedFunction>,
-    signature_bytes: usize,
-}
-
-impl<'a> MethodCollector<'a> {
-    /// A method has the name of its function. If there are several functions with this name, those of interfaces have their
-    /// qualified names.
-    fn collect(
-        component: &'a Component,
-        functions: &[FunctionExport],
-    ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
-        let mut collector = Self {
-            component,
-            methods: BTreeMap::new(),
-            signature_bytes: 0,
-        };
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for function in functions {
-            *counts.entry(&function.name).or_default() += 1;
-        }
-        for function in functions {
-            let is_unique = counts[function.name.as_str()] == 1;
-            let name = if is_unique {
-                function.name.clone()
-            } else {
-                function.qualified_name()
-            };
-            collector.add(&name, function)?;
-        }
-        Ok(collector.methods)
-    }
-
-    fn add(&mut self, name: &str, function: &FunctionExport) -> Result<(), Problem> {
-        if let Some(resource) = resource_of(&function.name) {
-            let detail = format!(
-                "the component exports the resource `{resource}`, but a handle of a resource is valid in one call only"
-            );
-            return Err(invalid(detail).hint(RESOURCE_HINT));
-        }
-        let signature = convert_signature(name, &function.func)?;
-        MethodName::parse(name).map_err(|error| {
-            invalid(format!("an exported function has an invalid name: {error}"))
-                .hint("rename it in the WIT of the component")
-        })?;
-        self.signature_bytes += signature.describe(name, false).signature().len();
-        if self.signature_bytes > SIGNATURES_BYTES_MAX {
-            return Err(invalid(format!(
-                "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
-            ))
-            .hint("use types with fewer names, or split the component into several classes"));
-        }
-        let interface = function.interface.as_deref();
-        let interface =
-            interface.and_then(|interface| self.component.get_export_index(None, interface));
-        let index = self
-            .component
-            .get_export_index(interface.as_ref(), &function.name)
-            .ok_or_else(|| {
-                Problem::new(Code::Internal, format!("the export `{name}` has no index"))
-            })?;
-        let bytes_to_bytes =
-            signature.accepts_raw_body() && signature.result == Some(WitType::Bytes);
-        let export = ExportedFunction {
-            signature,
-            index,
-            bytes_to_bytes,
-        };
-        if self.methods.insert(name.to_owned(), export).is_some() {
-            let detail = format!("the component exports two functions with the name `{name}`");
-            return Err(invalid(detail).hint("rename one of them, or one of their interfaces"));
-        }
-        Ok(())
-    }
-}
-
 /// Whether a language toolchain exports this instance for itself. componentize-py calls the function while it builds the
 /// component.
 fn is_toolchain_export(name: &str, instance: &ComponentInstance, engine: &Engine) -> bool {
@@ -403,36 +271,6 @@ fn is_toolchain_export(name: &str, instance: &ComponentInstance, engine: &Engine
     };
     let params = init.params().map(|(name, _)| name);
     name == "exports" && params.take(2).eq(["app-name", "symbols"])
-}
-
-/// Returns the resource that a function belongs to: `account` for `[method]account.deposit`.
-fn resource_of(function: &str) -> Option<&str> {
-    let (_, name) = function.strip_prefix('[')?.split_once(']')?;
-    name.split('.').next()
-}
-
-fn convert_signature(name: &str, func: &ComponentFunc) -> Result<Signature, Problem> {
-    if func.async_() {
-        return Err(invalid(format!(
-            "the function `{name}` is async, which is not supported"
-        )));
-    }
-    let mut budget = TypeBudget::default();
-    let mut wit = |ty: &_| {
-        convert_type(ty, &mut budget).map_err(|error| {
-            let hint = match error {
-                UnsupportedType::Resource => RESOURCE_HINT,
-                _ => "use types with a JSON form, such as numbers, texts, lists and records",
-            };
-            invalid(format!("the function `{name}` takes or returns {error}")).hint(hint)
-        })
-    };
-    let params = func
-        .params()
-        .map(|(name, ty)| Ok((name.to_owned(), wit(&ty)?)));
-    let params = params.collect::<Result<_, Problem>>()?;
-    let result = func.results().next().map(|ty| wit(&ty)).transpose()?;
-    Ok(Signature { params, result })
 }
 
 /// Returns the index of `invoke`. The type check rejects another interface of the same name.

@@ -1,10 +1,28 @@
 //! Implements `wasi:config/store` and `wasi:cli/environment`, which both show the configuration of the class.
 
 use oprc_types::error::Problem;
+use wasmtime::component::{HasSelf, Linker};
 use wasmtime_wasi::p2::bindings::cli::environment;
 
 use super::bindings::config::wasi::config::store;
 use super::store_data::StoreData;
+
+/// The names of `wasi:config/store`. Its drafts have the same functions; the SDKs of Spin and wasmCloud import those.
+const STORE_NAMES: [&str; 4] = [
+    "wasi:config/store@0.2.0-rc.1",
+    "wasi:config/store@0.2.0-draft",
+    "wasi:config/store@0.2.0-draft-2024-09-27",
+    "wasi:config/runtime@0.2.0-draft",
+];
+
+/// Adds `wasi:config/store` by all its names.
+pub(super) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
+    for name in STORE_NAMES {
+        let mut instance = linker.instance(name)?;
+        store::add_to_linker_instance::<StoreData, HasSelf<StoreData>>(&mut instance, |data| data)?;
+    }
+    Ok(())
+}
 
 impl StoreData {
     /// The names and values of the configuration. They stay the same during the run, and in a later run of the same turn.

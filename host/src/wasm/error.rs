@@ -1,6 +1,8 @@
-//! Errors of the start of a runtime.
+//! Errors of the start of a runtime, and of the load of a component.
 
 use std::path::PathBuf;
+
+use oprc_types::error::{Code, Problem};
 
 /// Why a runtime does not start.
 #[derive(Debug, thiserror::Error)]
@@ -18,4 +20,9 @@ pub(crate) enum RuntimeError {
         /// The error of the file system.
         source: std::io::Error,
     },
+}
+
+/// Returns the problem `invalid-component`.
+pub(super) fn invalid(detail: impl Into<String>) -> Problem {
+    Problem::new(Code::InvalidComponent, detail)
 }

@@ -118,6 +118,16 @@ impl ResultMemory {
         self.bytes / overhead
     }
 
+    /// Notes that the host has freed the copy and keeps `bytes` instead, while the guest goes on.
+    ///
+    /// # Errors
+    /// Those of [`Self::count_copy`].
+    pub(super) fn replace_copy(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.kind = None;
+        self.bytes = bytes;
+        self.count_copy()
+    }
+
     /// Counts the whole copy, if there is one. Called before the turn lets others run.
     ///
     /// # Errors

@@ -15,20 +15,20 @@ use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p2::bindings::io::poll;
 
 use super::bindings::Generic;
-use super::bindings::config::wasi::config::store;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{Compiler, CompilerConfig, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
-use super::component_interface::invalid;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
+use super::config_imports;
 use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
-use super::error::RuntimeError;
+use super::error::{RuntimeError, invalid};
 use super::error_mapping;
 use super::http::add_head_responses;
 use super::instance_run::RuntimeLimits;
 use super::keyvalue;
 use super::loaded_components::LoadedComponents;
+use super::logging_imports;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::no_memory_to_load;
@@ -418,7 +418,8 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     Generic::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
-    store::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    config_imports::add_to_linker(&mut linker)?;
+    logging_imports::add_to_linker(&mut linker)?;
     keyvalue::add_to_linker(&mut linker)?;
     // replaces implementations of `wasmtime_wasi` and `wasmtime_wasi_http`
     linker.allow_shadowing(true);

@@ -42,6 +42,8 @@ pub(crate) struct FakeHost {
     pub(super) clock: AtomicU64,
     /// All received operations, without the data of chunks.
     pub(crate) received: Mutex<Vec<Op>>,
+    /// The deadline of the last deployment.
+    pub(crate) deploy_deadline: Mutex<Option<Instant>>,
     /// The next operations fail with these errors, in order.
     pub(crate) errors: Mutex<VecDeque<Problem>>,
     /// Each call of the method `hang` waits for a permit.
@@ -97,6 +99,7 @@ impl FakeHost {
             history: Mutex::default(),
             objects: Mutex::default(),
             upload: Mutex::default(),
+            deploy_deadline: Mutex::default(),
             clock: AtomicU64::new(100),
             received: Mutex::default(),
             errors: Mutex::default(),
@@ -406,7 +409,7 @@ pub(super) fn stale(consistency: Consistency) -> Option<u64> {
 pub(crate) const FINGERPRINT: [u8; 8] = *b"12345678";
 
 impl OperationHandler for FakeHost {
-    fn handle(&self, op: Op, _deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+    fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if !self.records_nothing.load(Ordering::Relaxed) {
             let mut record = op.clone();
             if let Op::PutChunk(chunk) = &mut record {
@@ -423,6 +426,9 @@ impl OperationHandler for FakeHost {
             Op::Audited(request) => request.op.expect("the operation is known"),
             op => op,
         };
+        if matches!(op, Op::Deploy(_)) {
+            *self.deploy_deadline.lock().unwrap() = Some(deadline);
+        }
         async move {
             match error {
                 Some(problem) => Err(problem),

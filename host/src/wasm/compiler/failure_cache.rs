@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compile_error::GiveUpReason;
 use super::config::CompileLimits;
-use crate::wasm::component_interface::invalid;
+use crate::wasm::error::invalid;
 
 /// Remembered components. Beyond it, the host forgets the oldest one.
 const REFUSALS_MAX: usize = 1_024;

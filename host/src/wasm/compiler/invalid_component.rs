@@ -2,7 +2,7 @@
 
 use oprc_types::error::Problem;
 
-use crate::wasm::component_interface::invalid;
+use crate::wasm::error::invalid;
 
 /// A feature of the component model that this host does not support.
 struct UnsupportedFeature {

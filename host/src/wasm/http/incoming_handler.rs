@@ -22,6 +22,7 @@ use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _}
 
 use super::outgoing_handler::headers_bytes;
 use super::received_response::ReceivedResponse;
+use super::spin_headers::add_spin_headers;
 use crate::value::too_large;
 use crate::wasm::backtrace::truncated;
 use crate::wasm::buffer_memory::BufferMemory;
@@ -87,6 +88,7 @@ impl HttpRequest {
                 .try_append(name, value)
                 .map_err(|_| invalid("number of headers"))?;
         }
+        add_spin_headers(&mut request).map_err(|_| invalid("number of headers"))?;
         Ok(Self {
             request,
             scheme,

@@ -15,6 +15,7 @@ mod response_recording;
 mod response_replay;
 #[cfg(test)]
 mod response_tests;
+mod spin_headers;
 
 pub(super) use head_response::add_to_linker as add_head_responses;
 pub(super) use http_state::HttpState;

@@ -35,7 +35,7 @@ fn component(signature: &str, core_params: &str, body: &str, post_return: &str) 
 const SPIN: &str = "(loop (br 0))";
 
 /// Returns the memory that the class uses after its turn was interrupted many times.
-fn memory_of_spinning(
+pub(super) fn memory_of_spinning(
     fixture: &Fixture,
     component: &LoadedComponent,
     call: CallContext,

@@ -8,7 +8,7 @@ use crate::wasm::LoadPurpose;
 use crate::wasm::bench::upload;
 use crate::wasm::compiler::COMPILATIONS_MAX;
 
-async fn rejection(component: &[u8]) -> (String, String) {
+pub(super) async fn rejection(component: &[u8]) -> (String, String) {
     let problem = Fixture::new()
         .load(component)
         .await
@@ -158,22 +158,6 @@ async fn resource_in_a_signature_is_rejected() {
         detail,
         "the function `open` takes or returns a resource, and a handle cannot leave its turn"
     );
-}
-
-#[tokio::test]
-async fn exported_resource_is_rejected() {
-    let text = r#"(component
-        (type $r' (resource (rep i32)))
-        (export $r "account" (type $r'))
-        (core module $m (func (export "f") (result i32) (i32.const 0)))
-        (core instance $i (instantiate $m))
-        (func (export "[constructor]account") (result (own $r)) (canon lift (core func $i "f"))))"#;
-    let (detail, hint) = rejection(&wat::parse_str(text).unwrap()).await;
-    assert!(
-        detail.starts_with("the component exports the resource `account`, but "),
-        "{detail}"
-    );
-    assert!(hint.contains("export functions"), "{hint}");
 }
 
 #[tokio::test]

@@ -11,6 +11,8 @@ mod hostile;
 mod limits;
 mod loaded_code;
 mod logs;
+mod resources;
+mod spin_imports;
 mod types;
 mod writes;
 

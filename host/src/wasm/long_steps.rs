@@ -175,7 +175,7 @@ mod tests {
         let start = Instant::now();
         let mut total = Duration::ZERO;
         steps.measure(&slow, start, &mut total, || {
-            std::thread::sleep(2 * LONG_STEP)
+            std::thread::sleep(2 * LONG_STEP);
         });
         assert!(!steps.needs_spare_thread(&slow, start));
         steps.measure(&slow, Instant::now(), &mut total, || {

@@ -118,14 +118,11 @@ impl Group {
             quorum_contact: quorum_contact.clone(),
             peers: peers.clone(),
         };
-        let raft = Raft::new(node, config(id)?, network, log, applier)
-            .await
-            .map_err(|error| {
-                poison
-                    .check()
-                    .err()
-                    .unwrap_or_else(|| failed("start the log")(&error))
-            })?;
+        let started = Raft::new(node, config(id)?, network, log, applier).await;
+        let raft = started.map_err(|error| {
+            let cause = poison.check().err();
+            cause.unwrap_or_else(|| failed("start the log")(&error))
+        })?;
         let is_sole_voter = is_sole_voter(&raft, node)
             .await
             .map_err(|error| failed("start the log")(&error))?;

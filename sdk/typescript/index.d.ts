@@ -4,7 +4,7 @@
  *
  * A class of oprc is a plain class. Its properties are the state of one object: each is stored in the field with
  * its name, as JSON. A method reads and changes them like any other properties. The changes are stored together when
- * the method returns. If it throws, nothing is stored.
+ * the method returns. If it throws, nothing is stored. An `async` method ends when all its promises are settled.
  *
  * A unit test creates the class with `new` and calls its methods. Messages, timers and events then have no effect, and
  * calls of other objects throw. `oprc-sdk/testing` runs tests with a server.
@@ -50,6 +50,34 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   [Symbol.iterator](): IterableIterator<[string, V]>;
 }
 
+/**
+ * A list with one field for each element, for state that is too large to read in every call. Elements are anything that JSON
+ * can express. Adding or removing one at either end writes two fields, whatever the length.
+ *
+ * In a unit test, the elements are in memory.
+ */
+export class FieldList<V> implements Iterable<V> {
+  readonly length: number;
+  /** Returns a copy of an element. A negative index counts from the end. */
+  at(index: number): V | undefined;
+  /** Replaces an element. Throws a `RangeError` if there is none with this index. */
+  set(index: number, value: V): this;
+  /** Adds a last element, and returns the new length. */
+  push(value: V): number;
+  /** Adds a first element, and returns the new length. */
+  unshift(value: V): number;
+  /** Removes and returns the last element. */
+  pop(): V | undefined;
+  /** Removes and returns the first element. */
+  shift(): V | undefined;
+  [Symbol.iterator](): IterableIterator<V>;
+}
+
+/** The methods that a class needs for the functions of a world: `implements Exports<typeof world>`. Each one can be `async`. */
+export type Exports<W> = {
+  [K in keyof W]: W[K] extends (...args: infer A) => infer R ? (...args: A) => R | Promise<R> : W[K];
+};
+
 /** A value after its way through JSON: a 64-bit integer is a `number` if that is exact. */
 export type Received<T> = T extends bigint
   ? number | bigint
@@ -60,7 +88,7 @@ export type Received<T> = T extends bigint
 /** The methods of `T`, called on another object. */
 export type Remote<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => infer R
-    ? (...args: A) => Received<R>
+    ? (...args: A) => Received<Awaited<R>>
     : never;
 };
 

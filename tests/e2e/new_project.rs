@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use oprc_tests::guests::Project;
-use oprc_tests::{Cli, Kind, Server, run};
+use oprc_tests::{Cli, HttpOrigin, Kind, Server, run};
 
 /// A fixed folder that is emptied for each run, so that Cargo's target folder does not gain a project each time.
 fn empty_folder() -> &'static Path {
@@ -27,10 +27,60 @@ fn add_configured_start(source: &Path) {
     .unwrap();
 }
 
+/// Adds the method `share`, which appends a word to a list. It calls a function, which sends the list to a URL.
+fn add_method_with_request(project: &Path, origin: &str) {
+    let insert_after = |file: &str, line: &str, addition: &str| {
+        let text = fs::read_to_string(project.join(file)).unwrap();
+        let text = text.replace(line, &format!("{line}\n{addition}"));
+        fs::write(project.join(file), text).unwrap();
+    };
+    let exports = "
+        export share: func(url: string, word: string) -> result<string, string>;
+        export post-all: func(url: string, words: list<string>) -> result<string, string>;";
+    insert_after("wit/world.wit", "world guest {", exports);
+    let methods = r#"
+        fn share(url: String, word: String) -> Result<String, String> {
+            oprc_sdk::class! {
+                struct PageHits { fn post_all(url: &str, words: Vec<String>) -> Result<String, String>; }
+            }
+            let words = oprc_sdk::FieldList::new("words");
+            words.push_front(&word);
+            let posted = oprc_sdk::functions::<PageHits>().post_all(&url, words.iter().collect());
+            posted.map_err(|error| error.to_string())
+        }
+
+        fn post_all(url: String, words: Vec<String>) -> Result<String, String> {
+            let request = oprc_sdk::http::Request::post(url).header("X-Key", "k").json(&words);
+            Ok(request.send().map_err(|error| error.to_string())?.text())
+        }"#;
+    insert_after("src/lib.rs", "impl Guest for Component {", methods);
+    let manifest = fs::read_to_string(project.join("oprc.toml")).unwrap();
+    let allowed = format!("{manifest}[class.allow]\nhttp = [{origin:?}]\n");
+    fs::write(project.join("oprc.toml"), allowed).unwrap();
+}
+
+async fn check_method_with_request(server: &Server, project: &Path, origin: &HttpOrigin) {
+    let server_url = server.url();
+    let share = async |url: String, word: &str| {
+        let arguments = serde_json::json!([url, word]).to_string();
+        let call = ["invoke", "PageHits/alice", "share", &arguments];
+        Cli::run(&call, project, &[("OPRC_SERVER", &server_url)], None).await
+    };
+    share(origin.url(), "b").await.ok();
+    let echo = share(origin.url() + "/echo", "a").await.ok();
+    assert!(echo.replace('\\', "").contains(r#"["a","b"]"#), "{echo}");
+    assert_eq!(origin.received("/echo")[0].headers["x-key"], "k");
+    let denied = share("http://127.0.0.1:1".to_owned(), "c").await.fails(1);
+    assert!(denied.contains("[class.allow]"), "{denied}");
+    let broken = share(origin.url() + "/breaks", "c").await.fails(1);
+    assert!(broken.contains("request to http://"), "{broken}");
+}
+
 #[test]
 fn new_project_tests_builds_and_deploys() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
+        let origin = HttpOrigin::new().await;
         let folder = empty_folder();
         let output = Cli::run(&["new", "page-hits"], folder, &[], None)
             .await
@@ -50,6 +100,7 @@ fn new_project_tests_builds_and_deploys() {
         }
         tokio::task::spawn_blocking({
             let place = place.clone();
+            let origin = origin.url();
             move || {
                 let project = Project::at(&place);
                 let output = project.cargo(&["test"]);
@@ -60,6 +111,7 @@ fn new_project_tests_builds_and_deploys() {
                 );
                 project.cargo(&["test", "--package", "oprc-sdk"]);
                 add_configured_start(&place.join("src/lib.rs"));
+                add_method_with_request(&place, &origin);
                 let output = project.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
                 assert!(!output.contains("warning"), "{output}");
                 // the build matches the lock file
@@ -108,6 +160,7 @@ fn new_project_tests_builds_and_deploys() {
             at(&["invoke", "PageHits/alice", "value"]).await.ok(),
             "110\n"
         );
+        check_method_with_request(&server, &place, &origin).await;
     });
 }
 

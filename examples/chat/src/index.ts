@@ -1,5 +1,5 @@
 import type * as world from "local:guest/guest";
-import { cancelTimer, emit, FieldMap, MethodError, timer } from "oprc-sdk";
+import { cancelTimer, emit, type Exports, FieldList, MethodError, timer } from "oprc-sdk";
 
 /** The number of messages that a room keeps. */
 const MESSAGES_MAX = 50;
@@ -14,7 +14,7 @@ export default class Room implements Methods {
   names: string[] = [];
   lastNumber = 0;
   /** In fields of their own, so that a new message does not write the others again. */
-  messages = new FieldMap<Message>();
+  messages = new FieldList<Message>();
 
   join(name: string): string[] {
     if (!/^\w{1,20}$/.test(name)) throw new MethodError("a name has 1 to 20 letters, digits or _");
@@ -37,15 +37,14 @@ export default class Room implements Methods {
     if (!this.names.includes(author)) throw new MethodError(`${author} is not in the room`);
     if (text === "" || text.length > TEXT_LENGTH_MAX) throw new MethodError(`a text has 1 to ${TEXT_LENGTH_MAX} characters`);
     const message = { number: ++this.lastNumber, author, text };
-    this.messages.set(key(message.number), message);
-    if (message.number > MESSAGES_MAX) this.messages.delete(key(message.number - MESSAGES_MAX));
+    if (this.messages.push(message) > MESSAGES_MAX) this.messages.shift();
     emit("message", message);
     restartIdleTimer(author);
     return message.number;
   }
 
   history(): Message[] {
-    return [...this.messages.values()];
+    return [...this.messages];
   }
 
   members(): string[] {
@@ -54,10 +53,7 @@ export default class Room implements Methods {
 }
 
 /** The methods that wit/world.wit declares. */
-type Methods = typeof world;
-
-/** Entries are ordered by their keys, as texts. */
-const key = (number: number) => String(number).padStart(10, "0");
+type Methods = Exports<typeof world>;
 
 const idleTimer = (name: string) => `idle/${name}`;
 

@@ -4,19 +4,22 @@ A class of oprc is a dataclass. Its attributes are the state of one object: each
 as JSON. A method reads and changes them like any other attributes. The changes are stored together when the method
 returns. If it raises an exception, nothing is stored.
 
-A unit test creates the class and calls its methods. Messages, timers and events then have no effect, and calls of other
-objects raise an exception. The module `testing` runs tests with a server.
+A unit test creates the class and calls its methods. Messages, timers and events then have no effect. Calls of other
+objects and HTTP requests raise an exception. The module `testing` runs tests with a server.
 """
 
+from . import http
 from .calls import cancel_timer, expire, functions, message, remote, timer
 from .context import Context, config, context, emit
 from .errors import CallError, MethodError
+from .field_list import FieldList
 from .field_map import FieldMap
 from .query import FoundObject, Page, find
 
 __all__ = [
     "CallError",
     "Context",
+    "FieldList",
     "FieldMap",
     "FoundObject",
     "MethodError",
@@ -28,6 +31,7 @@ __all__ = [
     "expire",
     "find",
     "functions",
+    "http",
     "message",
     "remote",
     "timer",

@@ -26,28 +26,27 @@ world component {
     include local:guest/guest;
     include oprc:odgm/imports@0.1.0;
     import wasi:config/store@0.2.0-rc.1;
+    import wasi:http/outgoing-handler@0.2.12;
 }
 """
 
-_CONFIG_WIT = """\
-/// What the SDK uses of WASI, for `config`.
-package wasi:config@0.2.0-rc.1;
-
-interface store {
-    variant error {
-        upstream(string),
-        io(string),
-    }
-
-    get: func(key: string) -> result<option<string>, error>;
+# The files in `wit`, each after those that it uses.
+_PACKAGES = ["config.wit", "io.wit", "clocks.wit", "http.wit"]
+# Names of modules. Other packages have interfaces `store` and `types` too.
+_MODULES = {
+    "oprc:odgm/types@0.1.0": "types",
+    "wasi:config/store@0.2.0-rc.1": "config_store",
+    "wasi:http/outgoing-handler@0.2.12": "http_handler",
+    "wasi:http/types@0.2.12": "http_types",
 }
-"""
 
 
-def _has_config_package() -> bool:
-    """Whether the project has its own copy of `wasi:config`. A second one would be an error."""
+def _has_package(sdk_file: Path) -> bool:
+    """Whether the project has its own copy of the package in this file of the SDK. A second one would be an error."""
+    lines = sdk_file.read_text(encoding="utf-8").splitlines()
+    declaration = next(line for line in lines if line.startswith("package "))
     files = [*Path("wit/deps").glob("*.wit"), *Path("wit/deps").glob("*/*.wit")]
-    return any("package wasi:config@0.2.0-rc.1;" in file.read_text(encoding="utf-8") for file in files)
+    return any(declaration in file.read_text(encoding="utf-8") for file in files)
 
 
 def main() -> None:
@@ -62,13 +61,13 @@ def main() -> None:
         wit = Path(folder, "component.wit")
         wit.write_text(_WIT, encoding="utf-8")
         world: list[str | Path] = ["--wit-path", "wit"]
-        if not _has_config_package():
-            config = Path(folder, "config.wit")
-            config.write_text(_CONFIG_WIT, encoding="utf-8")
-            world += ["--wit-path", config]
+        for name in _PACKAGES:
+            file = Path(__file__).parent / "wit" / name
+            if not _has_package(file):
+                world += ["--wit-path", file]
         world += ["--wit-path", wit, "--world", "oprc:sdk/component"]
-        # wasi:keyvalue has an interface `store` too
-        world += ["--import-interface-name", "wasi:config/store@0.2.0-rc.1=config_store"]
+        for interface, module in _MODULES.items():
+            world += ["--import-interface-name", f"{interface}={module}"]
         paths = ["--python-path", folder, "--python-path", "."]
         command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", component]
         done = subprocess.run(command, stdout=subprocess.DEVNULL, check=False)

@@ -1,6 +1,7 @@
 """Connects classes to the exports of their component. Only a component can import this module."""
 
 import dataclasses
+from types import SimpleNamespace
 from typing import Any
 
 import wit_world
@@ -11,6 +12,8 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
     context,
     events,
     fields,
+    http_handler,
+    http_types,
     messages,
     objects,
     types,
@@ -21,7 +24,7 @@ from .classes import class_for_call
 from .errors import MethodError
 from .state import load
 
-host.use(imports)
+host.use(SimpleNamespace(**vars(imports), Err=Err))
 
 
 def world(*classes: type) -> type:

@@ -1,7 +1,7 @@
-"""The interfaces of the package `oprc:odgm`, and `wasi:config/store`.
+"""The interfaces of the package `oprc:odgm`, and those of WASI.
 
-In a unit test, messages, events and the expiry of fields have no effect, and calls of other objects fail. The
-configuration is the environment of the process.
+In a unit test, messages, events and the expiry of fields have no effect. Calls of other objects and HTTP requests fail.
+The configuration is the environment of the process.
 """
 
 import os
@@ -10,13 +10,13 @@ from typing import Any, NoReturn
 
 
 def use(interfaces: Any) -> None:
-    """Sets the module that contains the interfaces."""
+    """Sets the namespace with the interfaces, and with `Err`, the exception that their functions raise."""
     global _imports
     _imports = interfaces
 
 
 def imports() -> Any:
-    """Returns the module that contains the interfaces."""
+    """Returns the namespace with the interfaces."""
     return _imports
 
 
@@ -24,11 +24,16 @@ def _unavailable(*_: Any) -> NoReturn:
     raise RuntimeError("a unit test cannot call other objects; replace the method that makes the call")
 
 
+def _no_http(*_: Any) -> NoReturn:
+    raise RuntimeError("a unit test cannot send HTTP requests; replace oprc_sdk.http.request")
+
+
 def _none(*_: Any) -> None:
     return None
 
 
 _imports: Any = SimpleNamespace(
+    Err=type("Err", (Exception,), {}),
     config_store=SimpleNamespace(get=os.getenv),
     context=SimpleNamespace(
         self=lambda: SimpleNamespace(class_="UnitTest", id="test"),
@@ -40,6 +45,7 @@ _imports: Any = SimpleNamespace(
     ),
     events=SimpleNamespace(emit=_none),
     fields=SimpleNamespace(expire=_none),
+    http_types=SimpleNamespace(OutgoingRequest=_no_http, Fields=SimpleNamespace(from_list=_no_http)),
     messages=SimpleNamespace(
         send=_none, cancel=lambda _: False, Options=_none, Due_Now=_none, Due_Delay=_none, Due_At=_none
     ),

@@ -5,6 +5,7 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
+from .field_list import FieldList
 from .field_map import FieldMap
 from .values import from_json, to_json
 
@@ -18,7 +19,7 @@ def load(instance: Any, fields: Any) -> Callable[[], None]:
     names = []
     for field in dataclasses.fields(instance):
         value = getattr(instance, field.name)
-        if isinstance(value, FieldMap):
+        if isinstance(value, FieldList | FieldMap):
             declared = typing.get_args(hints[field.name])
             value.attach(field.name, declared[0] if declared else Any, fields)
         else:

@@ -3,7 +3,7 @@ import unittest
 from datetime import timedelta
 from unittest import mock
 
-from oprc_sdk import config, context, emit, host, message, remote, timer
+from oprc_sdk import config, context, emit, host, http, message, remote, timer
 
 # other tests replace them
 DEFAULT = host.imports()
@@ -22,6 +22,8 @@ class UnitTestsTest(unittest.TestCase):
         self.assertIsNone(context().caller)
         with self.assertRaisesRegex(RuntimeError, "a unit test cannot call other objects"):
             remote(Stock, "apple").take(3)
+        with self.assertRaisesRegex(RuntimeError, "a unit test cannot send HTTP requests"):
+            http.get("http://127.0.0.1:1")
 
     def test_configuration_is_the_environment(self) -> None:
         host.use(DEFAULT)

@@ -1,4 +1,5 @@
-//! The SDK for classes in Rust: typed fields, calls of other objects, queries, messages, timers, events and configuration.
+//! The SDK for classes in Rust: typed fields, maps and lists, [calls of other classes](class!), queries, messages, timers,
+//! events, configuration and [HTTP requests](http).
 //!
 //! `wit_bindgen::generate!` turns the methods of a class into a trait. This crate provides what their code uses:
 //!
@@ -17,8 +18,8 @@
 //! Values are stored as JSON.
 //!
 //! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test has an empty object
-//! of its own. Messages, timers and events have no effect. Calls of other objects panic, and so do the functions of
-//! [`context`].
+//! of its own. Messages, timers and events have no effect. Calls of other objects panic, and so do HTTP requests and
+//! the functions of [`context`].
 //!
 //! **Tests with a server** call the deployed class: see `testing`, which does not exist in components.
 
@@ -26,9 +27,12 @@ mod bindings {
     wit_bindgen::generate!({ path: "wit", world: "imports", generate_all });
 }
 
+mod class;
 mod config;
 mod field;
+mod field_list;
 mod field_map;
+pub mod http;
 mod object;
 mod query;
 mod storage;
@@ -36,11 +40,17 @@ mod storage;
 pub mod testing;
 
 pub use bindings::oprc::odgm::context;
+pub use class::{
+    Class, Functions, Message, Target, Timer, functions, message, remote, timer, wit_name,
+};
 pub use config::config;
 pub use field::Field;
+pub use field_list::FieldList;
 pub use field_map::FieldMap;
 pub use object::{CallError, Due, Object, cancel_timer, set_timer};
 pub use query::{FoundObject, Page, Query};
+/// Any JSON value.
+pub use serde_json::Value as Json;
 
 use serde::Serialize;
 

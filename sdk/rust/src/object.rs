@@ -28,9 +28,9 @@ pub enum Due {
 
 /// Why a call has no result. The called method has stored nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CallError {
-    /// The method returned its own error, here as JSON.
-    Method(String),
+pub enum CallError<E = String> {
+    /// The method returned its own error: with the type that [`class!`](crate::class!) declares, otherwise as JSON text.
+    Method(E),
     /// The method could not run or was aborted.
     Problem {
         /// A stable code, such as `not-found` or `denied`.
@@ -40,7 +40,7 @@ pub enum CallError {
     },
 }
 
-impl fmt::Display for CallError {
+impl<E: fmt::Display> fmt::Display for CallError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Method(error) => write!(f, "the method returned {error}"),
@@ -49,7 +49,7 @@ impl fmt::Display for CallError {
     }
 }
 
-impl std::error::Error for CallError {}
+impl<E: fmt::Debug + fmt::Display> std::error::Error for CallError<E> {}
 
 impl Object {
     /// The object of a class with this id.
@@ -83,23 +83,9 @@ impl Object {
         method: &str,
         arguments: impl Serialize,
     ) -> Result<R, CallError> {
-        assert!(
-            IS_COMPONENT,
-            "a unit test cannot call other objects; replace the code that calls {method}"
-        );
-        let result = objects::invoke(&self.0, method, &to_payload(method, &arguments));
-        let json = result.map_err(|error| match error {
-            objects::Error::Failed(error) => CallError::Method(error),
-            objects::Error::Problem(problem) => CallError::Problem {
-                code: problem.code,
-                detail: problem.detail,
-            },
-        })?;
-        // a method without a result returns no bytes
-        Ok(storage::from_json(
-            method,
-            if json.is_empty() { b"null" } else { &json },
-        ))
+        call(method, &arguments, |payload| {
+            objects::invoke(&self.0, method, payload)
+        })
     }
 
     /// Sends a durable message: the method runs later, exactly once, if this method succeeds.
@@ -136,6 +122,40 @@ pub fn set_timer(key: &str, due: Due, method: &str, arguments: impl Serialize) {
 /// Cancels a timer of this object. Returns whether there was one that was not due yet.
 pub fn cancel_timer(key: &str) -> bool {
     IS_COMPONENT && messages::cancel(key)
+}
+
+/// Calls a function of a class, like [`Object::call`].
+pub(crate) fn call_function<R: DeserializeOwned>(
+    class: &str,
+    function: &str,
+    arguments: &impl Serialize,
+) -> Result<R, CallError> {
+    call(function, arguments, |payload| {
+        objects::call(class, function, payload)
+    })
+}
+
+fn call<R: DeserializeOwned>(
+    method: &str,
+    arguments: &impl Serialize,
+    invoke: impl FnOnce(&[u8]) -> Result<Vec<u8>, objects::Error>,
+) -> Result<R, CallError> {
+    assert!(
+        IS_COMPONENT,
+        "a unit test cannot call other objects; replace the code that calls {method}"
+    );
+    let json = invoke(&to_payload(method, arguments)).map_err(|error| match error {
+        objects::Error::Failed(error) => CallError::Method(error),
+        objects::Error::Problem(problem) => CallError::Problem {
+            code: problem.code,
+            detail: problem.detail,
+        },
+    })?;
+    // a method without a result returns no bytes
+    Ok(storage::from_json(
+        method,
+        if json.is_empty() { b"null" } else { &json },
+    ))
 }
 
 fn send(to: &ObjectRef, method: &str, payload: &[u8], options: Options) {

@@ -28,8 +28,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::class::with_typed_error;
 use crate::object::to_payload;
-use crate::{CallError, storage};
+use crate::{CallError, Target, storage};
 
 /// Time for which a call is repeated while the server starts again.
 const RETRY_TIME: Duration = Duration::from_secs(30);
@@ -248,6 +249,18 @@ impl TestObject<'_> {
     }
 }
 
+impl Target for TestObject<'_> {
+    type Output<R, E> = Result<R, CallError<E>>;
+
+    fn invoke<R: DeserializeOwned, E: DeserializeOwned>(
+        &self,
+        method: &str,
+        arguments: impl Serialize,
+    ) -> Self::Output<R, E> {
+        with_typed_error(method, self.call(method, arguments))
+    }
+}
+
 /// Sends a request with JSON. Returns the status and the body of the response.
 fn post(address: &str, path: &str, headers: &str, body: &[u8]) -> io::Result<(u16, Vec<u8>)> {
     let mut stream = TcpStream::connect(address)?;
@@ -360,6 +373,20 @@ mod tests {
                 detail: "no such class".to_owned()
             }
         );
+    }
+
+    #[test]
+    fn declared_method_returns_its_own_error() {
+        crate::class! {
+            struct Stock {
+                fn take_all(count: u32) -> Result<u64, [u32; 1]>;
+            }
+        }
+        let (server, received) =
+            serve(&["HTTP/1.0 422 x\r\n\r\n{\"code\":\"function-error\",\"error\":[3]}"]);
+        let stock = Stock(server.object_with_id("Stock", "tea"));
+        assert_eq!(stock.take_all(5), Err(CallError::Method([3])));
+        assert!(received.join().unwrap()[0].contains("/tea/invoke/take-all "));
     }
 
     #[test]

@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url";
 import { generateGuestTypes } from "@bytecodealliance/jco-transpile";
 import { componentize } from "componentize-qjs";
 import { rolldown } from "rolldown";
+import { transformSync } from "rolldown/utils";
 
 const SDK_WIT = fileURLToPath(new URL("../wit", import.meta.url));
 
@@ -48,6 +49,19 @@ function entry(source, names) {
   ].join("\n");
 }
 
+/** Turns the `async` functions of a module into generators, which use the promises of the SDK: see src/promise.js. */
+const withoutAsync = {
+  name: "without-async",
+  transform: {
+    filter: { code: /\basync\b/, moduleType: ["js", "ts"] },
+    handler(code, id, { moduleType }) {
+      const lowered = transformSync(id, code, { lang: moduleType, target: "es2016" });
+      if (lowered.errors.length > 0) throw lowered.errors[0];
+      return { code: lowered.code, moduleType: "js" };
+    },
+  },
+};
+
 async function bundle(code) {
   const name = resolve("component.js");
   const build = await rolldown({
@@ -55,24 +69,29 @@ async function bundle(code) {
     platform: "neutral",
     external: /^(oprc|wasi):/,
     resolve: { mainFields: ["module", "main"] },
-    plugins: [{ name: "entry", resolveId: (id) => (id === name ? id : null), load: (id) => (id === name ? code : null) }],
+    plugins: [
+      { name: "entry", resolveId: (id) => (id === name ? id : null), load: (id) => (id === name ? code : null) },
+      withoutAsync,
+    ],
   });
   const { output } = await build.generate({ format: "esm", codeSplitting: false });
   return output[0].code;
 }
 
-/** Whether the project has its own copy of `wasi:config`. A second one would be an error. */
-function hasConfigPackage() {
+/** Whether the project has its own copy of the package in this file of the SDK. A second one would be an error. */
+function hasPackage(sdkFile) {
+  const [declaration] = readFileSync(sdkFile, "utf8").match(/^package .*;/m);
   const deps = join("wit", "deps");
   const files = readdirSync(deps, { recursive: true }).filter((file) => file.endsWith(".wit"));
-  return files.some((file) => readFileSync(join(deps, file), "utf8").includes("package wasi:config@0.2.0-rc.1;"));
+  return files.some((file) => readFileSync(join(deps, file), "utf8").includes(declaration));
 }
 
 /** Copies wit/ and the packages of the SDK to a folder, as dependencies of the world `oprc:sdk/component`. */
 function assembleWit(folder) {
   const packages = join(folder, "deps");
-  for (const name of ["cli", "io", "random", ...(hasConfigPackage() ? [] : ["config"])]) {
-    cpSync(join(SDK_WIT, `${name}.wit`), join(packages, name, `${name}.wit`));
+  for (const name of ["cli", "config", "http", "io", "random"]) {
+    const file = join(SDK_WIT, `${name}.wit`);
+    if (!hasPackage(file)) cpSync(file, join(packages, `oprc-sdk-${name}.wit`));
   }
   cpSync("wit", join(packages, "guest"), { recursive: true, filter: (path) => path !== join("wit", "deps") });
   cpSync(join("wit", "deps"), packages, { recursive: true });

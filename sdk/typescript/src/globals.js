@@ -3,6 +3,10 @@ import { getStderr } from "wasi:cli/stderr@0.2.12";
 import { getStdout } from "wasi:cli/stdout@0.2.12";
 import { getRandomU64 } from "wasi:random/random@0.2.12";
 
+import { fetch, Headers } from "./fetch.js";
+import { QueuedPromise, queueJob } from "./promise.js";
+import { writeAll } from "./streams.js";
+
 /** UTF-8 with the native functions of QuickJS: loops over characters are slow in an interpreter. */
 class TextEncoder {
   encode(text = "") {
@@ -16,9 +20,6 @@ class TextDecoder {
   }
 }
 
-/** WASI accepts 4,096 bytes in one write. */
-const WRITE_BYTES = 4096;
-
 const text = (value) => (typeof value === "string" ? value : (inspect(value) ?? String(value)));
 
 function inspect(value) {
@@ -27,15 +28,13 @@ function inspect(value) {
 }
 
 const writer = (stream) => (...values) => {
-  const bytes = new TextEncoder().encode(`${values.map(text).join(" ")}\n`);
-  for (let start = 0; start < bytes.length; start += WRITE_BYTES) {
-    stream().blockingWriteAndFlush(bytes.subarray(start, start + WRITE_BYTES));
-  }
+  writeAll(stream(), new TextEncoder().encode(`${values.map(text).join(" ")}\n`));
 };
 
 const log = writer(getStdout);
 const error = writer(getStderr);
 
 Object.assign(globalThis, { TextDecoder, TextEncoder, console: { log, info: log, debug: log, warn: error, error } });
+Object.assign(globalThis, { fetch, Headers, Promise: QueuedPromise, queueMicrotask: queueJob });
 // the state of the built-in generator is part of the component, so its numbers would be the same in each call
 Math.random = () => Number(getRandomU64() >> 11n) / 2 ** 53;

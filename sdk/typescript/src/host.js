@@ -1,5 +1,5 @@
 /**
- * The interfaces of the package `oprc:odgm`, and `wasi:config/store`. In a unit test, messages, events and the expiry of fields
+ * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events and the expiry of fields
  * have no effect, calls of other objects fail, and the configuration is the environment of the process.
  */
 let imports = {

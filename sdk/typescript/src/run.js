@@ -1,5 +1,6 @@
 import { MethodError } from "./errors.js";
 import { host } from "./host.js";
+import { settle } from "./promise.js";
 import { load } from "./state.js";
 
 /** Runs a method on the state of the current object, and stores what it has changed. */
@@ -9,14 +10,13 @@ export function run(Class, name, args) {
   const save = host("context").self() ? load(instance, host("fields")) : () => {};
   let result;
   try {
-    result = instance[name](...args.map(withoutNull));
+    result = settle(instance[name](...args.map(withoutNull)));
   } catch (error) {
     if (error instanceof MethodError) throw error.payload;
     // if the method's error type is `string`, QuickJS returns the message, and the stack would be lost
     console.error(error);
     throw error;
   }
-  if (typeof result?.then === "function") throw new TypeError(`${name} is async; a method returns its result directly`);
   save();
   return result;
 }

@@ -1,3 +1,4 @@
+import { FieldList } from "./field_list.js";
 import { FieldMap } from "./field_map.js";
 import { storedText, toBytes, toText } from "./json.js";
 
@@ -9,6 +10,7 @@ export function load(instance, fields) {
   const names = [];
   for (const [name, value] of Object.entries(instance)) {
     if (value instanceof FieldMap) FieldMap.attach(value, name, fields);
+    else if (value instanceof FieldList) FieldList.attach(value, name, fields);
     else names.push(name);
   }
   const defaults = new Map(names.map((name) => [name, instance[name]]));

@@ -5,6 +5,7 @@ import { FieldMap, MethodError } from "../src/index.js";
 import { memoryFields } from "../src/field_map.js";
 import { setHost } from "../src/host.js";
 import { toBytes, toText } from "../src/json.js";
+import { QueuedPromise } from "../src/promise.js";
 import { run } from "../src/run.js";
 
 class Cart {
@@ -30,7 +31,13 @@ class Cart {
   read(name) {
     return this[name];
   }
-  async later() {}
+  later(owner) {
+    return QueuedPromise.resolve().then(() => {
+      this.owner = owner;
+      if (owner === "") throw new MethodError({ tag: "empty" });
+      return 1;
+    });
+  }
 }
 
 let fields;
@@ -84,8 +91,10 @@ test("values that JSON changes are rejected", () => {
   assert.deepEqual(writes, []);
 });
 
-test("an async method is rejected", () => {
-  assert.throws(() => call("later"), /later is async/);
+test("an async method stores its changes when its promise is fulfilled", () => {
+  assert.equal(call("later", "ann"), 1);
+  assert.throws(() => call("later", ""), (thrown) => thrown.tag === "empty");
+  assert.equal(stored("owner"), '"ann"');
 });
 
 test("an absent option is undefined", () => {

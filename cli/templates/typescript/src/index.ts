@@ -1,5 +1,5 @@
 import type * as world from "local:guest/guest";
-import { MethodError } from "oprc-sdk";
+import { type Exports, MethodError } from "oprc-sdk";
 
 const COUNT_MAX = 2 ** 32 - 1;
 
@@ -18,5 +18,5 @@ export default class MyClass implements Methods {
   }
 }
 
-/** The methods that wit/world.wit declares. */
-type Methods = typeof world;
+/** The methods that wit/world.wit declares. Each one can be `async`. */
+type Methods = Exports<typeof world>;

@@ -2,9 +2,25 @@
 
 use std::time::{Duration, SystemTime};
 
-use oprc_sdk::{CallError, Due, Field, FieldMap, Object, Query, cancel_timer, set_timer};
+use oprc_sdk::{CallError, Due, Field, FieldMap, Query, cancel_timer, message, remote, timer};
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
+
+// The methods that a cart calls.
+oprc_sdk::class! {
+    struct Stock {
+        fn take(count: u32) -> Result<u64, String>;
+        fn put_back(count: u32);
+    }
+
+    struct Wallet {
+        fn charge(amount: u64) -> Result<u64, String>;
+    }
+
+    struct Cart {
+        fn release();
+    }
+}
 
 const OPEN: &str = "open";
 const RESERVED: &str = "reserved";
@@ -35,7 +51,7 @@ impl Guest for Component {
         expect_status(OPEN)?;
         let mut total = 0;
         for (item, count) in ITEMS.iter() {
-            let price = Object::new("Stock", &item).call::<u64>("take", (count,));
+            let price = remote::<Stock>(&item).take(count);
             total += price
                 .map_err(|error| refusal(error, &format!("{item}: there are not enough pieces")))?;
         }
@@ -43,7 +59,7 @@ impl Guest for Component {
             return Err("the cart is empty".to_owned());
         }
         let due = SystemTime::now() + pay_within();
-        set_timer(RELEASE, Due::At(due), "release", ());
+        timer::<Cart>(RELEASE, Due::At(due)).release();
         STATUS.set(&RESERVED.to_owned());
         TOTAL.set(&total);
         DUE.set(
@@ -57,7 +73,7 @@ impl Guest for Component {
     // method again. The call then returns the same result, and charges nothing.
     fn pay(wallet: String) -> Result<(), String> {
         expect_status(RESERVED)?;
-        let charged = Object::new("Wallet", wallet).call::<u64>("charge", (TOTAL.get(),));
+        let charged = remote::<Wallet>(wallet).charge(TOTAL.get());
         charged.map_err(|error| refusal(error, "there is not enough money in the wallet"))?;
         cancel_timer(RELEASE);
         STATUS.set(&PAID.to_owned());
@@ -70,7 +86,7 @@ impl Guest for Component {
             return;
         }
         for (item, count) in ITEMS.iter() {
-            Object::new("Stock", item).send(Due::Now, "put-back", (count,));
+            message::<Stock>(item, Due::Now).put_back(count);
         }
         STATUS.set(&OPEN.to_owned());
     }

@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { memoryFields } from "../src/field_map.js";
+import { FieldList } from "../src/index.js";
+import { toText } from "../src/json.js";
+import { load } from "../src/state.js";
+
+// The SDKs for Rust and Python have the same test.
+test("a list has the layout of all languages", () => {
+  const fields = memoryFields();
+  const stored = () => fields.list("", "", 100).items.map(({ key, value }) => `${key}=${toText(value)}`);
+  const queue = new FieldList();
+  load({ queue }, fields);
+  assert.deepEqual([queue.push("b"), queue.unshift("a")], [1, 2]);
+  assert.deepEqual(stored(), ['queue/-1="a"', 'queue/0="b"', "queue/bounds=[-1,1]"]);
+  assert.deepEqual([queue.pop(), queue.shift(), queue.pop(), queue.shift()], ["b", "a", undefined, undefined]);
+  assert.deepEqual([queue.length, stored()], [0, []]);
+});
+
+test("indexes begin at the first element, and negative ones at the end", () => {
+  const list = new FieldList();
+  for (const letter of "lkjihgfedcba") list.unshift(letter);
+  list.set(11, "z");
+  assert.equal([...list].join(""), "abcdefghijkz");
+  assert.deepEqual([0, 11, 12, -12, -13].map((index) => list.at(index)), ["a", "z", undefined, "a", undefined]);
+  for (const index of [12, -13, 0.5]) assert.throws(() => list.set(index, "x"), RangeError);
+});
+
+test("a value that cannot be stored leaves the list unchanged", () => {
+  const list = new FieldList();
+  assert.throws(() => list.push(new Date()), TypeError);
+  assert.throws(() => list.unshift(undefined), TypeError);
+  assert.equal(list.length, 0);
+});
+
+test("a loop skips the elements that it has removed", () => {
+  const list = new FieldList();
+  for (const value of [null, 2, 3]) list.push(value);
+  assert.deepEqual(Array.from(list, (value) => [value, list.pop()]), [[null, 3], [2, 2]]);
+});

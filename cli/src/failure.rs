@@ -199,7 +199,9 @@ impl Failure {
                     .is_some_and(|extension| extension == "wasm")
                     && source.kind() == io::ErrorKind::NotFound =>
             {
-                Some("build it first: cargo build --target wasm32-wasip2 --release")
+                Some(
+                    "build it first, such as with `cargo build --target wasm32-wasip2 --release`, `npm run build` or `python -m oprc_sdk.build`",
+                )
             }
             Self::Create { source, .. } if source.kind() == io::ErrorKind::AlreadyExists => Some(
                 "nothing was changed; choose another name, or remove the existing file or directory",

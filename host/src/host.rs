@@ -199,6 +199,7 @@ impl Host {
             invocations,
             events,
             response_streams,
+            uploads: Arc::default(),
             draining,
         }
     }

@@ -29,13 +29,14 @@ use crate::requests::administration::{change_catalog, unknown_change};
 use crate::requests::atomic_transactions::run_step;
 use crate::requests::call_listings;
 use crate::requests::class_config;
-use crate::requests::class_http::handle_http;
+use crate::requests::class_http::{begin_upload, handle_http};
 use crate::requests::held_turns;
 use crate::requests::invoke::invoke;
 use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object;
 use crate::requests::response_streams::ResponseStreams;
 use crate::requests::timers;
+use crate::requests::uploads::Uploads;
 use crate::requests::withdraw_call::withdraw_call;
 use crate::requests::write_object::write_object;
 use crate::turn::TurnExecutor;
@@ -50,6 +51,7 @@ pub(crate) struct Server {
     pub(crate) events: EventReader,
     /// Slow responses of HTTP handlers.
     pub(crate) response_streams: Arc<ResponseStreams>,
+    pub(crate) uploads: Arc<Uploads>,
     /// Set once the host drains.
     pub(crate) draining: Arc<AtomicBool>,
 }
@@ -185,6 +187,18 @@ impl Server {
             Op::HandleHttp(request) => {
                 let streams = &self.response_streams;
                 Answer::HttpHandled(handle_http(&self.turns, streams, request, deadline).await?)
+            }
+            Op::BeginUpload(request) => {
+                let streams = &self.response_streams;
+                let begun = begin_upload(&self.turns, streams, &self.uploads, request, deadline);
+                Answer::HttpHandled(begun.await?)
+            }
+            Op::WriteUpload(write) => {
+                self.uploads.write(write).await?;
+                Answer::UploadWritten(Empty {})
+            }
+            Op::ReadResponse(read) if read.wants_head => {
+                Answer::HttpHandled(self.response_streams.read_head(read.stream).await?)
             }
             Op::ReadResponse(read) => {
                 Answer::ResponseRead(self.response_streams.read(read.stream).await?)
@@ -333,7 +347,10 @@ fn subject_of(op: &Op) -> (&'static str, String) {
             ..
         }) => ("invoke", callee(invoke)),
         Op::Submit(submit) => ("submit", callee(&submit.invoke)),
-        Op::HandleHttp(request) => ("serve", format!("{}.http", request.class)),
+        Op::HandleHttp(request) | Op::BeginUpload(request) => {
+            ("serve", format!("{}.http", request.class))
+        }
+        Op::WriteUpload(_) => ("write", "an upload".to_owned()),
         Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
         Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
         Op::WithdrawCall(call) => ("withdraw a call of", object(&call.class, &call.object)),

@@ -25,11 +25,11 @@ both!(
     removing_the_handler_is_a_breaking_change,
 );
 
-async fn web(server: &Server, manifest: &str) -> Class {
+pub(crate) async fn web(server: &Server, manifest: &str) -> Class {
     Class::deploy(server, "Web", guests::web(), manifest).await
 }
 
-fn at(class: &Class, path: &str) -> String {
+pub(crate) fn at(class: &Class, path: &str) -> String {
     format!("{}/http{path}", class.path())
 }
 

@@ -169,6 +169,8 @@ pub const CLASS_HTTP_HEADERS_MAX: usize = 96;
 pub const CLASS_HTTP_HEADERS_BYTES_MAX: usize = 32 * KIB;
 /// Length of path and query of a request to a class's HTTP handler; longer is status 414.
 pub const CLASS_HTTP_PATH_BYTES_MAX: usize = 4 * KIB;
+/// Size of the pieces in which a gateway sends an upload to a host; more is `payload-too-large`.
+pub const UPLOAD_PIECE_BYTES_MAX: usize = 128 * KIB;
 /// Lines of guest output that a host stores for each class. Beyond it, the oldest line is deleted.
 pub const LOG_LINES_MAX: usize = 10_000;
 /// Size of these lines. Beyond it, the oldest lines are deleted.
@@ -252,6 +254,12 @@ pub const PAYLOAD_KIB: LimitSetting = LimitSetting {
     default: 1_024,
     cap: 16_384,
 };
+/// Size of an upload to a class's HTTP handler, and of its response; more is `payload-too-large`. 0 for no uploads.
+pub const UPLOAD_MIB: LimitSetting = LimitSetting {
+    key: "upload_mib",
+    default: 0,
+    cap: 4_096,
+};
 /// Size of the keys and values that one turn writes; more is `write-limit`.
 pub const WRITE_KIB: LimitSetting = LimitSetting {
     key: "write_kib",
@@ -317,7 +325,7 @@ pub const MESSAGE_ATTEMPTS_DEFAULT: u32 = 8;
 pub const MESSAGE_ATTEMPTS_MAX: u32 = 100;
 
 /// All limits that a manifest can set, for its parser and the reference page.
-pub const LIMIT_SETTINGS: [LimitSetting; 12] = [
+pub const LIMIT_SETTINGS: [LimitSetting; 13] = [
     CPU_MS,
     WALL_MS,
     MEMORY_MIB,
@@ -330,6 +338,7 @@ pub const LIMIT_SETTINGS: [LimitSetting; 12] = [
     CALLS_PER_S,
     BURST,
     CONCURRENCY,
+    UPLOAD_MIB,
 ];
 
 /// The gateway retries a call under a generated id until its deadline. Its outcome is stored for this much

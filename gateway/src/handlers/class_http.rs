@@ -1,12 +1,8 @@
 //! `/classes/{class}/http/...`: requests that a class handles with its own HTTP handler
-//! (`wasi:http/incoming-handler`). The gateway forwards the whole request and the whole response, except for
+//! (`wasi:http/incoming-handler`). The gateway forwards the request and the response unchanged, except for
 //! headers of the connection (RFC 9110, 7.6.1) and credentials for the gateway itself.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use futures::stream;
-use futures::{Stream, StreamExt as _};
 use hyper::header::{
     AUTHORIZATION, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
     PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
@@ -14,16 +10,15 @@ use hyper::header::{
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::{ClassName, NodeId};
+use oprc_types::id::ClassName;
 use oprc_types::limits::{
     CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, CLASS_HTTP_PATH_BYTES_MAX,
     REQUEST_BYTES_MAX,
 };
-use oprc_types::wire::{
-    Answer, HandleHttp, HttpHeader, HttpResponse, Op, ReadResponse, ResponseRest,
-};
-use tokio::time::Instant;
+use oprc_types::wire::{Answer, HandleHttp, HttpHeader, HttpResponse, Op};
 
+use super::class_http_response::{StreamedResponse, read_rest};
+use super::class_http_upload::{upload, upload_bytes_max};
 use crate::handlers::invoke::guest_headers;
 use crate::http::api_error::{ApiError, INVOCATION_ID};
 use crate::http::request::authority;
@@ -31,8 +26,7 @@ use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::TIMEOUT_HEADER;
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request_context::RequestContext;
-use crate::http::response::{ApiResponse, BodySource, HandlerBody, OCTETS, UnknownLength, bytes};
-use crate::shared_state::GatewayState;
+use crate::http::response::{ApiResponse, BodySource, OCTETS, UnknownLength, bytes};
 
 /// Connection headers for which hyper has no constant.
 const OTHER_CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "http2-settings"];
@@ -53,7 +47,6 @@ pub(crate) async fn serve(
     let guest_headers = guest_headers(context.headers())?;
     let authority = authority(context)?;
     let id = IdempotencyKey::generate();
-    let body = context.read(body, REQUEST_BYTES_MAX).await?;
     let request = HandleHttp {
         class: class.as_str().to_owned(),
         invocation: id.invocation.clone(),
@@ -63,11 +56,37 @@ pub(crate) async fn serve(
         authority,
         path,
         headers,
-        body: body.bytes.clone(),
+        body: Bytes::new(),
         context_headers: guest_headers,
         revision: 0,
         can_stream: context.parts.method != Method::HEAD, // its body is dropped
     };
+    let handled = match upload_bytes_max(context, class, &id.invocation, &body).await? {
+        Some(bytes_max) => upload(context, class, request, body, bytes_max).await,
+        None => {
+            let body = context.read(body, REQUEST_BYTES_MAX).await?;
+            let request = HandleHttp {
+                body: body.bytes.clone(),
+                ..request
+            };
+            forward_whole(context, class, request).await
+        }
+    };
+    let StreamedResponse { head, body } =
+        handled.map_err(|error| error.invocation(&id.invocation))?;
+    let mut response = to_response(head, &context.parts.method)?;
+    if let Some(body) = body {
+        *response.body_mut() = BodySource::Handler(body).into();
+    }
+    id.add_headers(response, false)
+}
+
+/// Sends a request with its whole body to any host.
+async fn forward_whole(
+    context: &RequestContext<'_>,
+    class: &ClassName,
+    request: HandleHttp,
+) -> Result<StreamedResponse, ApiError> {
     let operation = |revision| {
         Op::HandleHttp(HandleHttp {
             revision,
@@ -79,55 +98,13 @@ pub(crate) async fn serve(
     let answer = context
         .state
         .call(target, deadline, Idempotency::None, operation)
-        .await;
-    let Answer::HttpHandled(response) = answer.map_err(|error| error.invocation(&id.invocation))?
-    else {
+        .await?;
+    let Answer::HttpHandled(head) = answer else {
         return Err(ApiError::unexpected_answer());
     };
-    let begin = response.rest.map(|rest| (rest, response.body.clone()));
-    let mut response = to_response(response, &context.parts.method)?;
-    if let Some((rest, first_piece)) = begin {
-        let pieces =
-            stream::iter([Ok(first_piece)]).chain(read_rest(context.state.clone(), rest, deadline));
-        *response.body_mut() = BodySource::Handler(HandlerBody::new(pieces.boxed())).into();
-    }
-    id.add_headers(response, false)
-}
-
-/// Reads the rest of a response from the host that runs the handler. The next piece is read when the client has taken the one
-/// before.
-fn read_rest(
-    state: Arc<GatewayState>,
-    rest: ResponseRest,
-    deadline: Instant,
-) -> impl Stream<Item = Result<Bytes, tonic::Status>> + Send {
-    stream::try_unfold(true, move |has_more| {
-        let state = state.clone();
-        async move {
-            if !has_more {
-                return Ok(None);
-            }
-            let operation = |_| {
-                Op::ReadResponse(ReadResponse {
-                    stream: rest.stream,
-                })
-            };
-            let host = Target::Node(NodeId(rest.node));
-            match state
-                .call_admitted(host, deadline, Idempotency::None, operation)
-                .await
-            {
-                Ok(Answer::ResponseRead(piece)) => Ok(Some((piece.data, piece.has_more))),
-                Ok(_) => Err(tonic::Status::internal(
-                    "a host answered with the result of another operation",
-                )),
-                Err(error) => {
-                    tracing::debug!(problem = %error.problem(), "a response of an HTTP handler is incomplete");
-                    Err(tonic::Status::unavailable(error.problem().to_string()))
-                }
-            }
-        }
-    })
+    Ok(StreamedResponse::new(head, |rest| {
+        read_rest(context.state.clone(), rest, deadline)
+    }))
 }
 
 /// The path and query that the handler receives.

@@ -1,20 +1,23 @@
 //! A request to a class's own HTTP handler. It runs like a function, at least once.
 
+use std::future::pending;
 use std::sync::Arc;
 
 use oprc_types::canary::CallTarget;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::{HandleHttp, HttpResponse, PayloadForm};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::components::class_registry::LoadedClass;
 use crate::logs::GuestLogContext;
 use crate::metrics::CallSource;
-use crate::requests::response_streams::{ResponseStreams, RunningHandler};
+use crate::requests::response_streams::{ResponseStreams, RunningHandler, new_stream};
+use crate::requests::uploads::Uploads;
 use crate::turn::TurnExecutor;
 use crate::turn::stateless_function::run_http_handler;
-use crate::wasm::{CallContext, HttpRequest, ReceivedResponse};
+use crate::wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 
 /// The handler's method name in `context`, logs and problems.
 const METHOD: &str = "http";
@@ -36,6 +39,7 @@ pub(crate) async fn handle_http(
         turns.clone(),
         name,
         request,
+        None,
         response.clone(),
         deadline,
     ));
@@ -46,15 +50,54 @@ pub(crate) async fn handle_http(
     Ok(response.take())
 }
 
+/// Starts the handler of an upload, and returns when it reads its body or responds. The response names the stream for the pieces.
+///
+/// # Errors
+/// As [`handle_http`].
+pub(crate) async fn begin_upload(
+    turns: &Arc<TurnExecutor>,
+    streams: &ResponseStreams,
+    uploads: &Arc<Uploads>,
+    request: HandleHttp,
+    deadline: Instant,
+) -> Result<HttpResponse, Problem> {
+    let name = ClassName::parse(&request.class)?;
+    let stream = new_stream();
+    let (sender, first_read) = oneshot::channel();
+    let (body, guard) = uploads.begin(stream, sender);
+    let response = Arc::new(ReceivedResponse::with_back_pressure());
+    let run = run_measured(
+        turns.clone(),
+        name,
+        request,
+        Some(body),
+        response.clone(),
+        deadline,
+    );
+    let run = Box::pin(async move {
+        let _guard = guard;
+        run.await
+    });
+    let first_read = async {
+        if first_read.await.is_err() {
+            pending::<()>().await; // the handler has dropped its body
+        }
+    };
+    streams
+        .run_until(Some(stream), RunningHandler { run, response }, first_read)
+        .await
+}
+
 async fn run_measured(
     turns: Arc<TurnExecutor>,
     name: ClassName,
     request: HandleHttp,
+    upload: Option<UploadBody>,
     response: Arc<ReceivedResponse>,
     deadline: Instant,
 ) -> Result<(), Problem> {
     let begun = Instant::now();
-    let result = run(&turns, &name, request, response, deadline).await;
+    let result = run(&turns, &name, request, upload, response, deadline).await;
     let failed = result.as_ref().err().map(Problem::kind);
     turns.metrics.record_call(
         &turns.locator.catalog(),
@@ -71,6 +114,7 @@ async fn run(
     turns: &TurnExecutor,
     name: &ClassName,
     request: HandleHttp,
+    upload: Option<UploadBody>,
     response: Arc<ReceivedResponse>,
     deadline: Instant,
 ) -> Result<(), Problem> {
@@ -83,13 +127,11 @@ async fn run(
         .resolve(name, CallTarget::Function(&request.invocation))
         .await?;
     let context = context(&class, &request, deadline)?;
-    run_http_handler(
-        &turns.guests,
-        &class,
-        context,
-        HttpRequest::from_wire(request, response)?,
-    )
-    .await
+    let mut request = HttpRequest::from_wire(request, response)?;
+    if let Some(body) = upload {
+        request.set_upload(body);
+    }
+    run_http_handler(&turns.guests, &class, context, request).await
 }
 
 fn context(

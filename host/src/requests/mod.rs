@@ -12,5 +12,6 @@ pub(crate) mod query_objects;
 pub(crate) mod read_object;
 pub(crate) mod response_streams;
 pub(crate) mod timers;
+pub(crate) mod uploads;
 pub(crate) mod withdraw_call;
 pub(crate) mod write_object;

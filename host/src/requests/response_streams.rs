@@ -3,11 +3,12 @@
 //! The handler runs while a request of the gateway waits for it. So a slow client slows it down, and it ends with its client.
 
 use std::collections::HashMap;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{HttpResponse, ResponsePiece, ResponseRest};
 use parking_lot::Mutex;
@@ -41,6 +42,11 @@ struct WaitingHandler {
     since: Instant,
 }
 
+/// Returns the number of a new stream. It is random: after a restart of the host, a client must not reach the stream of another one.
+pub(crate) fn new_stream() -> u64 {
+    Uuid::new_v4().as_u64_pair().0
+}
+
 impl ResponseStreams {
     /// Creates the streams of the host `node`.
     pub(crate) fn new(node: NodeId) -> Self {
@@ -54,13 +60,40 @@ impl ResponseStreams {
     ///
     /// # Errors
     /// What the handler fails with.
-    pub(crate) async fn begin(&self, mut handler: RunningHandler) -> Result<HttpResponse, Problem> {
+    pub(crate) async fn begin(&self, handler: RunningHandler) -> Result<HttpResponse, Problem> {
+        self.run_until(None, handler, pending()).await
+    }
+
+    /// As [`Self::begin`], for the handler of an upload that has not responded yet.
+    ///
+    /// # Errors
+    /// `unavailable` for an unknown stream, or what the handler fails with.
+    pub(crate) async fn read_head(&self, stream: u64) -> Result<HttpResponse, Problem> {
+        let waiting = self.waiting.lock().remove(&stream);
+        let Some(WaitingHandler { handler, .. }) = waiting else {
+            let detail = "the HTTP handler has ended during the upload";
+            return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown));
+        };
+        self.run_until(Some(stream), handler, pending()).await
+    }
+
+    /// As [`Self::begin`], but also returns after `event`. The response has no status then, unless the handler has set one.
+    ///
+    /// # Errors
+    /// What the handler fails with.
+    pub(crate) async fn run_until(
+        &self,
+        stream: Option<u64>,
+        mut handler: RunningHandler,
+        event: impl Future<Output = ()>,
+    ) -> Result<HttpResponse, Problem> {
         tokio::select! {
             result = &mut handler.run => return result.map(|()| handler.response.take()),
             () = handler.response.is_slow(STREAM_DELAY) => {}
+            () = event => {}
         }
         let response = handler.response.take();
-        let stream = self.keep(None, handler);
+        let stream = self.keep(stream, handler);
         Ok(HttpResponse {
             rest: Some(ResponseRest {
                 node: self.node.0,
@@ -98,8 +131,7 @@ impl ResponseStreams {
 
     /// Keeps a handler until the next read, and returns the number of its stream.
     fn keep(&self, stream: Option<u64>, handler: RunningHandler) -> u64 {
-        // A random number: after a restart of the host, a client must not read the response to another one.
-        let stream = stream.unwrap_or_else(|| Uuid::new_v4().as_u64_pair().0);
+        let stream = stream.unwrap_or_else(new_stream);
         self.waiting.lock().insert(
             stream,
             WaitingHandler {
@@ -132,8 +164,6 @@ impl ResponseStreams {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::future::pending;
-
     use futures::FutureExt as _;
 
     use super::*;

@@ -61,7 +61,7 @@ pub(crate) use grid_access::{
     CallOutcome, Callee, EffectPermission, GuestMessage, ObjectAccess, OutgoingContext,
     OutputGateCheck, RemoteObjects, RequestEffect,
 };
-pub(crate) use http::{HttpRequest, ReceivedResponse};
+pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub(crate) use runtime::{Runtime, RuntimeConfig};
 
 pub(crate) use crate::value::CallOutput;

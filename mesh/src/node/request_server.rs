@@ -21,7 +21,7 @@ use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{Answer, Op, Reply, Request, VERSION};
+use oprc_types::wire::{Answer, Op, Reply, Request, UNKNOWN_OPERATION, VERSION};
 
 /// Concurrent requests from the mesh; one more is `overloaded`. Nested calls have a limit of their own with
 /// the same value, because the requests that wait for them must not keep them out.
@@ -190,10 +190,7 @@ async fn run(
 }
 
 fn no_operation() -> Problem {
-    let problem = Problem::new(
-        Code::Invalid,
-        "this host does not know the requested operation",
-    );
+    let problem = Problem::new(Code::Invalid, UNKNOWN_OPERATION);
     problem.with_execution(Execution::NotRun)
 }
 

@@ -223,6 +223,8 @@ pub struct ClassLimits {
     pub burst: u64,
     #[prost(uint64, tag = "12")]
     pub concurrency: u64,
+    #[prost(uint64, tag = "13")]
+    pub upload_mib: u64,
 }
 
 impl ClassSettings {
@@ -275,6 +277,7 @@ impl ClassLimits {
             calls_per_s,
             burst,
             concurrency,
+            upload_mib,
         ] = values;
         Self {
             cpu_ms,
@@ -289,6 +292,7 @@ impl ClassLimits {
             calls_per_s,
             burst,
             concurrency,
+            upload_mib,
         }
     }
 
@@ -324,6 +328,7 @@ impl ClassLimits {
             self.calls_per_s,
             self.burst,
             self.concurrency,
+            self.upload_mib,
         ]
     }
 }

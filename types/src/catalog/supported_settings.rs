@@ -22,6 +22,8 @@ pub const SCHEDULES_VERSION: u32 = 8;
 pub const SOCKETS_VERSION: u32 = 8;
 /// The version of log entries whose hosts know [`super::Suspension`].
 pub const SUSPENSIONS_VERSION: u32 = 8;
+/// The version of log entries whose hosts know [`crate::limits::UPLOAD_MIB`].
+const UPLOADS_VERSION: u32 = 8;
 
 impl CatalogView {
     /// Checks that every host knows the settings of a class.
@@ -60,6 +62,9 @@ impl CatalogView {
         }
         if settings.socket.is_some() {
             self.check_version(SOCKETS_VERSION, "for WebSockets of objects")?;
+        }
+        if settings.limits.upload_mib > 0 {
+            self.check_version(UPLOADS_VERSION, "for uploads")?;
         }
         if settings.config.is_empty() {
             Ok(())
@@ -102,7 +107,9 @@ impl CatalogView {
 mod tests {
     use super::*;
     use crate::access::{ClassPatterns, ClassReach};
-    use crate::catalog::{ClassAccess, ConfigEntry, Index, Node, Schedule, SocketMethods};
+    use crate::catalog::{
+        ClassAccess, ClassLimits, ConfigEntry, Index, Node, Schedule, SocketMethods,
+    };
 
     /// Settings, each with the first log version that supports it.
     fn settings_with_first_versions() -> Vec<(ClassSettings, u32)> {
@@ -189,6 +196,16 @@ mod tests {
                     ..none()
                 },
                 SOCKETS_VERSION,
+            ),
+            (
+                ClassSettings {
+                    limits: ClassLimits {
+                        upload_mib: 1,
+                        ..ClassLimits::default()
+                    },
+                    ..none()
+                },
+                UPLOADS_VERSION,
             ),
         ]
     }

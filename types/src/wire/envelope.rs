@@ -6,6 +6,8 @@ use crate::error::Problem;
 
 /// The version of the envelope and of the meaning of the operations.
 pub const VERSION: u32 = 1;
+/// The detail of the problem with which a host answers an operation of a newer version. Never changes: callers compare it.
+pub const UNKNOWN_OPERATION: &str = "this host does not know the requested operation";
 
 /// The envelope of a request.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -31,7 +33,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Op",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 34, 35, 44, 50, 51, 70, 71, 72, 74, 79, 80, 81, 82, 83, 84, 85, 86, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 100, 101, 102, 103, 110"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 34, 35, 44, 50, 51, 70, 71, 72, 74, 79, 80, 81, 82, 83, 84, 85, 86, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 100, 101, 102, 103, 110, 130, 131"
     )]
     pub op: Option<Op>,
 }
@@ -51,7 +53,7 @@ pub struct Reply {
     /// The result; absent if the operation failed.
     #[prost(
         oneof = "Answer",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 34, 35, 44, 50, 51, 74, 79, 80, 81, 82, 83, 84, 85, 86, 91, 92, 93, 94, 95, 96, 97, 98, 99, 100, 101, 103, 110"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 34, 35, 44, 50, 51, 74, 79, 80, 81, 82, 83, 84, 85, 86, 91, 92, 93, 94, 95, 96, 97, 98, 99, 100, 101, 103, 110, 131"
     )]
     pub answer: Option<Answer>,
 }

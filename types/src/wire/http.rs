@@ -59,7 +59,7 @@ pub struct HttpHeader {
 /// The response of the handler.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct HttpResponse {
-    /// 200 to 599.
+    /// 200 to 599. At the beginning of an upload it is 0 if the handler has not responded yet.
     #[prost(uint32, tag = "1")]
     pub status: u32,
     /// Without hop-by-hop headers.
@@ -90,6 +90,35 @@ pub struct ReadResponse {
     /// See [`ResponseRest::stream`].
     #[prost(uint64, tag = "1")]
     pub stream: u64,
+    /// Waits for the [`HttpResponse`] to an upload instead.
+    #[prost(bool, tag = "2")]
+    pub wants_head: bool,
+}
+
+/// The next piece of an upload. The gateway sends one at a time, and repeats none.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct WriteUpload {
+    /// See [`ResponseRest::stream`].
+    #[prost(uint64, tag = "1")]
+    pub stream: u64,
+    /// Up to [`crate::limits::UPLOAD_PIECE_BYTES_MAX`].
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: Bytes,
+    /// The state of the upload after this piece.
+    #[prost(enumeration = "UploadState", tag = "3")]
+    pub state: i32,
+}
+
+/// Whether an upload goes on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum UploadState {
+    /// Further pieces follow.
+    Open = 0,
+    /// The client has sent the whole body.
+    Complete = 1,
+    /// The rest of the body will not arrive.
+    Aborted = 2,
 }
 
 /// A piece of a body.

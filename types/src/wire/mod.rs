@@ -52,7 +52,7 @@ pub use dead_letters::{
     ListDeadLetters,
 };
 pub use empty::Empty;
-pub use envelope::{Reply, Request, VERSION};
+pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};
 pub use events::{
     Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, ReadEvents,
 };
@@ -65,7 +65,10 @@ pub use host_to_host::{
     Deliver, Delivered, FounderPledge, Greeting, LeaveGroup, PeerOperation, PeerRequest,
     PeerResponse, PeerResult, Propose, Proposed,
 };
-pub use http::{HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest};
+pub use http::{
+    HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest, UploadState,
+    WriteUpload,
+};
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
 pub use nodes::{
     CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,

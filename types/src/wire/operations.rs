@@ -16,7 +16,7 @@ use super::events::{EventPage, ReadEvents};
 use super::guest_logs::{LogPage, ReadLogs};
 use super::held_turns::{ChangeHeldTurn, HeldTurnPage, HeldTurnStatus, ListHeldTurns};
 use super::host_to_host::{PeerRequest, PeerResponse};
-use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece};
+use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
 use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, SetHost, SplitLog};
 use super::objects::{
@@ -183,6 +183,13 @@ pub enum Op {
     /// List one page of an inbox, of a mailbox, or of an object's stored outcomes.
     #[prost(message, tag = "110")]
     ListCalls(ListCalls),
+    /// Start the HTTP handler of a class for a body that follows in pieces; answered like [`Op::HandleHttp`]. It is an operation
+    /// of its own, so that a host of an older version cannot mistake the body for an empty one.
+    #[prost(message, tag = "130")]
+    BeginUpload(HandleHttp),
+    /// Give the next piece of an upload to its handler.
+    #[prost(message, tag = "131")]
+    WriteUpload(WriteUpload),
 }
 
 /// An operation that changes the catalog, and its description for the audit log.
@@ -349,4 +356,7 @@ pub enum Answer {
     /// Of [`Op::ListCalls`].
     #[prost(message, tag = "110")]
     Calls(CallPage),
+    /// Of [`Op::WriteUpload`]: the piece is queued for the handler.
+    #[prost(message, tag = "131")]
+    UploadWritten(Empty),
 }

@@ -51,6 +51,7 @@ pub(crate) struct RequestBody {
     body: Option<Incoming>,
     /// The client waits for `100 Continue`, and sends no body if it gets an error instead.
     expects_continue: bool,
+    has_end_of_stream: bool,
     discarder: Arc<BodyDiscarder>,
     pub(crate) data_rate: DataRateCheck,
 }
@@ -66,6 +67,7 @@ impl RequestBody {
         Self {
             body: Some(body),
             expects_continue: headers.contains_key(EXPECT),
+            has_end_of_stream: false,
             discarder: discarder.clone(),
             data_rate: DataRateCheck::new(bytes_per_s_min, Instant::now()),
         }
@@ -76,6 +78,12 @@ impl RequestBody {
         self.body
             .as_ref()
             .map_or(Some(0), |body| body.size_hint().exact())
+    }
+
+    /// After the last chunk on HTTP/2: whether the client has sent `END_STREAM`. hyper also ends a body without an error if the
+    /// client resets the stream with `NO_ERROR`.
+    pub(crate) fn has_end_of_stream(&self) -> bool {
+        self.has_end_of_stream
     }
 
     /// Returns the next chunk of data, or `None` at the end.
@@ -119,10 +127,13 @@ impl Body for RequestBody {
         let Some(body) = &mut self.body else {
             return Poll::Ready(None);
         };
-        let polled = Pin::new(body).poll_frame(cx);
+        let polled = Pin::new(&mut *body).poll_frame(cx);
         match &polled {
             // nothing is left to discard
-            Poll::Ready(None | Some(Err(_))) => self.body = None,
+            Poll::Ready(None | Some(Err(_))) => {
+                self.has_end_of_stream = body.is_end_stream();
+                self.body = None;
+            }
             Poll::Ready(Some(Ok(_))) => self.expects_continue = false,
             Poll::Pending => {}
         }

@@ -368,6 +368,13 @@ impl FakeHost {
                     rest: None,
                 })
             }
+            // as a host of an older version
+            Op::BeginUpload(_) | Op::WriteUpload(_) => {
+                return Err(Problem::new(
+                    Code::Invalid,
+                    oprc_types::wire::UNKNOWN_OPERATION,
+                ));
+            }
             Op::ReadResponse(_) | Op::ListCalls(_) => {
                 return Err(Problem::new(
                     Code::NotFound,

@@ -1,6 +1,6 @@
 //! Serves HTTP requests with the `wasi:http/incoming-handler` of a component.
 //!
-//! The whole request is there before the handler starts. Its response goes to a [`ReceivedResponse`] as the handler sends it.
+//! The request has a [`RequestBody`], which may still arrive. The response goes to a [`ReceivedResponse`] as the handler sends it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
 use hyper::{Method, Request, Response, Uri};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX};
+use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, MIB};
 use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 use tokio::sync::oneshot;
 use wasmtime::Store;
@@ -22,6 +22,7 @@ use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _}
 
 use super::outgoing_handler::headers_bytes;
 use super::received_response::ReceivedResponse;
+use super::request_body::{RequestBody, UploadBody};
 use super::spin_headers::add_spin_headers;
 use crate::value::too_large;
 use crate::wasm::backtrace::truncated;
@@ -30,13 +31,13 @@ use crate::wasm::call_context::CallContext;
 use crate::wasm::component::{LoadedComponent, subject, unbox};
 use crate::wasm::cpu_time_and_deadline;
 use crate::wasm::grid_access::ObjectAccess;
-use crate::wasm::instance_run::{InstanceRun, check_request, payload_bytes_max};
+use crate::wasm::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use crate::wasm::store_data::StoreData;
 
 /// A request for the handler of a class.
 #[derive(Debug)]
 pub(crate) struct HttpRequest {
-    request: Request<Full<Bytes>>,
+    request: Request<RequestBody>,
     scheme: Scheme,
     body_bytes: usize,
     /// Receives the response.
@@ -78,7 +79,7 @@ impl HttpRequest {
         let request = Request::builder()
             .method(wire.method.as_str())
             .uri(uri)
-            .body(Full::new(wire.body));
+            .body(RequestBody::Whole(Full::new(wire.body)));
         let mut request = request.map_err(|_| invalid("method"))?;
         for HttpHeader { name, value } in wire.headers {
             let name = HeaderName::try_from(name).map_err(|_| invalid("header"))?;
@@ -95,6 +96,22 @@ impl HttpRequest {
             body_bytes,
             response,
         })
+    }
+
+    /// Replaces the body by one that arrives in pieces. The gateway limits its size.
+    pub(crate) fn set_upload(&mut self, body: UploadBody) {
+        *self.request.body_mut() = RequestBody::Upload(body);
+    }
+
+    /// Counts an upload in the memory of the class. Returns the limit on the response.
+    fn admit(&mut self, call: &CallContext, limits: &RuntimeLimits) -> Result<usize, Problem> {
+        let payload_bytes = payload_bytes_max(call);
+        let RequestBody::Upload(body) = self.request.body_mut() else {
+            return Ok(payload_bytes);
+        };
+        body.count_in(limits.memory_share(call))?;
+        let mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
+        Ok(payload_bytes.max(mib.saturating_mul(MIB)))
     }
 }
 
@@ -133,14 +150,17 @@ impl LoadedComponent {
         handler: &ComponentExportIndex,
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
-        request: HttpRequest,
+        mut request: HttpRequest,
     ) -> (Result<(), Problem>, Box<dyn ObjectAccess>) {
         let place = match self.limits.take_places(&call, self.places) {
             Ok(place) => place,
             Err(problem) => return (Err(problem), access),
         };
+        let bytes_max = match request.admit(&call, &self.limits) {
+            Ok(bytes_max) => bytes_max,
+            Err(problem) => return (Err(problem), access),
+        };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
-        let bytes_max = payload_bytes_max(&call);
         let response = {
             let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
             let work = pin!(self.limits.long_steps.run(work, &call));
@@ -169,7 +189,7 @@ impl LoadedComponent {
         let request = store
             .data_mut()
             .http()
-            .new_incoming_request(scheme, with_wasi_error(request))?;
+            .new_incoming_request(scheme, request)?;
         let outparam = store.data_mut().http().new_response_outparam(sender)?;
         // the handler blocks while it writes its response, so the host reads the response meanwhile
         let mut memory = BufferMemory::new(self.limits.memory_share(&store.data().call));
@@ -190,14 +210,6 @@ impl LoadedComponent {
         response.await?;
         Ok(())
     }
-}
-
-/// Gives the body of a request the error type of `wasi:http`.
-fn with_wasi_error(
-    request: Request<Full<Bytes>>,
-) -> Request<impl hyper::body::Body<Data = Bytes, Error = wasmtime_wasi_http::Error> + Send + 'static>
-{
-    request.map(|body| body.map_err(|never| match never {}))
 }
 
 /// Reads the whole response of a handler into `target`, and counts it in `memory`. The handler may go on for long after it.
@@ -249,7 +261,8 @@ async fn read_response(
                     bytes_max,
                 ));
             }
-            memory.reserve(bytes)?;
+            target.has_room().await;
+            memory.reserve(target.unread_bytes() + data.len())?;
             target.append(&data);
         }
     }

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use oprc_types::limits::UPLOAD_PIECE_BYTES_MAX;
 use oprc_types::wire::HttpResponse;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -14,6 +15,8 @@ use tokio::time::sleep;
 pub(crate) struct ReceivedResponse {
     parts: Mutex<Parts>,
     changed: Notify,
+    /// The body may be larger than a payload, so the handler waits until its pieces are taken.
+    has_back_pressure: bool,
 }
 
 #[derive(Debug, Default)]
@@ -26,6 +29,27 @@ struct Parts {
 }
 
 impl ReceivedResponse {
+    /// Creates the response to an upload.
+    pub(crate) fn with_back_pressure() -> Self {
+        Self {
+            has_back_pressure: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the size of the body that was not taken yet.
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.parts.lock().body.len()
+    }
+
+    /// Waits until the handler may append to the body.
+    pub(super) async fn has_room(&self) {
+        if self.has_back_pressure {
+            self.wait_for(|parts| parts.body.len() < UPLOAD_PIECE_BYTES_MAX)
+                .await;
+        }
+    }
+
     /// Sets status and headers.
     pub(super) fn begin(&self, head: HttpResponse) {
         self.change(|parts| parts.head = Some(head));
@@ -43,17 +67,15 @@ impl ReceivedResponse {
 
     /// Takes status, headers and the body so far.
     pub(crate) fn take(&self) -> HttpResponse {
-        let mut parts = self.parts.lock();
-        let body = parts.body.split().freeze();
-        HttpResponse {
-            body,
+        self.change(|parts| HttpResponse {
+            body: parts.body.split().freeze(),
             ..parts.head.take().unwrap_or_default()
-        }
+        })
     }
 
     /// Takes what follows of the body.
     pub(crate) fn take_body(&self) -> Bytes {
-        self.parts.lock().body.split().freeze()
+        self.change(|parts| parts.body.split().freeze())
     }
 
     /// Waits until there is more of the body.
@@ -70,9 +92,10 @@ impl ReceivedResponse {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Parts)) {
-        change(&mut self.parts.lock());
+    fn change<T>(&self, change: impl FnOnce(&mut Parts) -> T) -> T {
+        let result = change(&mut self.parts.lock());
         self.changed.notify_waiters();
+        result
     }
 
     async fn wait_for(&self, is_met: impl Fn(&Parts) -> bool) {
@@ -84,5 +107,24 @@ impl ReceivedResponse {
             }
             changed.await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn handler_of_an_upload_waits_until_its_response_is_taken() {
+        let response = ReceivedResponse::with_back_pressure();
+        response.append(&vec![0; UPLOAD_PIECE_BYTES_MAX - 1]);
+        assert!(response.has_room().now_or_never().is_some());
+        response.append(&[0]);
+        let mut room = Box::pin(response.has_room());
+        assert!((&mut room).now_or_never().is_none());
+        response.take_body();
+        assert!(room.now_or_never().is_some());
     }
 }

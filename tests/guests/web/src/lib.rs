@@ -2,6 +2,7 @@
 
 mod send;
 mod serve;
+mod upload;
 
 use oprc::odgm::fields;
 use oprc::odgm::objects::{self, ObjectRef};

@@ -11,7 +11,7 @@ use crate::wasi::io::poll::poll;
 use crate::wasi::io::streams::{InputStream, StreamError};
 
 /// The most that one write takes.
-const PIECE: usize = 4096;
+pub const PIECE: usize = 4096;
 
 pub fn told(wish: &Wish) -> String {
     begin(wish).map_or_else(|code| named(&code), shown)
@@ -112,7 +112,7 @@ pub fn download(url: &str) -> String {
     }
 }
 
-fn get(url: &str) -> Wish {
+pub fn get(url: &str) -> Wish {
     Wish {
         method: "GET".into(),
         url: url.into(),
@@ -122,7 +122,7 @@ fn get(url: &str) -> Wish {
     }
 }
 
-fn request(wish: &Wish) -> Result<OutgoingRequest, ErrorCode> {
+pub fn request(wish: &Wish) -> Result<OutgoingRequest, ErrorCode> {
     let headers: Vec<_> = wish
         .headers
         .iter()
@@ -183,7 +183,7 @@ fn begin(wish: &Wish) -> Result<FutureIncomingResponse, ErrorCode> {
     Ok(sent)
 }
 
-fn ended(sent: FutureIncomingResponse) -> Result<IncomingResponse, ErrorCode> {
+pub fn ended(sent: FutureIncomingResponse) -> Result<IncomingResponse, ErrorCode> {
     sent.subscribe().block();
     sent.get().unwrap().unwrap()
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::Wish;
 use crate::oprc::odgm::context;
 use crate::oprc::odgm::objects::{self, ObjectRef};
-use crate::send;
 use crate::wasi::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingResponse,
     ResponseOutparam,
 };
+use crate::{send, upload};
 
 pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
     let path = request.path_with_query().unwrap_or_default();
@@ -67,6 +67,9 @@ pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
             };
             respond(answer, 200, &[], send::told(&wish).as_bytes());
         }
+        ["measure"] => respond(answer, 200, &[], upload::measure(&request).as_bytes()),
+        ["pipe", class, id] => upload::pipe(&request, answer, class, id),
+        ["proxy"] => upload::proxy(&request, answer, path.split_once('?').unwrap().1),
         ["trap"] => panic!("as asked"),
         ["after"] => {
             respond(answer, 200, &[], b"too soon");

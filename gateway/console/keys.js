@@ -8,6 +8,7 @@ const DAY_S = 24 * 3600;
 const GRACE_S = 3600;
 const ACTIONS = [
   ['read', 'Read objects, fields and events'],
+  ['call', 'Call methods'],
   ['invoke', 'Call methods and write objects'],
   ['deploy', 'Deploy classes and read their output'],
   ['admin', 'Everything, in all classes'],

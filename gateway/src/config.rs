@@ -10,6 +10,7 @@ use crate::http::client_address::TrustedProxies;
 use crate::http::cors::CorsOrigins;
 use crate::server::tls::TlsFiles;
 use oprc_telemetry::metrics::MetricSource;
+use oprc_types::access::ClassPattern;
 use oprc_types::limits::{DEADLINE_MS_MAX, REQUEST_BYTES_MAX};
 use oprc_types::wire::Consistency;
 
@@ -26,6 +27,8 @@ pub struct GatewayConfig {
     pub cors_origins: CorsOrigins,
     /// Host names by which clients may address the gateway if it requires no credentials.
     pub allowed_hosts: AllowedHosts,
+    /// Classes whose pages have the origin of the gateway. Browsers show those of others in a sandbox.
+    pub trusted_pages: Vec<ClassPattern>,
     /// Reverse proxies that may name the client in `X-Forwarded-For`, for the audit log.
     pub trusted_proxies: TrustedProxies,
     /// The consistency of requests that name none.
@@ -90,6 +93,7 @@ impl Default for GatewayConfig {
             tls: None,
             cors_origins: CorsOrigins::default(),
             allowed_hosts: AllowedHosts::default(),
+            trusted_pages: Vec::new(),
             trusted_proxies: TrustedProxies::default(),
             default_consistency: Consistency::Lease,
             concurrency_max: 1_024,

@@ -61,22 +61,23 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.get(at("/held/o")), "read"),
         (
             http.post(at("/objects/o/invoke/increment")).json(&by),
-            "invoke",
+            "call",
         ),
         (
             http.post("/api/v1/invoke").json(
                 &json!({ "class": class, "object": "o", "function": "increment", "payload": by }),
             ),
-            "invoke",
+            "call",
         ),
-        (http.post(at("/functions/none")), "invoke"),
-        (http.get(at("/http")), "invoke"),
-        (http.call("OPTIONS", at("/http/x/y")), "invoke"),
+        (http.post(at("/functions/none")), "call"),
+        (http.get(at("/http")), "call"),
+        (http.call("OPTIONS", at("/http/x/y")), "call"),
         (http.put(at("/objects/o")).json(&whole), "invoke"),
         (http.patch(at("/objects/o")).json(&whole), "invoke"),
         (http.delete(at("/objects/o")), "invoke"),
         (http.put(at("/objects/o/fields/x")).octets("1"), "invoke"),
         (http.delete(at("/objects/o/fields/x")), "invoke"),
+        (http.delete(at("/objects/o/timers/t")), "invoke"),
         (http.put(at("")).body("application/wasm", "none"), "deploy"),
         (http.get(at("/logs")), "deploy"),
         (http.get("/api/v1/audit"), "admin"),
@@ -152,7 +153,7 @@ async fn scopes_are_enforced(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Scoped", guests::counter(), "").await;
     let other = Class::deploy(&root, "Other", guests::counter(), "").await;
-    for action in ["read", "invoke", "deploy"] {
+    for action in ["read", "call", "invoke", "deploy"] {
         let beginning = &class.name[..class.name.len() - 1];
         for scope in [
             format!("{action}:{}", class.name),
@@ -164,7 +165,7 @@ async fn scopes_are_enforced(kind: Kind) {
                     continue; // done last
                 }
                 let reply = call.send().await;
-                if needs == action {
+                if needs == action || (needs, action) == ("call", "invoke") {
                     assert!(
                         reply.status != 401 && reply.status != 403,
                         "{action} allows {needs}: {reply:?}"

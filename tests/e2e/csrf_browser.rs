@@ -1,6 +1,6 @@
 //! A web page in a real browser cannot use a server that requires no credentials, whatever it tries: requests that
 //! need no permission, event streams, WebSockets, another port of the same machine, and a host name that points to the
-//! server (DNS rebinding). Pages that the operator allows can.
+//! server (DNS rebinding). Pages that the operator allows can. The same holds for the pages that a class serves.
 
 use oprc_tests::{Browser, Class, Kind, PageServer, Server, eventually, guests, run};
 use oprc_types::error::Code;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// Each page opens as a frame of the first one, and reports what came of its requests.
 const PAGE: &str = include_str!("browser.html");
-const PAGES: usize = 5;
+const PAGES: usize = 7;
 
 #[test]
 fn pages_reach_only_a_server_that_allows_them() {
@@ -18,17 +18,30 @@ fn pages_reach_only_a_server_that_allows_them() {
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Visited", guests::counter(), "[class.socket]").await;
         let gateway = server.http().address();
-        let pages = PageServer::new(&PAGE.replace("CLASS", &class.name), gateway).await;
+        let sandboxed = Class::deploy(&server, "Sandboxed", guests::web(), "").await;
+        let trusted = Class::deploy(&server, "Trusted", guests::web(), "").await;
+        let page = PAGE
+            .replace("CLASS", &class.name)
+            .replace("SANDBOXED", &sandboxed.name)
+            .replace("TRUSTED", &trusted.name);
+        let pages = PageServer::new(&page, gateway).await;
         let port = pages.port();
         // the port of the page is known only now
         server.stop().await;
         let allowed = format!("http://app.localhost:{port}");
-        server.set_ingress_args(&["--cors-origin", &allowed, "--allowed-host", "oprc.example"]);
+        server.set_ingress_args(&[
+            "--cors-origin",
+            &allowed,
+            "--allowed-host",
+            "oprc.example",
+            "--trusted-pages",
+            "Trusted*",
+        ]);
         server.launch().await;
 
         let hosts = format!(
             "MAP evil.example 127.0.0.1, MAP rebind.example 127.0.0.1:{port}, MAP oprc.example 127.0.0.1:{port}, \
-             EXCLUDE localhost, EXCLUDE *.localhost, EXCLUDE 127.0.0.1"
+             MAP sandboxed.example 127.0.0.1, MAP trusted.example 127.0.0.1, EXCLUDE localhost, EXCLUDE *.localhost, EXCLUDE 127.0.0.1"
         );
         let Some(_browser) = Browser::open(&format!("http://evil.example:{port}/page"), &hosts)
         else {
@@ -71,5 +84,14 @@ fn pages_reach_only_a_server_that_allows_them() {
             assert_eq!(class.object(format!("socket-{object}")).version().await, 1);
             assert!(class.object(object).version().await >= 2);
         }
+        let (host, object) = at_page("sandboxed.example");
+        assert_eq!(
+            reports[&host],
+            json!({ "storage": "blocked", "read": "blocked" })
+        );
+        class.object(object).get().await.problem(Code::NotFound);
+        let (host, object) = at_page("trusted.example");
+        assert_eq!(reports[&host], json!({ "storage": "secret", "read": 200 }));
+        assert!(class.object(object).version().await >= 1);
     });
 }

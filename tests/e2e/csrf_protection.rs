@@ -228,18 +228,20 @@ fn configured_origins_and_hosts_are_served() {
     });
 }
 
-/// With authentication, a page has nothing that the gateway would accept, and names are free.
+/// With authentication, names are free. A page of another origin has no key, unless a proxy adds one.
 #[test]
 fn names_are_free_with_authentication() {
     run(async {
         let (server, root) = crate::authorization::closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let list = |http: &Http| of_other_page(http.get("/api/v1/classes").host("oprc.example"));
+        let list = |http: &Http| http.get("/api/v1/classes").host("oprc.example");
         list(&server.http())
             .send()
             .await
             .problem(Code::Unauthenticated);
         let classes: Value = list(&root).send().await.expect(200).json();
         assert_eq!(classes["items"], json!([]));
+        let foreign = of_other_page(list(&root)).send().await;
+        foreign.problem(Code::Denied);
     });
 }

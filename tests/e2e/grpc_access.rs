@@ -80,8 +80,8 @@ async fn each(
         ..Default::default()
     };
     vec![
-        ("invoke", calls.invoke(with(invoke, shown)).await.err()),
-        ("invoke", calls.submit(with(submit, shown)).await.err()),
+        ("call", calls.invoke(with(invoke, shown)).await.err()),
+        ("call", calls.submit(with(submit, shown)).await.err()),
         ("read", objects.get(with(get, shown)).await.err()),
         ("read", objects.get_field(with(field, shown)).await.err()),
         ("invoke", objects.put_field(with(put, shown)).await.err()),
@@ -127,13 +127,14 @@ async fn keys_are_enforced(kind: Kind) {
         }
     }
     assert_eq!(class.object("o").fields().await["n"], 1, "nothing was done");
-    for action in ["read", "invoke"] {
+    for action in ["read", "call", "invoke"] {
         let (_, client) = key(&root, &[format!("{action}:{}", class.name)]).await;
         for (needs, refused) in each(&grpc, &class, Some(&token(&client))).await {
+            let is_allowed = needs == action || (needs, action) == ("call", "invoke");
             match refused {
-                None => assert_eq!(needs, action),
+                None => assert!(is_allowed, "{action} allows {needs}"),
                 Some(status) => {
-                    assert_ne!(needs, action, "{status:?}");
+                    assert!(!is_allowed, "{status:?}");
                     assert_eq!(status.code(), Code::PermissionDenied, "{status:?}");
                 }
             }

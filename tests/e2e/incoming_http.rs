@@ -283,6 +283,17 @@ async fn headers_are_bounded(server: Server) {
 
 async fn handler_sets_the_status(server: Server) {
     let class = web(&server, "").await;
+    let redirect = |target: &str| {
+        class
+            .http
+            .delete(at(&class, &format!("/redirect?{target}")))
+    };
+    let login = redirect("/login").send().await.expect(307);
+    assert_eq!(login.header("location"), Some("/login"));
+    // a client that followed this one would remove another class
+    let rejected = redirect("../../Victim").send().await;
+    rejected.problem_with(Code::Denied, 502);
+    assert_eq!(rejected.header("location"), None);
     let status = |status: u16| {
         class
             .http
@@ -419,7 +430,7 @@ async fn keys_are_required_and_hidden_from_the_class(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Web", guests::web(), "").await;
-    let (name, invoker) = key(&root, &[format!("invoke:{}", class.name)]).await;
+    let (name, invoker) = key(&root, &[format!("call:{}", class.name)]).await;
     let (_, reader) = key(&root, &[format!("read:{}", class.name)]).await;
     let get = async |http: &Http, path: &str| -> Reply { http.get(at(&class, path)).send().await };
     get(&server.http(), "/echo")

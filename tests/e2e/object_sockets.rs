@@ -212,7 +212,7 @@ fn revoked_key_ends_the_connection() {
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&root, "Room", guests::prober(), METHODS).await;
         let object = class.object("lobby");
-        let scopes = ["read", "invoke"].map(|action| format!("{action}:{}", class.name));
+        let scopes = ["read", "call"].map(|action| format!("{action}:{}", class.name));
         let (name, client) = key(&root, &scopes).await;
         let headers = [("authorization", client.authorization().unwrap())];
         let socket = connect(&root, &path(&object), &headers).await.unwrap();

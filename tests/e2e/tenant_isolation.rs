@@ -205,7 +205,7 @@ async fn query_finds_objects_of_another_team_only_if_both_allow_it(kind: Kind) {
 }
 
 async fn headers_of_a_client_do_not_reach_another_team(kind: Kind) {
-    let teams = Teams::new(kind, &["invoke:Blue*"]).await;
+    let teams = Teams::new(kind, &["call:Blue*"]).await;
     let _logs_on_panic = teams.server.show_logs_on_panic();
     let caller = Class::deploy(&teams.red, "Red", guests::caller(), "").await;
     let own = Class::deploy(&teams.red, "Red", guests::prober(), "").await;
@@ -226,6 +226,27 @@ async fn headers_of_a_client_do_not_reach_another_team(kind: Kind) {
     }
 }
 
+/// `class` belongs to a team. An administrator gives it a canary without limits, and promotes it.
+async fn wider_version_is_neither_configured_nor_promoted(class: &Class, root: &Http) {
+    let configure = async || {
+        let request = class.http.patch(format!("{}/config", class.path()));
+        request.json(&json!({ "URL": "x" })).send().await
+    };
+    configure().await.expect(204);
+    let unlimited = class.through(root);
+    unlimited.canary(guests::caller(), "", 10).await.expect(201);
+    let denied = class.promote().await.problem(Code::Denied);
+    let detail = denied["detail"].as_str().unwrap();
+    assert!(detail.ends_with("missing scope deploy"), "{denied}");
+    configure().await.problem(Code::Denied);
+    unlimited.promote().await.expect(201);
+    configure().await.problem(Code::Denied);
+    class.canary(guests::caller(), "", 10).await.expect(201);
+    configure().await.problem(Code::Denied);
+    class.promote().await.expect(201);
+    configure().await.expect(204);
+}
+
 async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
     let teams = Teams::new(kind, &["http:https://*.example.com"]).await;
     let _logs_on_panic = teams.server.show_logs_on_panic();
@@ -236,8 +257,8 @@ async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
         payroll.name
     );
     for (manifest, missing) in [
-        ("[class.allow]\nclasses = [\"*\"]", "invoke:*"),
-        ("[class.allow]\nclasses = [\"Blue*\"]", "invoke:Blue*"),
+        ("[class.allow]\nclasses = [\"*\"]", "call:*"),
+        ("[class.allow]\nclasses = [\"Blue*\"]", "call:Blue*"),
         (
             "[class.allow]\nhttp = [\"http://127.0.0.1:8080\"]",
             "http:http://127.0.0.1:8080",
@@ -247,7 +268,7 @@ async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
             "http:10.0.0.0/8",
         ),
         ("grid = { partitions = 1, replicas = 1 }", "scope deploy"),
-        (&trigger, &format!("invoke:{}", payroll.name)),
+        (&trigger, &format!("call:{}", payroll.name)),
     ] {
         let denied = class
             .redeploy(guests::caller(), manifest)
@@ -276,6 +297,7 @@ async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
         "{denied}"
     );
     class.roll_back(Some(2)).await.expect(201);
+    wider_version_is_neither_configured_nor_promoted(&class, &teams.root).await;
     // a team takes no class of the other by its name either
     payroll
         .through(red)

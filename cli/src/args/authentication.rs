@@ -120,9 +120,10 @@ pub(crate) struct CreateKeyArgs {
     /// Name of the key
     #[arg(value_name = "NAME")]
     pub(crate) name: KeyName,
-    /// What the key allows: read, invoke, deploy, http or admin; can be repeated
+    /// What the key allows: read, call, invoke, deploy, http or admin; can be repeated
     ///
-    /// `invoke` includes writing objects. `read:Counter` is limited to one class, `read:Shop*` to the classes
+    /// `call` runs methods; `invoke` can also write objects directly.
+    /// `read:Counter` is limited to one class, `read:Shop*` to the classes
     /// whose names begin with Shop. `http:https://api.example.com` lets the classes that the key deploys send
     /// requests there.
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', required = true, value_parser = scope)]

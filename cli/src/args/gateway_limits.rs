@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use oprc_gateway::{AllowedHosts, CorsOrigins, GatewayConfig, TrustedProxies};
+use oprc_types::access::ClassPattern;
 
 use crate::consistency::DefaultConsistency;
 use crate::duration;
@@ -144,6 +145,18 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) allowed_host: Vec<String>,
+    /// Class whose web pages run without a sandbox, such as `Shop` or `Shop*`; can be repeated
+    ///
+    /// Such pages have the origin of the gateway. They can do everything that the browser of their user can do there.
+    #[arg(
+        long,
+        env = "OPRC_TRUSTED_PAGES",
+        value_name = "CLASS",
+        value_delimiter = ',',
+        value_parser = class_pattern,
+        hide_short_help = true
+    )]
+    pub(crate) trusted_pages: Vec<ClassPattern>,
     /// Network of the reverse proxies in front of the gateway, such as `10.0.0.0/8`; can be repeated
     ///
     /// For requests from this network, the audit log takes the address of the client from `X-Forwarded-For`.
@@ -166,6 +179,11 @@ pub(crate) struct LimitArgs {
     pub(crate) default_consistency: DefaultConsistency,
 }
 
+fn class_pattern(text: &str) -> Result<ClassPattern, &'static str> {
+    ClassPattern::parse(text)
+        .ok_or("use the name of a class, or the beginning of names followed by *")
+}
+
 impl LimitArgs {
     /// The gateway's settings from these flags, with defaults for all others.
     ///
@@ -179,6 +197,7 @@ impl LimitArgs {
                 .map_err(|error| Failure::Usage(format!("--cors-origin: {error}")))?,
             allowed_hosts: AllowedHosts::parse(&self.allowed_host)
                 .map_err(|error| Failure::Usage(format!("--allowed-host: {error}")))?,
+            trusted_pages: self.trusted_pages.clone(),
             trusted_proxies: TrustedProxies::parse(&self.trusted_proxy)
                 .map_err(|error| Failure::Usage(format!("--trusted-proxy: {error}")))?,
             default_consistency: self.default_consistency.into(),

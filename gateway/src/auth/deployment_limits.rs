@@ -28,7 +28,8 @@ impl Caller {
         self.scopes.deployable_classes()
     }
 
-    /// The scopes that a rollback must not exceed; empty if the caller can deploy any class.
+    /// The scopes that a version must not exceed if the caller restores, promotes or configures it; empty
+    /// if the caller can deploy any class.
     pub(crate) fn deployment_scopes(&self) -> Vec<String> {
         if self.scopes.class_reach().is_none() {
             Vec::new()

@@ -7,7 +7,7 @@ use crate::http::router::{Resource, Verb};
 
 /// Returns the permission that `verb` on `resource` requires.
 pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Permission<'_> {
-    use Action::{Admin, Deploy, Invoke, Read};
+    use Action::{Admin, Call, Deploy, Invoke, Read};
     match (resource, verb) {
         (Resource::Health | Resource::Ready | Resource::Document | Resource::Console(_), _) => {
             Permission::Public
@@ -38,7 +38,7 @@ pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Perm
             | Resource::Logs(class),
             _,
         ) => Permission::InClass(Deploy, class),
-        (Resource::Invocation(id), _) => Permission::InClass(Invoke, &id.class),
+        (Resource::Invocation(id), _) => Permission::InClass(Call, &id.class),
         (Resource::Object(class, _) | Resource::Field(class, ..), Verb::Get)
         | (
             Resource::Objects(class)
@@ -54,16 +54,17 @@ pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Perm
             | Resource::HeldTurn(class, _),
             _,
         ) => Permission::InClass(Read, class),
-        // a write by a client has the same effect as a call of a method; a WebSocket of an object also needs `read`, which its
-        // handler checks
+        // a WebSocket of an object also needs `read`, which its handler checks
         (
             Resource::Function(class, _)
             | Resource::Call(class, ..)
             | Resource::Http(class, _)
-            | Resource::ObjectSocket(class, _)
-            | Resource::Object(class, _)
-            | Resource::Field(class, ..)
-            | Resource::Timer(class, ..),
+            | Resource::ObjectSocket(class, _),
+            _,
+        ) => Permission::InClass(Call, class),
+        // these writes bypass the rules in the code of the class
+        (
+            Resource::Object(class, _) | Resource::Field(class, ..) | Resource::Timer(class, ..),
             _,
         ) => Permission::InClass(Invoke, class),
         // metrics have the names of all classes as labels

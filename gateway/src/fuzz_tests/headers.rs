@@ -4,11 +4,13 @@ use hyper::header::{HeaderMap, HeaderValue};
 use hyper::{Request, Version};
 use oprc_telemetry::trace::TraceParent;
 use oprc_types::access::bearer_token;
+use oprc_types::id::ClassName;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
 use crate::config::GatewayConfig;
 use crate::handlers::async_invocations::prefers_async;
+use crate::handlers::class_http_redirects::{check_target, refresh_target};
 use crate::handlers::invoke::guest_headers;
 use crate::http::csrf_protection;
 use crate::http::request::deadline::{Deadline, TIMEOUT_HEADER};
@@ -99,6 +101,19 @@ proptest! {
         let _ = TraceParent::parse(bytes(), bytes());
         if let Ok(key) = IdempotencyKey::from_headers(&headers, "key:ci") {
             prop_assert!(is_valid_id(&key.invocation), "{:?}", key);
+        }
+    }
+
+    /// A browser that follows an allowed redirect of a class does not arrive at another class.
+    #[test]
+    fn allowed_redirect_reaches_no_other_class(
+        target in r"(\.\./|\.|%2e|/|\\|\t| |http:|0;url=|'|\?|Victim|/api/v1/classes/|\PC){0,8}",
+    ) {
+        let base = "/api/v1/classes/Web/http/page";
+        let target = refresh_target(&target);
+        if check_target(&ClassName::parse("Web").unwrap(), base, target).is_ok() {
+            let url = reqwest::Url::parse(&format!("http://a{base}")).unwrap().join(target).unwrap();
+            prop_assert!(!url.path().starts_with("/api/v1/classes/Victim"), "{}", url);
         }
     }
 

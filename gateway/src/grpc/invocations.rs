@@ -121,7 +121,7 @@ impl Invocations {
             ..
         } = request;
         let id = AsyncInvocationId::parse(&message.id)?;
-        caller.check(Permission::InClass(Action::Invoke, &id.class))?;
+        caller.check(Permission::InClass(Action::Call, &id.class))?;
         if message.wait_ms > INVOCATION_WAIT_MS_MAX {
             let detail = format!("wait_ms exceeds the limit of {INVOCATION_WAIT_MS_MAX}");
             return Err(ApiError::invalid(detail).hint("repeat the request to wait longer"));
@@ -186,7 +186,7 @@ impl ParsedCall {
             method: &self.method,
         };
         let parse = || {
-            caller.check(Permission::InClass(Action::Invoke, &self.class))?;
+            caller.check(Permission::InClass(Action::Call, &self.class))?;
             let (payload, form) = request_parsing::payload(self.message.payload.clone());
             Ok::<_, ApiError>(InvocationRequest {
                 address,

@@ -133,7 +133,7 @@ pub(crate) async fn cancel(
     if id.belongs_to(context.caller.name()) {
         context
             .caller
-            .check(Permission::InClass(Action::Invoke, &id.class))?;
+            .check(Permission::InClass(Action::Call, &id.class))?;
     } else {
         context
             .caller
@@ -182,7 +182,7 @@ pub(crate) async fn wait_until_finished(
         (Instant::now() + wait).min(deadline - Duration::from_millis(RESPONSE_MARGIN_MS));
     let permission_lost = state.authenticator.permission_lost(
         caller,
-        Action::Invoke,
+        Action::Call,
         &id.class,
         state.mesh.directory(),
     );

@@ -99,7 +99,7 @@ fn id_to_cancel(class: &ClassName, reader: &Caller, call: &ListedCall) -> Option
         .ok()?;
     let id = AsyncInvocationId::new(class, object.as_ref(), &call.invocation, &call.fingerprint)?;
     let permission = if id.belongs_to(reader.name()) {
-        Permission::InClass(Action::Invoke, class)
+        Permission::InClass(Action::Call, class)
     } else {
         Permission::Everywhere(Action::Admin)
     };

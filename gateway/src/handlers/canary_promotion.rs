@@ -1,7 +1,7 @@
 //! `POST /classes/{class}/promote`: makes the canary the only version of the class.
 
 use oprc_types::id::ClassName;
-use oprc_types::wire::{ClassAddress, Op};
+use oprc_types::wire::{Op, Promotion};
 
 use crate::handlers::deploy::redeploy;
 use crate::http::api_error::ApiError;
@@ -18,8 +18,9 @@ pub(crate) async fn promote(
     redeploy(
         context,
         class,
-        Op::Promote(ClassAddress {
+        Op::Promote(Promotion {
             class: class.as_str().to_owned(),
+            scopes: context.caller.deployment_scopes(),
         }),
     )
     .await

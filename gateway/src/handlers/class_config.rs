@@ -155,6 +155,7 @@ async fn change(
         class: class.as_str().to_owned(),
         secret,
         deployable: context.caller.deployable_classes(),
+        scopes: context.caller.deployment_scopes(),
         ..ChangeConfig::default()
     };
     for (name, value) in changes {

@@ -87,7 +87,7 @@ pub(crate) async fn invoke_from_body(
     let address = call.address();
     address.check_consistency(consistency)?;
     context
-        .recheck_permission(Permission::InClass(Action::Invoke, &call.class))
+        .recheck_permission(Permission::InClass(Action::Call, &call.class))
         .map_err(|error| error.on("invoke", address))?;
     run(
         context,

@@ -11,6 +11,8 @@ pub(crate) mod call_listings;
 pub(crate) mod canary_promotion;
 pub(crate) mod class_config;
 pub(crate) mod class_http;
+pub(crate) mod class_http_confinement;
+pub(crate) mod class_http_redirects;
 mod class_http_response;
 mod class_http_upload;
 pub(crate) mod class_statistics;

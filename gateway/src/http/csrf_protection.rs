@@ -6,7 +6,11 @@
 //!   gateway, and then the browser takes the gateway for the page's own server (DNS rebinding).
 //! - The browser must not say that a page of another origin sent the request, unless `--cors-origin` allows this origin.
 //!
-//! With `--auth`, requests need a token that browsers do not add by themselves, so neither rule applies.
+//! With `--auth`, requests need a token that browsers do not add by themselves, so neither rule applies. But a proxy can add
+//! one. So the gateway still rejects requests that are foreign whatever their host is, which a proxy may have changed.
+//!
+//! A page in a sandbox has no origin, and looks like a page of any other site. So there is no exception for its requests to its
+//! own class.
 
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, ORIGIN};
@@ -33,6 +37,11 @@ const HOST_CHARS_SHOWN_MAX: usize = 80;
 pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<(), ApiError> {
     let authority = authority(parts)?;
     if !matches!(config.access, Access::Open) {
+        if is_foreign(&config.cors_origins, &parts.headers) {
+            return Err(other_origin(
+                "a web page of another origin sent the request",
+            ));
+        }
         return Ok(());
     }
     if let Some(authority) = authority {
@@ -44,7 +53,9 @@ pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<(), ApiErro
     if is_own_or_allowed(&config.cors_origins, &parts.headers, authority) {
         return Ok(());
     }
-    Err(other_origin())
+    Err(other_origin(
+        "this gateway requires no credentials, and a web page of another origin sent the request",
+    ))
 }
 
 /// Checks the origin of a WebSocket handshake, also with `--auth`. Browsers hide other responses from pages of other
@@ -62,6 +73,19 @@ pub(crate) fn check_web_socket(config: &GatewayConfig, parts: &Parts) -> Result<
     )
     .hint("start the gateway with --cors-origin ORIGIN to allow the page")
     .execution(Execution::NotRun))
+}
+
+/// Whether the browser says that a script or form of another origin sent the request, and this origin is not allowed. Links,
+/// images and classic scripts have no header `Origin`.
+fn is_foreign(allowed: &CorsOrigins, headers: &HeaderMap) -> bool {
+    let Some(origin) = headers.get(ORIGIN) else {
+        return false;
+    };
+    let is_other_origin = match headers.get(SEC_FETCH_SITE) {
+        Some(site) => site == "cross-site" || site == "same-site",
+        None => origin == "null",
+    };
+    is_other_origin && *allowed != CorsOrigins::Any && !allowed.contains(origin)
 }
 
 fn is_own_or_allowed(allowed: &CorsOrigins, headers: &HeaderMap, authority: Option<&str>) -> bool {
@@ -119,11 +143,12 @@ fn unknown_host(host: &str) -> ApiError {
         .execution(Execution::NotRun)
 }
 
-fn other_origin() -> ApiError {
-    let detail =
-        "this gateway requires no credentials, and a web page of another origin sent the request";
+fn other_origin(detail: &str) -> ApiError {
     ApiError::new(Code::Denied, detail)
-        .hint("start the gateway with --cors-origin ORIGIN to allow the page, or with --auth")
+        .hint(
+            "start the gateway with --cors-origin ORIGIN to allow the page, or with --trusted-pages CLASS if a class \
+             serves it",
+        )
         .execution(Execution::NotRun)
 }
 
@@ -262,6 +287,32 @@ mod tests {
         }
         let twice = [("host", "localhost:8080"), ("origin", own), ("origin", own)];
         assert_eq!(status(&by_default, &twice), 403);
+    }
+
+    #[test]
+    fn foreign_pages_cannot_use_a_key_that_a_proxy_adds() {
+        let closed = GatewayConfig {
+            access: Access::Keys {
+                root: None,
+                jwt: None,
+            },
+            ..config(&[PAGE])
+        };
+        for (origin, site, expected) in [
+            (Some("null"), None, 403),
+            (Some("null"), Some("cross-site"), 403),
+            (Some("null"), Some("same-origin"), 200),
+            (Some("https://evil.example"), Some("cross-site"), 403),
+            (Some("https://evil.example"), Some("same-site"), 403),
+            (Some("https://proxy.example"), Some("same-origin"), 200),
+            (Some(PAGE), Some("cross-site"), 200),
+            (None, Some("cross-site"), 200),
+        ] {
+            let mut headers = vec![("host", "localhost:8080")];
+            headers.extend(origin.map(|origin| ("origin", origin)));
+            headers.extend(site.map(|site| ("sec-fetch-site", site)));
+            assert_eq!(status(&closed, &headers), expected, "{headers:?}");
+        }
     }
 
     #[test]

@@ -19,10 +19,10 @@ use crate::grpc;
 use crate::handlers::invocation_request::MethodAddress;
 use crate::handlers::{
     api_keys, async_invocations, audit, backup, backup_archive, call_listings, canary_promotion,
-    class_config, class_http, class_statistics, class_suspension, classes, cluster_status, console,
-    dead_letters, deploy, events, fields, health, held_turns, invoke, live_query, log_split, logs,
-    metrics_endpoint, nodes, object_count, object_json, object_query, objects, openapi,
-    readonly_call, replica_verification, rollback, timers, web_socket,
+    class_config, class_http, class_http_confinement, class_statistics, class_suspension, classes,
+    cluster_status, console, dead_letters, deploy, events, fields, health, held_turns, invoke,
+    live_query, log_split, logs, metrics_endpoint, nodes, object_count, object_json, object_query,
+    objects, openapi, readonly_call, replica_verification, rollback, timers, web_socket,
 };
 use crate::http::api_error::ApiError;
 use crate::http::csrf_protection;
@@ -280,7 +280,8 @@ async fn run_infrequent_handler(
 ) -> Result<ApiResponse, ApiError> {
     match (resource, verb) {
         (Resource::Http(class, subpath), _) => {
-            class_http::serve(context, class, subpath, body).await
+            let response = class_http::serve(context, class, subpath, body).await?;
+            class_http_confinement::confine(context, class, response)
         }
         (Resource::Call(class, object, method), Verb::Get) => {
             readonly_call::call(

@@ -16,6 +16,13 @@ pub(super) fn response_headers() -> Map<String, Value> {
                 "Forbids caches to store the response.",
             ),
         ),
+        (
+            "Content-Security-Policy",
+            optional(
+                &text(),
+                "Puts the page into a sandbox, unless the operator trusts the class.",
+            ),
+        ),
         ("ETag", required(&etag(), "The version of the object.")),
         (
             "ETag-if-result",

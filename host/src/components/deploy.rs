@@ -13,14 +13,14 @@ use futures::stream::FuturesUnordered;
 use oprc_mesh::PeerNetwork;
 use oprc_odgm::{NewRevision, Odgm, failpoint};
 use oprc_types::access::Scopes;
-use oprc_types::catalog::{Class, MissingScope};
+use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChunkStored, ClassAddress, Deploy, DeployCanary, Deployed,
-    FetchComponent, Op, PreviewDeployment, PutChunk, RemoveClass, Revision, Rollback,
+    Answer, AuditedOperation, ChunkStored, Deploy, DeployCanary, Deployed, FetchComponent, Op,
+    PreviewDeployment, Promotion, PutChunk, RemoveClass, Revision, Rollback,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -205,7 +205,9 @@ pub(crate) async fn roll_back(
     let scopes = is_limited.then(|| Scopes::from_words(request.scopes.iter().map(String::as_str)));
     if let Some(scopes) = &scopes {
         let target = target.as_ref().map_err(Clone::clone)?;
-        check_reach(&class, target, scopes)?;
+        target
+            .check_reach(scopes)
+            .map_err(|problem| problem.with_execution(Execution::NotRun))?;
         version = Some(target.version); // exactly the one that was checked
     }
     let deployable = scopes.as_ref().and_then(Scopes::deployable_classes);
@@ -224,28 +226,14 @@ pub(crate) async fn roll_back(
         .await
 }
 
-/// Checks that an earlier version can reach no more than these scopes allow.
-///
-/// # Errors
-/// `denied`.
-fn check_reach(class: &ClassName, target: &Class, scopes: &Scopes) -> Result<(), Problem> {
-    target.settings.check_within(scopes, class).map_err(|MissingScope(scope)| {
-        let version = target.version;
-        let detail =
-            format!("version {version} of class {class} can reach more than the key: missing scope {scope}");
-        Problem::new(Code::Denied, detail)
-            .with_execution(Execution::NotRun)
-            .hint("deploy the component again, which limits it to what the key can reach")
-    })
-}
-
 /// Deploys the canary of a class for all its objects.
 ///
 /// # Errors
-/// `not-found` for the class, `conflict` if it has no canary, `unavailable`, `no-quorum`.
+/// `not-found` for the class, `conflict` if it has no canary, `denied` if this can reach more than the caller,
+/// `unavailable`, `no-quorum`.
 pub(crate) async fn promote(
     host: &DeployContext,
-    request: ClassAddress,
+    request: Promotion,
     operation: &AuditedOperation,
     deadline: Instant,
 ) -> Result<Deployed, Problem> {
@@ -260,7 +248,7 @@ pub(crate) async fn promote(
             .await
             .map_err(|problem| problem.on("promote", &class))?;
     }
-    catalog.promote(&class, now_ms(), operation).await
+    catalog.promote(request, now_ms(), operation).await
 }
 
 /// Checks that the component of `target` loads on this host, and replicates it to the catalog's voters.

@@ -1,7 +1,7 @@
 //! Commands that create, rotate, confirm and revoke API keys. The catalog stores only the hashes of their tokens.
 
 use oprc_types::access::{
-    API_KEYS_MAX, ApiKey, ChangeKey, KeyChange, ROOT_KEY, RotateKey, SCOPES_MAX, Scope,
+    API_KEYS_MAX, Action, ApiKey, ChangeKey, KeyChange, ROOT_KEY, RotateKey, SCOPES_MAX, Scope,
     TOKENS_PER_KEY_MAX, TokenHash,
 };
 use oprc_types::error::{Code, Execution, Problem};
@@ -16,13 +16,27 @@ use crate::storage::records::CatalogItem;
 const HASH_BYTES: usize = 32;
 /// The version of log entries that has unconfirmed tokens; see [`crate::raft::LOG_VERSION`].
 const CONFIRMATION_LOG_VERSION: u32 = 3;
+/// The version of log entries that has keys with the scope `call`.
+const CALL_SCOPE_LOG_VERSION: u32 = 8;
 
 /// Checks that all hosts know a change, before it is proposed. `log_version` is the newest version of log entries that
-/// every host reads. An older host would accept an unconfirmed token, and halt at a confirmation.
+/// every host reads. An older host would accept an unconfirmed token, and halt at a confirmation. It would reject a key with
+/// the scope `call`, which the others store.
 ///
 /// # Errors
 /// `unavailable` during an upgrade of the cluster.
 pub(super) fn check_supported(change: &ChangeKey, log_version: u32) -> Result<(), Problem> {
+    let is_call =
+        |scope: &String| matches!(Scope::parse(scope), Ok(Scope::Classes(Action::Call, _)));
+    if let Some(KeyChange::Create(key)) = &change.change
+        && log_version < CALL_SCOPE_LOG_VERSION
+        && key.scopes.iter().any(is_call)
+    {
+        let detail = "some hosts run an older version, which does not know the scope call";
+        return Err(Problem::new(Code::Unavailable, detail)
+            .with_execution(Execution::NotRun)
+            .hint("upgrade all hosts first"));
+    }
     let concerns_confirmation = match &change.change {
         Some(KeyChange::Create(key)) => key.has_unconfirmed_token(),
         Some(KeyChange::Rotate(rotate)) => rotate.token.is_unconfirmed,
@@ -352,6 +366,22 @@ mod tests {
             let during_upgrade = check_supported(&change, CONFIRMATION_LOG_VERSION - 1);
             assert_eq!(during_upgrade.is_err(), concerns_confirmation, "{change:?}");
             assert!(check_supported(&change, CONFIRMATION_LOG_VERSION).is_ok());
+        }
+    }
+
+    #[test]
+    fn key_with_the_scope_call_waits_for_the_upgrade_of_all_hosts() {
+        for (scope, is_new) in [("call", true), ("call:A*", true), ("invoke:call", false)] {
+            let key = ApiKey {
+                scopes: vec!["read".into(), scope.into()],
+                ..ApiKey::default()
+            };
+            let change = ChangeKey {
+                change: Some(KeyChange::Create(key)),
+            };
+            let during_upgrade = check_supported(&change, CALL_SCOPE_LOG_VERSION - 1);
+            assert_eq!(during_upgrade.is_err(), is_new, "{scope}");
+            assert!(check_supported(&change, CALL_SCOPE_LOG_VERSION).is_ok());
         }
     }
 

@@ -35,6 +35,7 @@ impl TestCatalog {
         self.run_deployment(&CatalogCommand::Promote(PromoteRecord {
             class: "A".into(),
             at_ms: 9,
+            scopes: Vec::new(),
         }))
     }
 

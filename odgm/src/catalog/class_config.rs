@@ -133,7 +133,7 @@ mod tests {
             set,
             removed,
             secret,
-            deployable: None,
+            ..ChangeConfig::default()
         };
         let result = catalog.run(&CatalogCommand::ChangeConfig(change));
         result.map(drop).map_err(|problem| problem.kind())

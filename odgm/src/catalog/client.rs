@@ -12,8 +12,8 @@ use oprc_types::catalog::{
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
-    AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, Empty, Propose,
-    Proposed, ReadAuditLog, SplitLog,
+    AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, Empty, Promotion,
+    Propose, Proposed, ReadAuditLog, SplitLog,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -166,21 +166,20 @@ impl Catalog {
     /// Makes a class's canary its current version.
     ///
     /// # Errors
-    /// `not-found`; `conflict` if the class has no canary; `not-leader`, `no-quorum` or `unavailable`, each
-    /// with whether the change may have taken effect.
+    /// `not-found`; `conflict` if the class has no canary; `denied` if the canary can reach more than the caller;
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
     pub async fn promote(
         &self,
-        class: &ClassName,
+        Promotion { class, scopes }: Promotion,
         at_ms: u64,
         operation: &AuditedOperation,
     ) -> Result<Deployed, Problem> {
-        let record = PromoteRecord {
-            class: class.as_str().to_owned(),
+        let command = CatalogCommand::Promote(PromoteRecord {
+            class: class.clone(),
             at_ms,
-        };
-        let reply = self
-            .run_requested(CatalogCommand::Promote(record), operation)
-            .await;
+            scopes,
+        });
+        let reply = self.run_requested(command, operation).await;
         deployed(reply.map_err(|problem| problem.on("promote", class))?)
     }
 
@@ -335,7 +334,7 @@ impl Catalog {
     /// Changes the configuration of a class, whose secrets must be encrypted. Returns the new revision of the catalog.
     ///
     /// # Errors
-    /// `not-found` for the class or a name to remove; `conflict` for a name of the other kind; `payload-too-large`;
+    /// `not-found` for the class or a name to remove; `conflict` for a name of the other kind; `payload-too-large`; `denied`;
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
     pub async fn change_config(
         &self,

@@ -8,6 +8,7 @@
 mod api_keys;
 mod apply_command;
 mod audit;
+mod caller_reach;
 mod canary;
 #[cfg(test)]
 mod canary_tests;

@@ -119,6 +119,7 @@ mod tests {
             .run(&CatalogCommand::Promote(PromoteRecord {
                 class: "A".into(),
                 at_ms: 30,
+                scopes: Vec::new(),
             }))
             .unwrap();
         assert_eq!(starts(&catalog), [10, 30]);

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::apply_command::apply_command;
 use super::audit::record_of;
+use super::caller_reach::check_reach;
 use super::change_set::CatalogReply;
 use super::class_quota::make_space;
 use super::class_teams::ClassTeams;
@@ -72,7 +73,8 @@ impl SharedCatalog {
             || OdgmError::corrupt("a catalog command", "this build does not know its kind");
         let command = change.command.as_ref().ok_or_else(unknown)?;
         let state = self.state.read();
-        let result = apply_command(&state, command, index);
+        let result =
+            check_reach(&state, change).and_then(|()| apply_command(&state, command, index));
         Ok(
             match result.and_then(|accepted| make_space(&state, change, accepted)) {
                 Ok(accepted) => CatalogOutcome {

@@ -27,7 +27,7 @@ use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{CatalogChange, SharedEntry, VerificationRecord, VerifyReplicas};
-use crate::storage::{AuditShares, GroupState, PartitionStates};
+use crate::storage::{AuditUsage, GroupState, PartitionStates};
 
 /// What a group replicates.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ pub(super) struct EntryApplier {
     /// The partitions of a shared log.
     shared: Option<SharedLog>,
     /// The records of the audit log. Empty if the group is not the catalog.
-    audit_shares: AuditShares,
+    audit_usage: AuditUsage,
     /// Whether the group has a snapshot to offer.
     is_snapshot_built: Arc<AtomicBool>,
     verifier: Arc<ReplicaVerifier>,
@@ -85,7 +85,7 @@ impl EntryApplier {
             garbage: garbage.clone(),
             partition: PartitionApplier::open(group, garbage)?,
             shared,
-            audit_shares: AuditShares::default(),
+            audit_usage: AuditUsage::default(),
             // what is on the disk is durable, and the log may have been purged up to it before the restart
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
             verifier: ReplicaVerifier::new(group),
@@ -117,7 +117,7 @@ impl EntryApplier {
     fn load_catalog(&mut self) -> Result<(), OdgmError> {
         if let GroupKind::Catalog(catalog) = &self.kind {
             catalog.load(self.group.view().catalog_records()?)?;
-            self.audit_shares = self.group.audit_shares()?;
+            self.audit_usage = self.group.audit_usage()?;
         }
         Ok(())
     }
@@ -249,16 +249,18 @@ impl EntryApplier {
             ));
         };
         let outcome = catalog.decide(change, numbers(&at).position)?;
-        self.group.put_catalog(&mut batch, &outcome.writes);
         if let Some(record) = outcome.audit_record {
+            let usage = &mut self.audit_usage;
             let by_caller = change.limits_callers();
-            self.group.append_audit_record(
-                &mut batch,
-                &mut self.audit_shares,
-                record,
-                by_caller,
-            )?;
+            let rejection = self
+                .group
+                .append_audit_record(&mut batch, usage, record, by_caller)?;
+            if let Some(problem) = rejection {
+                self.write(batch, at)?;
+                return Ok(Reply::Catalog(Err(problem)));
+            }
         }
+        self.group.put_catalog(&mut batch, &outcome.writes);
         self.write(batch, at)?;
         // Published only after it is stored, because readers of the catalog may act on it at once.
         catalog.apply(outcome.writes);

@@ -1,12 +1,17 @@
 //! The audit log in the catalog's state. It is not part of the catalog's copy in memory: clients read it from the
 //! database.
 
-use oprc_types::limits::{AUDIT_LOG_BYTES_MAX, AUDIT_RECORDS_MAX, PAGE_BYTES_MAX};
-use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, ReadAuditLog};
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{
+    AUDIT_LOG_BYTES_MAX, AUDIT_QUOTA_BYTES_MAX, AUDIT_RECORDS_MAX, AUDIT_RETENTION_MS,
+    PAGE_BYTES_MAX,
+};
+use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
 use prost::Message as _;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, WriteBatch};
 
-use super::audit_shares::{AuditShares, RecordSize};
+use super::audit_retention::AuditUsage;
+use super::audit_shares::RecordSize;
 use super::group_state::{GroupState, decode, get};
 use super::records::{AuditEntry, AuditLogBounds, StoredAuditRecord};
 use super::state_db::total_order;
@@ -15,16 +20,17 @@ use crate::error::OdgmError;
 /// Records that one page examines at most, including those that the request excludes.
 const PAGE_STEPS_MAX: usize = 1_000;
 
+/// Records that one new record deletes at most from a full log. The retention of very many can end at once, and their
+/// deletion must not stall the catalog.
+const DELETIONS_MAX: usize = 256;
+
 const RECORD: &str = "a record of the audit log";
 
-impl AuditLogBounds {
-    /// Whether a record must be deleted before one of `bytes` is added.
-    ///
-    /// The limits decide what replicas store, so a change of them needs a new log version.
-    fn is_full_for(&self, bytes: u64) -> bool {
-        let records = self.last - self.deleted;
-        records >= AUDIT_RECORDS_MAX || (records > 0 && self.bytes + bytes > AUDIT_LOG_BYTES_MAX)
-    }
+/// Whether a log with this number and size of records must delete one.
+///
+/// The limits decide what replicas store, so a change of them needs a new log version.
+fn is_too_large(records: u64, bytes: u64) -> bool {
+    records > AUDIT_RECORDS_MAX || (records > 1 && bytes > AUDIT_LOG_BYTES_MAX)
 }
 
 impl GroupState {
@@ -39,58 +45,60 @@ impl GroupState {
     }
 
     /// What each caller uses of the audit log, for [`Self::append_audit_record`].
-    pub(crate) fn audit_shares(&self) -> Result<AuditShares, OdgmError> {
-        let mut shares = AuditShares::default();
-        for stored in self.audit_records(1, self.audit_log_bounds()?.last + 1, false) {
+    pub(crate) fn audit_usage(&self) -> Result<AuditUsage, OdgmError> {
+        let bounds = self.audit_log_bounds()?;
+        let mut usage = AuditUsage::default();
+        for stored in self.audit_records(1, bounds.last + 1, false) {
             let (size, record) = stored?;
-            shares.add(caller(&record.entry), size);
+            usage.add(initiator(&record.entry), size, record.entry.at_ms);
         }
-        Ok(shares)
+        usage.end_retention(bounds.last_ms);
+        Ok(usage)
     }
 
-    /// Adds a record to the batch of its log entry, and updates `shares`. If the log is full, it deletes the oldest records
-    /// of the caller with the largest share; without `by_caller` the oldest of all, as before log version 8.
+    /// Adds a record to the batch of its log entry, and updates `usage`. If the log is full, it deletes the oldest records
+    /// of the caller with the largest share, except for retained ones. Without `by_caller` it deletes the oldest of all, and
+    /// there are no quotas, as before log version 8.
+    ///
+    /// If the quota of the caller is full, it changes nothing and returns the problem with which to reject the operation.
     pub(crate) fn append_audit_record(
         &self,
         batch: &mut WriteBatch,
-        shares: &mut AuditShares,
+        usage: &mut AuditUsage,
         record: StoredAuditRecord,
         by_caller: bool,
-    ) -> Result<(), OdgmError> {
+    ) -> Result<Option<Problem>, OdgmError> {
         let space = self.space();
         let mut bounds = self.audit_log_bounds()?;
         // an earlier leader may have been ahead
         bounds.last_ms = bounds.last_ms.max(record.entry.at_ms);
-        let caller = caller(&record.entry);
+        let initiator = initiator(&record.entry);
         let entry = AuditEntry {
             at_ms: bounds.last_ms,
             ..record.entry
         };
         let record = StoredAuditRecord { entry, ..record }.encode_to_vec();
-        let bytes = record.len() as u64;
-        while bounds.is_full_for(bytes) {
-            let deleted = if by_caller {
-                shares.remove_from_largest()
-            } else {
-                shares.remove_oldest()
-            };
-            let deleted = deleted.ok_or_else(|| OdgmError::corrupt(RECORD, "it is missing"))?;
+        let size = RecordSize {
+            number: bounds.last + 1,
+            bytes: record.len() as u64,
+        };
+        if by_caller && !usage.has_space(&initiator.quota, size.bytes, bounds.last_ms) {
+            return Ok(Some(quota_is_full(&initiator)));
+        }
+        bounds.last = size.number;
+        bounds.bytes += size.bytes;
+        batch.put(space.audit_record(size.number), record);
+        usage.add(initiator, size, bounds.last_ms);
+        usage.end_retention(bounds.last_ms);
+        let mut deletions = 0;
+        while let Some(deleted) = next_deletion(usage, &bounds, by_caller, deletions) {
             batch.delete(space.audit_record(deleted.number));
             bounds.deleted += 1;
             bounds.bytes -= deleted.bytes;
+            deletions += 1;
         }
-        bounds.last += 1;
-        bounds.bytes += bytes;
-        shares.add(
-            caller,
-            RecordSize {
-                number: bounds.last,
-                bytes,
-            },
-        );
-        batch.put(space.audit_record(bounds.last), record);
         batch.put(space.audit_log_bounds(), bounds.encode_to_vec());
-        Ok(())
+        Ok(None)
     }
 
     /// The stored records from number `first` to the one before `end`. There are gaps between their numbers.
@@ -172,12 +180,45 @@ impl GroupState {
     }
 }
 
+/// Removes the next record to delete from `usage`, after `deletions` others. `None` if the log is small enough.
+fn next_deletion(
+    usage: &mut AuditUsage,
+    bounds: &AuditLogBounds,
+    by_caller: bool,
+    deletions: usize,
+) -> Option<RecordSize> {
+    let records = bounds.last - bounds.deleted;
+    if !by_caller {
+        return is_too_large(records, bounds.bytes).then(|| usage.remove_oldest())?;
+    }
+    let is_full = is_too_large(
+        records - usage.retained_records,
+        bounds.bytes - usage.retained_bytes,
+    );
+    if is_full && deletions < DELETIONS_MAX {
+        return usage.shares.remove_from_largest();
+    }
+    usage.remove_excess()
+}
+
+/// It has no execution: the router of commands would repeat a command that has not run.
+fn quota_is_full(initiator: &Initiator) -> Problem {
+    let detail = format!(
+        "the audit log cannot record this operation: {} has used its quota of {} MiB for the records of {} days",
+        initiator.caller,
+        AUDIT_QUOTA_BYTES_MAX >> 20,
+        AUDIT_RETENTION_MS / (24 * 3_600_000),
+    );
+    Problem::new(Code::Overloaded, detail).hint(
+        "an administrator can see these operations with `oprc audit`, and create an API key with another name",
+    )
+}
+
 /// The client that has requested an operation; empty if the description is damaged, because `apply` must not fail then.
-fn caller(entry: &AuditEntry) -> String {
+fn initiator(entry: &AuditEntry) -> Initiator {
     AuditedOperation::decode(entry.operation.clone())
         .unwrap_or_default()
         .initiator
-        .caller
 }
 
 /// Reads records of the audit log in the order of their numbers, or in reverse order.
@@ -215,262 +256,5 @@ impl Iterator for AuditRecords<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::storage::records::AppliedRecord;
-    use crate::testing::TestDataDir;
-
-    /// The audit log of a catalog.
-    struct TestLog {
-        _dir: TestDataDir,
-        group: Arc<GroupState>,
-        shares: AuditShares,
-    }
-
-    impl TestLog {
-        fn new() -> Self {
-            let dir = TestDataDir::new();
-            Self {
-                group: dir.group(0),
-                _dir: dir,
-                shares: AuditShares::default(),
-            }
-        }
-
-        fn append_operation(&mut self, operation: &AuditedOperation, at_ms: u64, by_caller: bool) {
-            let entry = AuditEntry {
-                at_ms,
-                ..AuditEntry::new(operation)
-            };
-            let mut batch = WriteBatch::default();
-            let record = StoredAuditRecord {
-                entry,
-                ..StoredAuditRecord::default()
-            };
-            self.group
-                .append_audit_record(&mut batch, &mut self.shares, record, by_caller)
-                .unwrap();
-            self.group
-                .write(
-                    batch,
-                    &AppliedRecord {
-                        format: 1,
-                        ..AppliedRecord::default()
-                    },
-                )
-                .unwrap();
-        }
-
-        fn append(&mut self, class: &str, caller: &str, at_ms: u64) {
-            let mut operation = AuditedOperation {
-                class: class.into(),
-                ..AuditedOperation::default()
-            };
-            operation.initiator.caller = caller.into();
-            self.append_operation(&operation, at_ms, true);
-        }
-
-        /// Appends records of 1 MiB.
-        fn append_large(&mut self, caller: &str, count: usize, by_caller: bool) {
-            let mut operation = AuditedOperation {
-                details: "x".repeat(1 << 20),
-                ..AuditedOperation::default()
-            };
-            operation.initiator.caller = caller.into();
-            for _ in 0..count {
-                self.append_operation(&operation, 1, by_caller);
-            }
-        }
-
-        fn read(&self, read: &ReadAuditLog) -> (Vec<u64>, bool) {
-            let page = self.group.read_audit_log(read).unwrap();
-            (
-                page.items.iter().map(|item| item.number).collect(),
-                page.more,
-            )
-        }
-
-        /// The numbers of all records.
-        fn numbers(&self) -> Vec<u64> {
-            let records = self.group.audit_records(0, u64::MAX, false);
-            records.map(|record| record.unwrap().0.number).collect()
-        }
-    }
-
-    #[test]
-    fn log_is_full_at_its_maximum_number_and_size() {
-        let log = |last, deleted, bytes| AuditLogBounds {
-            last,
-            deleted,
-            bytes,
-            last_ms: 0,
-        };
-        for (bounds, bytes, is_full) in [
-            (log(AUDIT_RECORDS_MAX + 6, 7, 10), 1, false),
-            (log(AUDIT_RECORDS_MAX + 7, 7, 10), 1, true),
-            (log(1, 0, AUDIT_LOG_BYTES_MAX - 5), 5, false),
-            (log(1, 0, AUDIT_LOG_BYTES_MAX - 5), 6, true),
-            (log(8, 8, 0), AUDIT_LOG_BYTES_MAX + 1, false),
-        ] {
-            assert_eq!(bounds.is_full_for(bytes), is_full, "{bounds:?} {bytes}");
-        }
-    }
-
-    #[test]
-    fn caller_deletes_only_its_own_records() {
-        let mut log = TestLog::new();
-        log.append("A", "key:ops", 1);
-        log.append_large("key:ci", 31, true);
-        log.append("A", "key:ops", 1);
-        assert_eq!(log.numbers(), (1..=33).collect::<Vec<_>>());
-        log.append_large("key:ci", 5, true);
-        let rest = [1].into_iter().chain(7..=38).collect::<Vec<_>>();
-        assert_eq!(log.numbers(), rest);
-        assert_eq!(
-            log.group.audit_shares().unwrap(),
-            log.shares,
-            "the same after a restart"
-        );
-        // the pages continue after gaps, in both directions
-        let all = ReadAuditLog {
-            limit: 1,
-            ..ReadAuditLog::default()
-        };
-        assert_eq!(log.read(&all), (vec![1], true));
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                after: 1,
-                ..all.clone()
-            }),
-            (vec![7], true)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                after: 3,
-                ..all.clone()
-            }),
-            (vec![7], true)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                before: 7,
-                newest_first: true,
-                ..all.clone()
-            }),
-            (vec![1], false)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog { since_ms: 2, ..all }),
-            (vec![], false)
-        );
-        // before log version 8, the oldest records of all callers were deleted
-        log.append_large("key:ci", 1, false);
-        assert_eq!(log.numbers(), (8..=39).collect::<Vec<_>>());
-        let bounds = log.group.audit_log_bounds().unwrap();
-        assert_eq!((bounds.last, bounds.last - bounds.deleted), (39, 32));
-    }
-
-    #[test]
-    fn records_are_selected_and_read_in_both_directions() {
-        let mut log = TestLog::new();
-        let all = ReadAuditLog {
-            limit: 10,
-            ..ReadAuditLog::default()
-        };
-        assert_eq!(log.read(&all), (vec![], false));
-        for (class, caller, at_ms) in [
-            ("A", "x", 10),
-            ("B", "x", 20),
-            ("A", "y", 15),
-            ("B", "y", 30),
-        ] {
-            log.append(class, caller, at_ms);
-        }
-        assert_eq!(log.read(&all), (vec![1, 2, 3, 4], false));
-        let newest = ReadAuditLog {
-            newest_first: true,
-            limit: 3,
-            ..all.clone()
-        };
-        assert_eq!(log.read(&newest), (vec![4, 3, 2], true));
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                before: 2,
-                ..newest
-            }),
-            (vec![1], false)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                after: 1,
-                before: 4,
-                ..all.clone()
-            }),
-            (vec![2, 3], false)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                after: 9,
-                ..all.clone()
-            }),
-            (vec![], false)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                class: "A".into(),
-                ..all.clone()
-            }),
-            (vec![1, 3], false)
-        );
-        assert_eq!(
-            log.read(&ReadAuditLog {
-                caller: "y".into(),
-                ..all.clone()
-            }),
-            (vec![3, 4], false)
-        );
-        // the third record was written by a leader whose clock was behind
-        for (since_ms, expected) in [
-            (0, vec![1, 2, 3, 4]),
-            (10, vec![1, 2, 3, 4]),
-            (20, vec![2, 3, 4]),
-            (21, vec![4]),
-            (31, vec![]),
-        ] {
-            assert_eq!(
-                log.read(&ReadAuditLog {
-                    since_ms,
-                    ..all.clone()
-                }),
-                (expected, false),
-                "{since_ms}"
-            );
-        }
-    }
-
-    #[test]
-    fn page_ends_after_its_maximum_of_steps() {
-        let mut log = TestLog::new();
-        for _ in 0..=PAGE_STEPS_MAX {
-            log.append("A", "x", 1);
-        }
-        let other = ReadAuditLog {
-            class: "B".into(),
-            limit: 1,
-            ..ReadAuditLog::default()
-        };
-        let page = log.group.read_audit_log(&other).unwrap();
-        assert_eq!(
-            (page.items.len(), page.position, page.more),
-            (0, PAGE_STEPS_MAX as u64, true)
-        );
-        let rest = ReadAuditLog {
-            after: page.position,
-            ..other
-        };
-        assert_eq!(log.read(&rest), (vec![], false));
-    }
-}
+#[path = "audit_log_tests.rs"]
+mod tests;

@@ -20,9 +20,9 @@ pub(super) struct RecordSize {
     pub(super) bytes: u64,
 }
 
-/// The stored records of all callers.
+/// The stored records of all callers, except for the retained ones.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct AuditShares {
+pub(super) struct AuditShares {
     callers: HashMap<String, CallerShare>,
 }
 
@@ -48,11 +48,14 @@ impl CallerShare {
 }
 
 impl AuditShares {
-    /// Adds the newest record.
+    /// Adds a record. One that was retained can be older than others of its caller.
     pub(super) fn add(&mut self, caller: String, record: RecordSize) {
         let share = self.callers.entry(caller).or_default();
         share.bytes += record.counted_bytes();
-        share.records.push_back(record);
+        let place = share
+            .records
+            .partition_point(|other| other.number < record.number);
+        share.records.insert(place, record);
     }
 
     /// Removes the oldest record of the caller with the largest share. `None` if there is no record.
@@ -73,6 +76,11 @@ impl AuditShares {
         };
         let largest = self.callers.iter().max_by_key(rank)?.0.clone();
         self.remove_oldest_of(&largest)
+    }
+
+    /// The number of the oldest record of all.
+    pub(super) fn oldest(&self) -> Option<u64> {
+        self.callers.values().filter_map(CallerShare::oldest).min()
     }
 
     /// Removes the oldest record of all. `None` if there is no record.

@@ -5,6 +5,7 @@
 
 mod async_invocations;
 mod audit_log;
+mod audit_retention;
 mod audit_shares;
 mod cached_records;
 mod cached_state;
@@ -61,7 +62,7 @@ mod timers;
 mod verification_state;
 
 pub use self::async_invocations::PendingInvocation;
-pub(crate) use self::audit_shares::AuditShares;
+pub(crate) use self::audit_retention::AuditUsage;
 pub use self::call_pages::{ListedOutcome, PageRange, RecordPage};
 pub(crate) use self::data_dir::{DataDir, StoredLogVersion, random_id};
 pub use self::data_dir_report::{DataDirReport, HostIdentity};

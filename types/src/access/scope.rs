@@ -12,12 +12,14 @@ pub const SCOPES_MAX: usize = 64;
 /// The first word of a scope for outgoing HTTP requests.
 const HTTP: &str = "http";
 
-/// What a scope permits.
+/// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a new log version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
     /// Read classes, objects, fields and events.
     Read,
-    /// Call methods and functions, write objects, and read the results of asynchronous calls.
+    /// Call methods, functions and HTTP handlers, and read the results of asynchronous calls.
+    Call,
+    /// [`Self::Call`], and also write and delete objects, fields and timers without a method.
     Invoke,
     /// Deploy and remove classes.
     Deploy,
@@ -26,16 +28,28 @@ pub enum Action {
 }
 
 impl Action {
-    const ALL: [Self; 4] = [Self::Read, Self::Invoke, Self::Deploy, Self::Admin];
+    const ALL: [Self; 5] = [
+        Self::Read,
+        Self::Call,
+        Self::Invoke,
+        Self::Deploy,
+        Self::Admin,
+    ];
 
     /// The action's name in a scope.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
+            Self::Call => "call",
             Self::Invoke => "invoke",
             Self::Deploy => "deploy",
             Self::Admin => "admin",
         }
+    }
+
+    /// Whether a scope for this action also permits `other`.
+    fn includes(self, other: Self) -> bool {
+        self == other || self == Self::Admin || (self == Self::Invoke && other == Self::Call)
     }
 }
 
@@ -58,7 +72,7 @@ pub enum Scope {
 /// The text is not a scope.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{given:?} is not a scope: allowed is read, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; and http, \
+    "{given:?} is not a scope: allowed is read, call, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; and http, \
      alone or with :public, :ORIGIN or :NETWORK"
 )]
 pub struct ScopeError {
@@ -98,11 +112,8 @@ impl Scope {
         let Self::Classes(own, classes) = self else {
             return false;
         };
-        match (own, class) {
-            (Action::Admin, _) => true,
-            (own, Some(class)) => *own == action && classes.matches(class.as_str()),
-            (own, None) => *own == action && classes.is_all(),
-        }
+        own.includes(action)
+            && class.map_or_else(|| classes.is_all(), |class| classes.matches(class.as_str()))
     }
 }
 
@@ -161,10 +172,10 @@ impl Scopes {
         if self.allow(Action::Deploy, None) {
             return None;
         }
-        let classes = |granted| self.classes(&[granted, Action::Deploy]);
         Some(ClassReach {
-            callable: classes(Action::Invoke),
-            readable: classes(Action::Read),
+            // code cannot write to another class except by its methods, so `invoke` gives it no more than `call`
+            callable: self.classes(&[Action::Call, Action::Invoke, Action::Deploy]),
+            readable: self.classes(&[Action::Read, Action::Deploy]),
             deployable: self.deployable_classes(),
         })
     }
@@ -214,6 +225,7 @@ mod tests {
     fn scope_survives_round_trip() {
         for text in [
             "read",
+            "call:Counter",
             "invoke:Counter",
             "deploy:Pay*",
             "admin",
@@ -257,6 +269,18 @@ mod tests {
         assert_eq!(shop.callable.patterns, ["Audit", "Shop*"]);
         assert_eq!(shop.readable.patterns, ["Shop*", "Stock"]);
         assert_eq!(shop.deployable.unwrap().patterns, ["Shop*"]);
+    }
+
+    #[test]
+    fn call_permits_neither_writes_nor_reads() {
+        let scopes = Scopes::from_words(["call:Account", "deploy:Shop"]);
+        for action in Action::ALL {
+            let is_allowed = scopes.allow(action, Some(&class("Account")));
+            assert_eq!(is_allowed, action == Action::Call, "{action}");
+        }
+        let reach = scopes.class_reach().unwrap();
+        assert_eq!(reach.callable.patterns, ["Account", "Shop"]);
+        assert_eq!(reach.readable.patterns, ["Shop"]);
     }
 
     #[test]
@@ -306,6 +330,8 @@ mod tests {
             (Action::Invoke, "Pay", true),
             (Action::Invoke, "Payment", true),
             (Action::Invoke, "Counter", false),
+            (Action::Call, "Payment", true),
+            (Action::Call, "Counter", false),
             (Action::Deploy, "Anything", true),
             (Action::Admin, "Counter", false),
         ] {

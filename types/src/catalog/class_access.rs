@@ -35,7 +35,7 @@ impl ClassUse {
     /// The scope that a key needs to do the same.
     const fn scope(self) -> &'static str {
         match self {
-            Self::Call | Self::AtomicCall => "invoke",
+            Self::Call | Self::AtomicCall => "call",
             Self::Read => "read",
         }
     }

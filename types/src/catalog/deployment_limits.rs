@@ -2,13 +2,33 @@
 
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
+use super::view::Class;
 use crate::access::{Action, ClassPattern, ClassPatterns, ClassReach, Scopes};
 use crate::egress::EgressPolicy;
+use crate::error::{Code, Problem};
 use crate::id::ClassName;
 
 /// The scope that a key lacks to deploy a class with these settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingScope(pub String);
+
+impl Class {
+    /// Checks that this version can reach no more than a key with these scopes. Otherwise the key could direct code that
+    /// has more rights than itself.
+    ///
+    /// # Errors
+    /// `denied`, with the missing scope.
+    pub fn check_reach(&self, scopes: &Scopes) -> Result<(), Problem> {
+        let class = ClassName::parse(&self.name)?;
+        self.settings.check_within(scopes, &class).map_err(|MissingScope(scope)| {
+            let version = self.version;
+            let detail =
+                format!("version {version} of class {class} can reach more than the key: missing scope {scope}");
+            Problem::new(Code::Denied, detail)
+                .hint("deploy the component again, which limits it to what the key can reach")
+        })
+    }
+}
 
 impl ClassSettings {
     /// Checks that a key with these scopes may deploy the class, and limits the class to what the key can reach. A key that can
@@ -29,7 +49,7 @@ impl ClassSettings {
         Ok(())
     }
 
-    /// Checks that a key with these scopes may bring back a version with these settings, which another key may have deployed.
+    /// Checks that a key with these scopes may restore, promote or configure a version with these settings, which another key may have deployed.
     ///
     /// # Errors
     /// The missing scope if the version can reach more than the key.
@@ -49,7 +69,7 @@ impl ClassSettings {
         let [own_deployable, deployable] =
             [own, &reach].map(|reach| reach.deployable.as_ref().unwrap_or(&none));
         for (action, own, other) in [
-            (Action::Invoke, &own.callable, &reach.callable),
+            (Action::Call, &own.callable, &reach.callable),
             (Action::Read, &own.readable, &reach.readable),
             (Action::Deploy, own_deployable, deployable),
         ] {
@@ -88,7 +108,7 @@ impl ClassSettings {
             .find(|name| !is_reachable(name))
             .or_else(|| triggered.find(|name| !is_callable(name)));
         if let Some(name) = unreachable {
-            return Err(MissingScope(format!("{}:{name}", Action::Invoke)));
+            return Err(MissingScope(format!("{}:{name}", Action::Call)));
         }
         // settings that do not parse are rejected by the host, and allow nothing
         let egress =
@@ -183,15 +203,15 @@ mod tests {
             assert!(deploy(words, &manifest).is_ok(), "{manifest}");
         }
         for (manifest, missing) in [
-            (allow("classes = [\"Kv\"]"), "invoke:Kv"),
-            (allow("classes = [\"*\"]"), "invoke:*"),
+            (allow("classes = [\"Kv\"]"), "call:Kv"),
+            (allow("classes = [\"*\"]"), "call:*"),
             (
                 allow("http = [\"http://localhost:8080\"]"),
                 "http:http://localhost:8080",
             ),
             (allow("http_networks = [\"10.0.0.0/8\"]"), "http:10.0.0.0/8"),
-            (trigger("Kv"), "invoke:Kv"),
-            (trigger("Stock"), "invoke:Stock"),
+            (trigger("Kv"), "call:Kv"),
+            (trigger("Stock"), "call:Stock"),
             (
                 "[class]\ngrid = { partitions = 1, replicas = 1 }".to_owned(),
                 "deploy",
@@ -222,7 +242,7 @@ mod tests {
         );
         assert_eq!(
             check(&["deploy:Shop*", "invoke:Kv"], ""),
-            Err("invoke:Kv".to_owned())
+            Err("call:Kv".to_owned())
         );
         assert_eq!(
             check(&["deploy:Shop*", "read:Audit"], ""),

@@ -14,6 +14,9 @@ pub struct Initiator {
     /// The address of the gateway that has received the request; empty if it is unknown.
     #[prost(string, tag = "3")]
     pub gateway: String,
+    /// Names the quota that the record counts for while the log retains it; empty for an administrator.
+    #[prost(string, tag = "4")]
+    pub quota: String,
 }
 
 /// An operation as its initiator has requested it. `crate::audit` describes each operation. Members that do not apply

@@ -25,6 +25,9 @@ pub struct ChangeConfig {
     /// The classes that the caller can deploy; absent for all. There is a limit for them.
     #[prost(message, optional, tag = "5")]
     pub deployable: Option<ClassPatterns>,
+    /// As [`super::Rollback::scopes`], for the current version and its canary.
+    #[prost(string, repeated, tag = "6")]
+    pub scopes: Vec<String>,
 }
 
 impl fmt::Debug for ChangeConfig {

@@ -87,6 +87,17 @@ pub struct PreviewDeployment {
     pub canary_percent: Option<u32>,
 }
 
+/// Makes the canary of a class its current version.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Promotion {
+    /// The name of the class.
+    #[prost(string, tag = "1")]
+    pub class: String,
+    /// As [`Rollback::scopes`], for the canary.
+    #[prost(string, repeated, tag = "2")]
+    pub scopes: Vec<String>,
+}
+
 /// Deploys an earlier version of a class again.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Rollback {

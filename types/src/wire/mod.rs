@@ -43,8 +43,8 @@ pub use calls::{
 pub use class_config::{ChangeConfig, ConfigRead};
 pub use classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassAddress, ClassVersions, Deploy, DeployCanary,
-    Deployed, FetchComponent, PreviewDeployment, PutChunk, ReadChunk, RemoveClass, Revision,
-    Rollback,
+    Deployed, FetchComponent, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
+    Revision, Rollback,
 };
 pub use consistency::Consistency;
 pub use dead_letters::{

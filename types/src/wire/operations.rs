@@ -7,8 +7,8 @@ use super::calls::{AwaitObject, Invoke, Invoked, WithdrawCall, WithdrawnCall};
 use super::class_config::{ChangeConfig, ConfigRead};
 use super::classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassAddress, ClassVersions, Deploy, DeployCanary,
-    Deployed, FetchComponent, PreviewDeployment, PutChunk, ReadChunk, RemoveClass, Revision,
-    Rollback,
+    Deployed, FetchComponent, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
+    Revision, Rollback,
 };
 use super::dead_letters::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
 use super::empty::Empty;
@@ -109,7 +109,7 @@ pub enum Op {
     DeployCanary(DeployCanary),
     /// Replace a class by its canary; answered like [`Op::Deploy`].
     #[prost(message, tag = "72")]
-    Promote(ClassAddress),
+    Promote(Promotion),
     /// Forward an HTTP request to the handler of a class.
     #[prost(message, tag = "79")]
     HandleHttp(HandleHttp),

@@ -1,7 +1,7 @@
 //! Adds the operations of a request to the audit log.
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::audit::describe;
+use oprc_types::audit::{check_size, describe};
 use oprc_types::catalog::AUDIT_LOG_VERSION;
 use oprc_types::error::Execution;
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
@@ -54,7 +54,7 @@ pub(crate) async fn change_catalog(
 /// Adds the description for the audit log to an operation that changes the catalog.
 ///
 /// # Errors
-/// `unavailable` if no host is reachable.
+/// `unavailable` if no host is reachable; `payload-too-large` if a record has no space for the description.
 pub(crate) async fn audited(context: &RequestContext<'_>, op: Op) -> Result<Op, ApiError> {
     Ok(match description(context, &op).await? {
         Some(description) => Op::Audited(Box::new(AuditedRequest {
@@ -102,14 +102,20 @@ async fn description(
     op: &Op,
 ) -> Result<Option<AuditedOperation>, ApiError> {
     let is_supported = is_supported(context).await?;
-    Ok(describe(op, initiator(context)).filter(|_| is_supported))
+    let description = describe(op, initiator(context)).filter(|_| is_supported);
+    if let Some(description) = &description {
+        check_size(description)?;
+    }
+    Ok(description)
 }
 
 fn initiator(context: &RequestContext<'_>) -> Initiator {
     let caller = context.caller.name().to_owned();
+    let quota = context.caller.audit_quota();
     let Some(ends) = context.parts.extensions.get::<ConnectionEnds>() else {
         return Initiator {
             caller,
+            quota,
             ..Initiator::default()
         };
     };
@@ -119,5 +125,6 @@ fn initiator(context: &RequestContext<'_>) -> Initiator {
         caller,
         address,
         gateway: ends.gateway.to_string(),
+        quota,
     }
 }

@@ -127,7 +127,7 @@ impl Client {
         address: MethodAddress<'_>,
         payload: &Bytes,
     ) -> Result<RequestPermit, ApiError> {
-        let permission = Permission::InClass(Action::Invoke, address.class);
+        let permission = Permission::InClass(Action::Call, address.class);
         let (caller, permit) = self.admit(RequestKind::Call, permission)?;
         let bytes_max = caller.body_bytes_max(usize::MAX);
         if payload.len() > bytes_max {

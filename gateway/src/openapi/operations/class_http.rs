@@ -24,10 +24,11 @@ pub(super) fn operations() -> Vec<Operation> {
                 200,
                 "The response of the handler.",
                 any_payload(),
-                &["Oprc-Invocation-Id"],
+                &["Oprc-Invocation-Id", "Content-Security-Policy"],
             )
             .errors(&[ANY_REQUEST, FORWARDED, CALL])
             .error_with_status(431, Code::Invalid)
+            .error_with_status(502, Code::Denied)
             .error_headers(ERROR_HEADERS)
     };
     let with_body = |operation: Operation| operation.body(false, &json!({ "*/*": {} }));

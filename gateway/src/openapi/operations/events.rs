@@ -83,7 +83,7 @@ fn object_socket() -> Operation {
     Operation::new(Get, path, "openObjectSocket", "Open a WebSocket that methods of the object serve")
         .tag("events")
         .description(
-            "The class declares the methods in its manifest; see `docs/guide/object-websockets.md`. Needs the scopes `invoke` \
+            "The class declares the methods in its manifest; see `docs/guide/object-websockets.md`. Needs the scopes `call` \
              and `read`. Browsers can send the token as the subprotocol `oprc.bearer.TOKEN`.",
         )
         .parameters(TIMEOUT)

@@ -250,6 +250,9 @@ pub(crate) struct PromoteRecord {
     /// The clock of the host that received the request, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "2")]
     pub(crate) at_ms: u64,
+    /// The scopes that the canary must not exceed; empty if the caller can deploy any class.
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) scopes: Vec<String>,
 }
 
 /// Deploys an earlier version of a class again.

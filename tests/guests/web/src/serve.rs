@@ -33,6 +33,21 @@ pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
             let content = vec![b'x'; if is_head { 0 } else { bytes.parse().unwrap() }];
             respond(answer, 200, &[length], &content);
         }
+        ["redirect"] => {
+            let target = path.split_once('?').map(|(_, url)| url).unwrap_or_default();
+            respond(
+                answer,
+                307,
+                &[("location".to_owned(), target.to_owned())],
+                b"",
+            );
+        }
+        // runs the script that follows the `#` in its address
+        ["page"] => {
+            let kind = ("content-type".to_owned(), "text/html".to_owned());
+            let page = b"<script>eval(decodeURIComponent(location.hash.slice(1)))</script>";
+            respond(answer, 200, &[kind], page);
+        }
         ["status", status] => respond(answer, status.parse().unwrap(), &[], b""),
         ["big", bytes] => respond(answer, 200, &[], &vec![b'x'; bytes.parse().unwrap()]),
         ["fields", count, bytes] => {

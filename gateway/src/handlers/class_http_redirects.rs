@@ -1,0 +1,224 @@
+//! Decides where the HTTP handler of a class may redirect its clients.
+//!
+//! Clients repeat a request with its method and its key if a redirect stays on the same origin. A class could so use the
+//! scopes of its clients on the rest of the gateway. The host of a target is ignored: behind a proxy, the gateway does not
+//! know its own names.
+
+use oprc_types::error::Code;
+use oprc_types::id::ClassName;
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
+
+use crate::http::router::parse_path;
+
+/// The beginnings of the names of the gateway's gRPC services.
+const GRPC_PACKAGES: [&str; 3] = ["oprc.v1.", "grpc.health.", "grpc.reflection."];
+
+/// Why the gateway does not forward a redirect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RedirectError {
+    #[error("it leads to a route of the gateway outside the HTTP handler of this class")]
+    OtherRoute,
+    #[error("it has no single target that all clients and proxies resolve in the same way")]
+    Ambiguous,
+}
+
+/// Checks the target of a redirect in the response to a request for the path `base`. The target is resolved as browsers do
+/// (WHATWG URL).
+///
+/// # Errors
+/// [`RedirectError`].
+pub(crate) fn check_target(
+    class: &ClassName,
+    base: &str,
+    target: &str,
+) -> Result<(), RedirectError> {
+    let reference = target.split(['?', '#']).next().unwrap_or_default();
+    if is_ambiguous(base, reference) {
+        return Err(RedirectError::Ambiguous);
+    }
+    // `https:path` is relative if the client has used this scheme, and otherwise absolute
+    for scheme in ["http", "https"] {
+        let url = Url::parse(&format!("{scheme}://gateway{base}"))
+            .and_then(|base| base.join(target))
+            .map_err(|_| RedirectError::Ambiguous)?;
+        // browsers read `///a/b` as the host `a`, other clients as the path `/a/b`
+        if url.scheme() == scheme && reference.contains("///") {
+            return Err(RedirectError::Ambiguous);
+        }
+        if is_other_route(class, url.path()) {
+            return Err(RedirectError::OtherRoute);
+        }
+    }
+    Ok(())
+}
+
+/// Whether other clients, or proxies, can arrive at another path than browsers. They differ in backslashes, tabs, encoded dot
+/// segments, and in whether `..` removes an empty segment.
+fn is_ambiguous(base: &str, reference: &str) -> bool {
+    let is_dots = |segment: &str| matches!(segment, "." | "..");
+    let hides_dots = |segment: &str| {
+        !is_dots(segment)
+            && percent_decode_str(segment)
+                .decode_utf8_lossy()
+                .split('/')
+                .any(is_dots)
+    };
+    let is_unclear = |text: &str| text.contains(['\\', '\t']) || text.split('/').any(hides_dots);
+    let is_unclear_depth = |text: &str| {
+        is_unclear(text) || text.contains("//") || text.to_ascii_lowercase().contains("%2f")
+    };
+    // a scheme can precede the first segment without a slash
+    let climbs = reference
+        .split(['/', ':'])
+        .any(|segment| segment.trim() == "..");
+    is_unclear(&reference.replace(':', "/"))
+        || (climbs && (is_unclear_depth(reference) || is_unclear_depth(base)))
+}
+
+/// Whether a path belongs to the gateway, but not to the HTTP handler of `class`. Some clients and proxies decode a path and
+/// merge its slashes, so this does too.
+fn is_other_route(class: &ClassName, path: &str) -> bool {
+    let decoded = percent_decode_str(path).decode_utf8_lossy();
+    let segments: Vec<&str> = decoded
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .collect();
+    // a proxy can serve the API below a path of its own
+    let api_path = (0..segments.len()).find_map(|start| match &segments[start..] {
+        ["api", "v1", first, rest @ ..] if is_api_resource(first) => Some((*first, rest)),
+        _ => None,
+    });
+    match api_path {
+        Some(("classes", [name, "http", ..])) => *name != class.as_str(),
+        Some(_) => true,
+        None => {
+            let is_grpc = |first: &&str| {
+                GRPC_PACKAGES
+                    .iter()
+                    .any(|package| first.starts_with(package))
+            };
+            segments.first().is_some_and(is_grpc) || is_route(&format!("/{}", segments.join("/")))
+        }
+    }
+}
+
+/// Whether routes of the gateway begin with `/api/v1/{first}`. Other sites have paths below `/api/v1` too.
+fn is_api_resource(first: &str) -> bool {
+    is_route(&format!("/api/v1/{first}")) || is_route(&format!("/api/v1/{first}/x"))
+}
+
+fn is_route(path: &str) -> bool {
+    !parse_path(path).is_err_and(|error| error.problem().kind() == Code::NotFound)
+}
+
+/// The URL in the header `Refresh`, such as `5; url='/next'` (HTML, "shared declarative refresh steps").
+pub(crate) fn refresh_target(value: &str) -> &str {
+    let rest = value
+        .trim_start()
+        .trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let rest = rest.trim_start();
+    let rest = rest.strip_prefix([';', ',']).unwrap_or(rest).trim_start();
+    let url = match rest.split_once('=') {
+        Some((name, url)) if name.trim_end().eq_ignore_ascii_case("url") => url.trim_start(),
+        _ => rest,
+    };
+    match url.chars().next() {
+        Some(quote @ ('\'' | '"')) => url[1..].split(quote).next().unwrap_or_default(),
+        _ => url,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const BASE: &str = "/api/v1/classes/Web/http/page";
+
+    fn check(base: &str, target: &str) -> Result<(), RedirectError> {
+        check_target(&ClassName::parse("Web").unwrap(), base, target)
+    }
+
+    #[test]
+    fn ordinary_redirects_are_allowed() {
+        for target in [
+            "",
+            "next",
+            "./a/../b",
+            "../http/next",
+            "/",
+            "/login?next=/api/v1/keys/../..\\",
+            "/api/v1/classes/Web/http",
+            "/api/v1/classes/Web/http/api/v1/keys",
+            "/files/a%2Fb",
+            "/grpc.html",
+            "//example.com/a",
+            "https://example.com/api/v1/users#/console",
+            "https://example.com/from/https://example.org/",
+            "app:///signed-in",
+        ] {
+            assert_eq!(check(BASE, target), Ok(()), "{target}");
+        }
+    }
+
+    #[test]
+    fn redirects_to_other_routes_are_rejected() {
+        for target in [
+            "../../Victim",
+            "../objects/a",
+            "..",
+            "../../Victim/http/a",
+            "../http2",
+            "/api/v1/keys/ci",
+            "/api/v1/invocations/a/cancel",
+            "/%61pi/v1/classes/Victim",
+            "/api//v1/classes/Victim",
+            "/api/v1/classes/Victim/objects/api/v1/classes/Web/http",
+            "/prefix/api/v1/classes/Victim",
+            "//any.example/api/v1/invoke",
+            "HTTPS://user@any.example:1/api/v1/cluster/backup?a",
+            "http:../../Victim",
+            "https:../../Victim",
+            "/oprc.v1.ObjectService/Delete",
+            "/grpc.health.v1.Health/Watch",
+            "/console",
+            "/metrics",
+        ] {
+            assert_eq!(
+                check(BASE, target),
+                Err(RedirectError::OtherRoute),
+                "{target}"
+            );
+        }
+    }
+
+    #[test]
+    fn redirects_that_clients_resolve_differently_are_rejected() {
+        for target in [
+            "%2e%2E/.%2e/Victim",
+            "..\\..\\Victim",
+            ".\t./.\t./Victim",
+            "/a/..%2Fapi/v1/keys",
+            "a//b//../../../../Victim",
+            "///api/v1/keys",
+            "http://[",
+        ] {
+            assert_eq!(
+                check(BASE, target),
+                Err(RedirectError::Ambiguous),
+                "{target}"
+            );
+        }
+        let deep = "/api/v1/classes/Web/http///page";
+        assert_eq!(check(deep, "../../Victim"), Err(RedirectError::Ambiguous));
+    }
+
+    #[test]
+    fn refresh_has_the_target_that_browsers_read() {
+        for value in ["0;url=/a", " 1.5 , URL = '/a'b", "0 /a", "0;\"/a"] {
+            assert_eq!(refresh_target(value), "/a", "{value}");
+        }
+        assert_eq!(refresh_target("5"), "");
+    }
+}

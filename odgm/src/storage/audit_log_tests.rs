@@ -1,0 +1,279 @@
+//! Tests of the audit log in the database.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use super::*;
+use crate::storage::records::AppliedRecord;
+use crate::testing::TestDataDir;
+
+/// The audit log of a catalog.
+struct TestLog {
+    _dir: TestDataDir,
+    group: Arc<GroupState>,
+    usage: AuditUsage,
+}
+
+impl TestLog {
+    fn new() -> Self {
+        let dir = TestDataDir::new();
+        Self {
+            group: dir.group(0),
+            _dir: dir,
+            usage: AuditUsage::default(),
+        }
+    }
+
+    fn append_operation(&mut self, operation: &AuditedOperation, at_ms: u64, by_caller: bool) {
+        let entry = AuditEntry {
+            at_ms,
+            ..AuditEntry::new(operation)
+        };
+        let mut batch = WriteBatch::default();
+        let record = StoredAuditRecord {
+            entry,
+            ..StoredAuditRecord::default()
+        };
+        self.group
+            .append_audit_record(&mut batch, &mut self.usage, record, by_caller)
+            .unwrap();
+        self.group
+            .write(
+                batch,
+                &AppliedRecord {
+                    format: 1,
+                    ..AppliedRecord::default()
+                },
+            )
+            .unwrap();
+    }
+
+    fn append(&mut self, class: &str, caller: &str, at_ms: u64) {
+        let mut operation = AuditedOperation {
+            class: class.into(),
+            ..AuditedOperation::default()
+        };
+        operation.initiator.caller = caller.into();
+        self.append_operation(&operation, at_ms, true);
+    }
+
+    /// Appends records of 1 MiB.
+    fn append_large(&mut self, caller: &str, count: usize, by_caller: bool) {
+        let mut operation = AuditedOperation {
+            details: "x".repeat(1 << 20),
+            ..AuditedOperation::default()
+        };
+        operation.initiator.caller = caller.into();
+        for _ in 0..count {
+            self.append_operation(&operation, 1, by_caller);
+        }
+    }
+
+    fn read(&self, read: &ReadAuditLog) -> (Vec<u64>, bool) {
+        let page = self.group.read_audit_log(read).unwrap();
+        (
+            page.items.iter().map(|item| item.number).collect(),
+            page.more,
+        )
+    }
+
+    /// The numbers of all records.
+    fn numbers(&self) -> Vec<u64> {
+        let records = self.group.audit_records(0, u64::MAX, false);
+        records.map(|record| record.unwrap().0.number).collect()
+    }
+}
+
+#[test]
+fn log_is_full_at_its_maximum_number_and_size() {
+    for (records, bytes, is_full) in [
+        (AUDIT_RECORDS_MAX, 10, false),
+        (AUDIT_RECORDS_MAX + 1, 10, true),
+        (2, AUDIT_LOG_BYTES_MAX, false),
+        (2, AUDIT_LOG_BYTES_MAX + 1, true),
+        (1, AUDIT_LOG_BYTES_MAX + 1, false),
+    ] {
+        assert_eq!(is_too_large(records, bytes), is_full, "{records} {bytes}");
+    }
+}
+
+#[test]
+fn retained_records_are_deleted_in_steps_after_their_retention() {
+    let mut log = TestLog::new();
+    let mut operation = AuditedOperation::default();
+    operation.initiator.caller = "key:ci".into();
+    operation.initiator.quota = "key:ci".into();
+    let small = DELETIONS_MAX + 1;
+    for _ in 0..small {
+        log.append_operation(&operation, 1, true);
+    }
+    operation.details = "x".repeat(15 << 20);
+    log.append_operation(&operation, 1, true);
+    for caller in ["key:a", "key:b"] {
+        log.append_large(caller, 9, true);
+    }
+    log.append("A", "key:a", AUDIT_RETENTION_MS);
+    assert_eq!(log.numbers().len(), small + 20, "33 MiB are stored");
+    assert_eq!(log.group.audit_usage().unwrap(), log.usage);
+    log.append("A", "key:a", AUDIT_RETENTION_MS + 1);
+    assert_eq!(log.numbers()[0], small as u64);
+    log.append("A", "key:a", 0);
+    assert_eq!(log.numbers()[0], small as u64 + 2);
+    assert_eq!(log.group.audit_usage().unwrap(), log.usage);
+}
+
+#[test]
+fn caller_deletes_only_its_own_records() {
+    let mut log = TestLog::new();
+    log.append("A", "key:ops", 1);
+    log.append_large("key:ci", 31, true);
+    log.append("A", "key:ops", 1);
+    assert_eq!(log.numbers(), (1..=33).collect::<Vec<_>>());
+    log.append_large("key:ci", 5, true);
+    let rest = [1].into_iter().chain(7..=38).collect::<Vec<_>>();
+    assert_eq!(log.numbers(), rest);
+    assert_eq!(
+        log.group.audit_usage().unwrap(),
+        log.usage,
+        "the same after a restart"
+    );
+    // the pages continue after gaps, in both directions
+    let all = ReadAuditLog {
+        limit: 1,
+        ..ReadAuditLog::default()
+    };
+    assert_eq!(log.read(&all), (vec![1], true));
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            after: 1,
+            ..all.clone()
+        }),
+        (vec![7], true)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            after: 3,
+            ..all.clone()
+        }),
+        (vec![7], true)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            before: 7,
+            newest_first: true,
+            ..all.clone()
+        }),
+        (vec![1], false)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog { since_ms: 2, ..all }),
+        (vec![], false)
+    );
+    // before log version 8, the oldest records of all callers were deleted
+    log.append_large("key:ci", 1, false);
+    assert_eq!(log.numbers(), (8..=39).collect::<Vec<_>>());
+    let bounds = log.group.audit_log_bounds().unwrap();
+    assert_eq!((bounds.last, bounds.last - bounds.deleted), (39, 32));
+}
+
+#[test]
+fn records_are_selected_and_read_in_both_directions() {
+    let mut log = TestLog::new();
+    let all = ReadAuditLog {
+        limit: 10,
+        ..ReadAuditLog::default()
+    };
+    assert_eq!(log.read(&all), (vec![], false));
+    for (class, caller, at_ms) in [
+        ("A", "x", 10),
+        ("B", "x", 20),
+        ("A", "y", 15),
+        ("B", "y", 30),
+    ] {
+        log.append(class, caller, at_ms);
+    }
+    assert_eq!(log.read(&all), (vec![1, 2, 3, 4], false));
+    let newest = ReadAuditLog {
+        newest_first: true,
+        limit: 3,
+        ..all.clone()
+    };
+    assert_eq!(log.read(&newest), (vec![4, 3, 2], true));
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            before: 2,
+            ..newest
+        }),
+        (vec![1], false)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            after: 1,
+            before: 4,
+            ..all.clone()
+        }),
+        (vec![2, 3], false)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            after: 9,
+            ..all.clone()
+        }),
+        (vec![], false)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            class: "A".into(),
+            ..all.clone()
+        }),
+        (vec![1, 3], false)
+    );
+    assert_eq!(
+        log.read(&ReadAuditLog {
+            caller: "y".into(),
+            ..all.clone()
+        }),
+        (vec![3, 4], false)
+    );
+    // the third record was written by a leader whose clock was behind
+    for (since_ms, expected) in [
+        (0, vec![1, 2, 3, 4]),
+        (10, vec![1, 2, 3, 4]),
+        (20, vec![2, 3, 4]),
+        (21, vec![4]),
+        (31, vec![]),
+    ] {
+        assert_eq!(
+            log.read(&ReadAuditLog {
+                since_ms,
+                ..all.clone()
+            }),
+            (expected, false),
+            "{since_ms}"
+        );
+    }
+}
+
+#[test]
+fn page_ends_after_its_maximum_of_steps() {
+    let mut log = TestLog::new();
+    for _ in 0..=PAGE_STEPS_MAX {
+        log.append("A", "x", 1);
+    }
+    let other = ReadAuditLog {
+        class: "B".into(),
+        limit: 1,
+        ..ReadAuditLog::default()
+    };
+    let page = log.group.read_audit_log(&other).unwrap();
+    assert_eq!(
+        (page.items.len(), page.position, page.more),
+        (0, PAGE_STEPS_MAX as u64, true)
+    );
+    let rest = ReadAuditLog {
+        after: page.position,
+        ..other
+    };
+    assert_eq!(log.read(&rest), (vec![], false));
+}

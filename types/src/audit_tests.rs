@@ -1,0 +1,277 @@
+//! Tests of the descriptions for the audit log.
+
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+use crate::access::{ApiKey, RotateKey, Token};
+use crate::catalog::{ConfigEntry, ConfigValue};
+use crate::limits::{CONFIG_NAME_BYTES_MAX, CONFIG_VALUES_MAX};
+use crate::wire::{BeginVerification, DeployCanary, Empty, Promotion, Rollback};
+
+fn described(op: &Op) -> AuditedOperation {
+    let initiator = Initiator {
+        caller: "key:ci".into(),
+        ..Initiator::default()
+    };
+    let operation = describe(op, initiator).unwrap();
+    assert_eq!(operation.initiator.caller, "key:ci");
+    operation
+}
+
+/// An operation with the name, the subject and the details of its record.
+type Case = (Op, &'static str, &'static str, &'static str);
+
+fn class_changes() -> Vec<Case> {
+    let deploy = Deploy {
+        class: "A".into(),
+        force: true,
+        ..Deploy::default()
+    };
+    let canary = DeployCanary {
+        deploy: Deploy {
+            force: false,
+            ..deploy.clone()
+        },
+        percent: 10,
+    };
+    let suspension = |method: Option<&str>, suspended| {
+        let method = method.map(str::to_owned);
+        Op::ChangeSuspension(ChangeSuspension {
+            class: "A".into(),
+            method,
+            suspended,
+        })
+    };
+    let remove = |purge| {
+        Op::RemoveClass(RemoveClass {
+            class: "A".into(),
+            purge,
+            keeps_suspended: false,
+        })
+    };
+    vec![
+        (Op::Deploy(deploy), "deploy", "A", r#"{"force":true}"#),
+        (
+            Op::DeployCanary(canary),
+            "deploy-canary",
+            "A",
+            r#"{"percent":10}"#,
+        ),
+        (
+            Op::Promote(Promotion {
+                class: "A".into(),
+                scopes: Vec::new(),
+            }),
+            "promote-canary",
+            "A",
+            "",
+        ),
+        (
+            Op::RollBack(Rollback {
+                class: "A".into(),
+                version: Some(3),
+                ..Rollback::default()
+            }),
+            "roll-back",
+            "A",
+            r#"{"to":3}"#,
+        ),
+        (remove(false), "remove-class", "A", ""),
+        (remove(true), "purge-class", "A", ""),
+        (suspension(None, true), "begin-read-only", "A", ""),
+        (suspension(None, false), "end-read-only", "A", ""),
+        (
+            suspension(Some("m"), true),
+            "begin-quarantine",
+            "A",
+            r#"{"method":"m"}"#,
+        ),
+        (
+            suspension(Some("m"), false),
+            "end-quarantine",
+            "A",
+            r#"{"method":"m"}"#,
+        ),
+    ]
+}
+
+fn repairs_and_host_changes() -> Vec<Case> {
+    let letters = ChangeDeadLetters {
+        class: "A".into(),
+        purge: true,
+        ..ChangeDeadLetters::default()
+    };
+    let held = ChangeHeldTurn {
+        class: "A".into(),
+        object: "b".into(),
+        action: HeldTurnAction::RetryLatest as i32,
+        repeats_calls: false,
+    };
+    let trusted = Some(TrustedReplica {
+        group: 3,
+        node: 0xab,
+    });
+    let step = Some(BackupStep::Pause(Empty {}));
+    let host = |state| {
+        Op::SetHost(SetHost {
+            node: 0xab,
+            state: state as i32,
+        })
+    };
+    vec![
+        (host(NodeState::Draining), "drain-host", "ab", ""),
+        (host(NodeState::Live), "undrain-host", "ab", ""),
+        (host(NodeState::Removed), "remove-host", "ab", ""),
+        (
+            Op::ChangeDeadLetters(letters),
+            "purge-dead-letters",
+            "A",
+            "",
+        ),
+        (
+            Op::ChangeHeldTurn(held),
+            "retry-held-turn",
+            "A/b",
+            r#"{"latest":true}"#,
+        ),
+        (
+            Op::VerifyReplicas(BeginVerification::default()),
+            "verify-replicas",
+            "",
+            "",
+        ),
+        (
+            Op::Backup(BackupRequest { backup: 1, step }),
+            "create-backup",
+            "",
+            "",
+        ),
+        (
+            Op::VerifyReplicas(BeginVerification { trusted }),
+            "verify-replicas",
+            "",
+            r#"{"group":3,"trusted":"00000000000000ab"}"#,
+        ),
+    ]
+}
+
+#[test]
+fn operation_names_its_subject_and_details() {
+    for (op, name, subject, details) in class_changes()
+        .into_iter()
+        .chain(repairs_and_host_changes())
+    {
+        let operation = described(&op);
+        let AuditedOperation {
+            class,
+            object,
+            host,
+            ..
+        } = &operation;
+        let subject_of = match (object.as_str(), *host) {
+            ("", 0) => class.clone(),
+            ("", host) => format!("{host:x}"),
+            (object, _) => format!("{class}/{object}"),
+        };
+        assert_eq!(
+            (operation.name.as_str(), subject_of.as_str()),
+            (name, subject)
+        );
+        assert_eq!(operation.details, details, "{name}");
+    }
+    assert!(describe(&Op::ReadStatus(Empty {}), Initiator::default()).is_none());
+}
+
+#[test]
+fn changes_of_keys_are_described_without_their_secrets() {
+    let token = Token::new(0xab, [7; 32]);
+    let hash = token.hash();
+    let key = ApiKey {
+        name: "shop".into(),
+        scopes: vec!["read".into(), "invoke:Order".into()],
+        tokens: vec![hash.clone()],
+        ..ApiKey::default()
+    };
+    let rotate = RotateKey {
+        name: "shop".into(),
+        token: hash.clone(),
+        previous_valid_until_ms: 5,
+    };
+    for (change, name, details) in [
+        (
+            KeyChange::Create(key),
+            "create-key",
+            r#"{"scopes":["read","invoke:Order"],"token":"oprc_00000000000000ab"}"#,
+        ),
+        (
+            KeyChange::Rotate(rotate),
+            "rotate-key",
+            r#"{"previous_valid_until_ms":5,"token":"oprc_00000000000000ab"}"#,
+        ),
+        (KeyChange::Revoke("shop".into()), "revoke-key", ""),
+        (KeyChange::Confirm("shop".into()), "confirm-key", ""),
+    ] {
+        let operation = described(&Op::ChangeKey(ChangeKey {
+            change: Some(change),
+        }));
+        assert_eq!(
+            (operation.name.as_str(), operation.key.as_str()),
+            (name, "shop")
+        );
+        assert_eq!(operation.details, details);
+        assert!(
+            !operation.details.contains("0707"),
+            "the secret part of the token"
+        );
+    }
+}
+
+#[test]
+fn change_of_secrets_is_described_by_names() {
+    let value = Some(ConfigValue::Text("hidden".into()));
+    let entry = ConfigEntry {
+        name: "API_KEY".into(),
+        value,
+        changed_at_ms: 1,
+    };
+    let change = ChangeConfig {
+        class: "A".into(),
+        set: vec![entry],
+        removed: vec!["OLD".into()],
+        secret: true,
+        ..ChangeConfig::default()
+    };
+    assert!(!format!("{change:?}").contains("hidden"));
+    let operation = described(&Op::ChangeConfig(change));
+    assert_eq!(
+        (operation.name.as_str(), operation.class.as_str()),
+        ("change-secrets", "A")
+    );
+    assert_eq!(
+        operation.details,
+        r#"{"removed":["OLD"],"set":["API_KEY"]}"#
+    );
+}
+
+#[test]
+fn largest_change_of_a_configuration_is_described_completely() {
+    let name = "x".repeat(CONFIG_NAME_BYTES_MAX);
+    let entry = ConfigEntry {
+        name: name.clone(),
+        ..ConfigEntry::default()
+    };
+    let mut operation = described(&Op::ChangeConfig(ChangeConfig {
+        set: vec![entry; CONFIG_VALUES_MAX],
+        removed: vec![name.clone(); CONFIG_VALUES_MAX],
+        ..ChangeConfig::default()
+    }));
+    assert_eq!(
+        operation.details.matches(&name).count(),
+        2 * CONFIG_VALUES_MAX
+    );
+    assert!(check_size(&operation).is_ok());
+    operation.details = "x".repeat(AUDIT_DETAILS_BYTES_MAX);
+    assert!(check_size(&operation).is_ok());
+    operation.details.push('x');
+    assert!(check_size(&operation).is_err());
+}

@@ -229,8 +229,8 @@ async fn failures(server: Server) {
             vec!["by", "s64", "invalid"],
         ),
         (
-            vec!["invoke", &object, "explode"],
-            vec!["trap", "backtrace", "explode"],
+            vec!["invoke", &object, "explode", "--idempotency-key", "boom"],
+            vec!["trap", "backtrace", "explode", "invocation id boom"],
         ),
         (
             vec!["invoke", &object, "refuse", "[\"not today\", 1]"],

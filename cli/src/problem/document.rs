@@ -11,6 +11,8 @@ pub(crate) struct Problem {
     /// Id of the object that the request was for. The subject's text does not say where an id ends, because both ids and
     /// names of methods can contain dots.
     pub(crate) object: Option<String>,
+    /// Id of the call, from the header of the response.
+    pub(crate) invocation: Option<String>,
     /// The deployed class with the most similar name, if the class does not exist.
     pub(crate) similar_class: Option<String>,
 }

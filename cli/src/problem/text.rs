@@ -22,6 +22,12 @@ pub(crate) fn text(problem: &Problem) -> String {
         }
         _ => {}
     }
+    if let ("trap", Some(id)) = (problem.member("code"), &problem.invocation) {
+        let _ = write!(
+            text,
+            "\nnote: the logs have the call under the invocation id {id}"
+        );
+    }
     let hint = hint::for_problem(problem);
     if !hint.is_empty() {
         let _ = write!(text, "\nhint: {hint}");

@@ -170,6 +170,11 @@ pub(crate) fn byte_progress(what: &str) -> ProgressBar {
     progress(what, "{msg} {wide_bar} {bytes}/{total_bytes}")
 }
 
+/// A line that shows a changing message; hidden unless standard error is a terminal.
+pub(crate) fn status_line() -> ProgressBar {
+    progress("", "{spinner} {msg}")
+}
+
 /// A progress bar of steps; hidden unless standard error is a terminal.
 pub(crate) fn step_progress(what: &str, steps: u64) -> ProgressBar {
     let bar = progress(what, "{wide_bar} {pos}/{len} {msg}");

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::components::class_registry::ClassRegistry;
 use crate::components::deploy::DeployContext;
+use crate::components::deployments::Deployments;
 use crate::components::fetch::ComponentFetcher;
 use crate::components::gc;
 use crate::components::preload;
@@ -29,7 +30,7 @@ use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
 use crate::turn::hold::recovery;
-use crate::wasm::{CompilerConfig, Runtime, RuntimeConfig};
+use crate::wasm::{CodePeers, CompilerConfig, Runtime, RuntimeConfig};
 
 /// The configuration of a host.
 #[derive(Debug, Clone)]
@@ -42,6 +43,8 @@ pub struct HostConfig {
     pub health: Option<SocketAddr>,
     /// The keys for secrets of classes. All hosts of a cluster need the same ones.
     pub secret_keys: SecretKeys,
+    /// Exchange compiled code with the hosts that have the same key for secrets.
+    pub share_code: bool,
 }
 
 /// Why a host does not start.
@@ -82,8 +85,16 @@ impl Host {
     /// # Errors
     /// [`HostError`] with the part that failed.
     pub async fn start(config: HostConfig, mesh: Mesh, odgm: Arc<Odgm>) -> Result<Self, HostError> {
-        let runtime = Runtime::new(&RuntimeConfig::new(config.data_dir, config.compiler))
-            .map_err(|error| HostError::Runtime(error.to_string()))?;
+        let code_peers = config.share_code.then(|| CodePeers {
+            own_id: odgm.node_id(),
+            network: Arc::new(mesh.clone()),
+            keys: config.secret_keys.clone(),
+        });
+        let runtime = Runtime::new(&RuntimeConfig {
+            code_peers,
+            ..RuntimeConfig::new(config.data_dir, config.compiler)
+        })
+        .map_err(|error| HostError::Runtime(error.to_string()))?;
         let mut host = Self {
             odgm: odgm.clone(),
             runtime: runtime.clone(),
@@ -182,6 +193,7 @@ impl Host {
             runtime: runtime.clone(),
             fetcher,
             secret_keys,
+            deployments: Deployments::new(self.tasks.clone(), self.stop.clone()),
         };
         let events = EventReader {
             odgm: odgm.clone(),

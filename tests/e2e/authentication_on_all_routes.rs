@@ -28,6 +28,7 @@ pub(crate) fn filled(template: &str, class: &str) -> String {
         "{node}" => "1".to_owned(),
         // an invocation id of a class that does not exist
         "{invocation}" => "ATEyMzQ1Njc4QwBvAGs".to_owned(),
+        "{deployment}" => "1".repeat(32),
         name if name.starts_with('{') => "increment".to_owned(),
         literal => literal.to_owned(),
     };

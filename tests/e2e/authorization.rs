@@ -79,6 +79,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.delete(at("/objects/o/fields/x")), "invoke"),
         (http.delete(at("/objects/o/timers/t")), "invoke"),
         (http.put(at("")).body("application/wasm", "none"), "deploy"),
+        (http.get(at(&format!("/deployments/{:032}", 1))), "deploy"),
         (http.get(at("/logs")), "deploy"),
         (http.get("/api/v1/audit"), "admin"),
         (http.get("/api/v1/cluster"), "admin"),

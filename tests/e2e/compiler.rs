@@ -1,5 +1,5 @@
 //! A component that no compiler finishes is refused, and disturbs nothing else: no calls, no other deployments, no restart
-//! and no shutdown.
+//! and no shutdown. A deployment ends without its request.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -83,11 +83,14 @@ fn is_compiler(pid: u32) -> bool {
 /// Deploys an endless component, and waits for its compiler.
 async fn compiling(server: &Server) -> (JoinHandle<Reply>, u32) {
     let deployment = deploy(server, heavy_components::endless(0));
-    let compiler = eventually("a compiler runs", || async {
+    (deployment, running_compiler(server).await)
+}
+
+async fn running_compiler(server: &Server) -> u32 {
+    eventually("a compiler runs", || async {
         compilers(server).first().copied()
     })
-    .await;
-    (deployment, compiler)
+    .await
 }
 
 async fn compiler_gone(pid: u32) {
@@ -154,15 +157,47 @@ fn refusal_survives_a_restart_until_the_deployment_is_forced() {
     });
 }
 
+/// Begins the deployment of an endless component, and returns the path of its state once it compiles.
+async fn begin_endless(class: &Class) -> String {
+    let upload = class.upload(heavy_components::endless(0), None);
+    let accepted = upload.header("prefer", "respond-async").send().await;
+    let location = accepted.expect(202).header("location").unwrap().to_owned();
+    state_reached(class, &location, "compiling").await;
+    location
+}
+
+async fn state_reached(class: &Class, location: &str, state: &str) -> Value {
+    eventually(&format!("the deployment is {state}"), || async {
+        let reply = class.http.get(location).send().await;
+        (reply.status == 200 && reply.json()["state"] == state).then(|| reply.json())
+    })
+    .await
+}
+
 #[test]
-fn compiler_does_not_outlive_a_killed_server() {
+fn compiler_and_deployment_do_not_outlive_a_killed_host() {
     run(async {
-        let server = Server::start(Kind::Embedded).await;
+        let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let (deployment, compiler) = compiling(&server).await;
+        let class = Class {
+            http: server.http(),
+            name: unique("Endless"),
+        };
+        let file = server.scratch().join("endless.wasm");
+        fs::write(file, heavy_components::endless(0)).unwrap();
+        let args = ["deploy", "endless.wasm", "--class", &class.name];
+        let later = async { (running_compiler(&server).await, begin_endless(&class).await) };
+        let (replaced, (compiler, location)) = tokio::join!(server.cli(&args), later);
+        let complaint = replaced.fails(1);
+        assert!(complaint.contains("has replaced this"), "{complaint}");
+        let of_other_class = location.replace(&class.name, "Other");
+        class.http.get(of_other_class).send().await.expect(404);
         server.kill_host();
         compiler_gone(compiler).await;
-        assert!(deployment.await.is_err(), "there is no answer");
+        let lost = state_reached(&class, &location, "lost").await;
+        assert_eq!(lost["problem"]["outcome"], "unknown");
+        launch(&server).await;
+        state_reached(&class, &location, "lost").await;
     });
 }
 

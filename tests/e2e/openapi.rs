@@ -224,7 +224,12 @@ async fn class_management(class: &Class) -> Vec<Reply> {
     let http = &class.http;
     let at = |rest: &str| format!("{}{rest}", class.path());
     let post = |rest: &str| http.post(at(rest));
+    let upload = class.upload(guests::counter(), Some("[class]\nreadonly = [\"value\"]"));
+    let accepted = upload.header("prefer", "respond-async").send().await;
+    let location = accepted.header("location").unwrap().to_owned();
     vec![
+        accepted.expect(202),
+        http.get(location).send().await.expect(200),
         http.get("/api/v1/classes?limit=1").send().await.expect(200),
         http.get(at("")).send().await.expect(200),
         class

@@ -94,7 +94,10 @@ fn file_of_a_web_server_is_deployed() {
         );
         assert!(deployed.ok().contains(&format!("from {pinned}")));
         let deployed = deploy(&server, &pinned, &[], &[]).await;
-        assert_eq!(deployed.err, "", "a pinned reference needs no hint");
+        assert!(
+            !deployed.err.contains("hint"),
+            "a pinned reference needs no hint"
+        );
         assert!(deployed.ok().contains(&format!("from {pinned}")));
 
         let other = digest(b"other");

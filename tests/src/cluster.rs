@@ -389,6 +389,11 @@ impl Cluster {
             .map_or(http.clone(), |token| http.with_key(token))
     }
 
+    /// A client of the health port of a host.
+    pub fn health(&self, host: usize) -> Http {
+        Http::at(self.0.links.http(Party::Host(host)))
+    }
+
     /// Clients of all gateways.
     pub fn gateways(&self) -> Vec<Http> {
         (0..self.0.plan.gateways)

@@ -222,8 +222,8 @@ pub const AUDIT_RETAINED_BYTES_MAX: u64 = 16 * AUDIT_QUOTA_BYTES_MAX;
 pub const DEADLINE_MS_DEFAULT: u64 = 10_000;
 /// Longest deadline that a client can set; longer is `invalid`.
 pub const DEADLINE_MS_MAX: u64 = 120_000;
-/// Deadline of a deployment by default, after the upload. Beyond it, the response is `deadline`, and the host continues to
-/// compile the component.
+/// How long a request waits for a deployment by default, after the upload. Beyond it, the response is `deadline`, and the
+/// deployment continues.
 pub const DEPLOY_MS_MAX: u64 = 15 * 60_000;
 
 /// A limit that a manifest can set.

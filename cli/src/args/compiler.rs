@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use oprc_host::{CompilerConfig, CompilerProgram};
 
 use crate::duration;
@@ -36,6 +36,9 @@ pub(crate) struct CompilerArgs {
         hide_short_help = true
     )]
     pub(crate) compile_memory_mib: u64,
+    /// Exchange compiled code with hosts that have the same --secrets-key-file, so that only one compiles a component
+    #[arg(long, env = "OPRC_SHARE_CODE", value_name = "BOOL", default_value_t = true, action = ArgAction::Set, hide_short_help = true)]
+    pub(crate) share_code: bool,
 }
 
 impl CompilerArgs {

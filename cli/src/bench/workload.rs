@@ -49,6 +49,7 @@ pub(super) async fn deploy(args: &BenchArgs) -> Result<(), Failure> {
             force: true,
             canary: None,
             dry_run: false,
+            quiet: true,
         };
         deploy::deploy(
             &client,

@@ -162,7 +162,7 @@ impl Client {
         self.send(request.timeout(DEPLOY_TIMEOUT)).await
     }
 
-    /// Uploads a component.
+    /// Uploads a component. The response can be 202, with the state of the deployment.
     ///
     /// # Errors
     /// See [`Self::send`].
@@ -175,6 +175,7 @@ impl Client {
         let request = || {
             self.request(Method::PUT, path)
                 .query(query)
+                .header("prefer", "respond-async")
                 .timeout(UPLOAD_TIMEOUT)
         };
         self.read(self.connect(|| upload.attach_to(request())).await?)
@@ -275,12 +276,17 @@ impl Client {
     /// The failure that an unsuccessful response describes.
     async fn problem(&self, response: reqwest::Response) -> Failure {
         let status = response.status();
+        let invocation = response.headers().get("oprc-invocation-id");
+        let invocation = invocation.and_then(|id| Some(id.to_str().ok()?.to_owned()));
         let body = match response.bytes().await {
             Ok(body) => body,
             Err(source) => return self.connection_failure(source),
         };
         match Problem::parse(&body) {
-            Some(problem) => Failure::Problem(Box::new(problem)),
+            Some(mut problem) => {
+                problem.invocation = invocation;
+                Failure::Problem(Box::new(problem))
+            }
             None => {
                 self.unexpected_response(&format!("status {status} without a problem document"))
             }

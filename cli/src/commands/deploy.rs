@@ -11,6 +11,7 @@ use reqwest::StatusCode;
 use serde::Deserialize;
 
 use super::deployment_preview::DeploymentPreview;
+use super::deployment_progress;
 use super::input_file;
 use super::method_table::Methods;
 use crate::args::{DeployArgs, Format};
@@ -146,6 +147,7 @@ async fn submit(args: DeployArgs, client: &Client) -> Result<AcceptedDeployment,
         force: args.force,
         canary: args.canary,
         dry_run: args.dry_run,
+        quiet: args.client.output == Format::Json,
     };
     let manifest = deployment.manifest.clone();
     let response = deploy(client, &deployment.class, component, manifest, options).await?;
@@ -165,9 +167,11 @@ pub(crate) struct DeployOptions {
     pub(crate) canary: Option<u32>,
     /// Only check the deployment.
     pub(crate) dry_run: bool,
+    /// Show the progress only on a terminal, because a program reads standard error.
+    pub(crate) quiet: bool,
 }
 
-/// Uploads a component. The progress bar shows the upload; the server compiles the component afterwards.
+/// Uploads a component and waits until it is deployed. Shows the progress of both.
 pub(crate) async fn deploy(
     client: &Client,
     class: &ClassName,
@@ -190,7 +194,12 @@ pub(crate) async fn deploy(
         .upload(&["classes", class.as_str()], &query, upload)
         .await;
     progress.finish_and_clear();
-    response
+    let response = response?;
+    // a dry run has no state, and neither has a deployment of an older server
+    if response.status != StatusCode::ACCEPTED {
+        return Ok(response);
+    }
+    deployment_progress::follow(client, class, response, options.quiet).await
 }
 
 /// Reads and parses a manifest. Also returns its text, which the server gets.

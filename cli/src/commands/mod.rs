@@ -15,6 +15,7 @@ mod create_backup;
 pub(crate) mod dead_letters;
 pub(crate) mod deploy;
 mod deployment_preview;
+mod deployment_progress;
 pub(crate) mod dev;
 pub(crate) mod get;
 pub(crate) mod held_turns;

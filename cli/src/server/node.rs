@@ -56,6 +56,7 @@ impl Node {
             compiler,
             health,
             secret_keys,
+            share_code: compiler_args.share_code,
         };
         // before the host announces itself: its peers send Raft messages as soon as they see it
         let receiving = mesh.receive_datagrams(odgm.receiver()).await;

@@ -31,6 +31,7 @@ pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Perm
         // the output of functions may contain data that callers must not see
         (
             Resource::Class(class)
+            | Resource::Deployment(class, _)
             | Resource::Rollback(class)
             | Resource::Promote(class)
             | Resource::Config(class)

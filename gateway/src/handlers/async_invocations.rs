@@ -86,17 +86,23 @@ pub(crate) async fn respond_accepted(
 ) -> Result<ApiResponse, ApiError> {
     let (id, invocation) = submit(context.state, context.deadline.at, request).await?;
     let id = id.to_string();
-    let mut response = json(
-        StatusCode::ACCEPTED,
-        &InvocationDocument::new(&id, &invocation),
-    )?;
-    let location = HeaderValue::try_from(format!("/api/v1/invocations/{id}"))
-        .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
-    response.headers_mut().insert(LOCATION, location);
-    response
-        .headers_mut()
-        .insert(PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC));
+    let response = json(StatusCode::OK, &InvocationDocument::new(&id, &invocation))?;
+    let response = into_accepted(response, format!("/api/v1/invocations/{id}"))?;
     request.id.add_headers(response, invocation.replayed)
+}
+
+/// Turns a response with a state into the answer to `Prefer: respond-async`. `location` is the path of the state.
+pub(crate) fn into_accepted(
+    mut response: ApiResponse,
+    location: String,
+) -> Result<ApiResponse, ApiError> {
+    let location = HeaderValue::try_from(location)
+        .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+    *response.status_mut() = StatusCode::ACCEPTED;
+    let headers = response.headers_mut();
+    headers.insert(LOCATION, location);
+    headers.insert(PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC));
+    Ok(response)
 }
 
 /// `GET /invocations/{id}`.

@@ -1,6 +1,7 @@
 //! `PUT /classes/{class}`: deploys a component. The gateway buffers it and sends it to a host, which
 //! compiles, checks and deploys it. If the host fails, the gateway tries another one. It responds once it has
-//! the new revision of the catalog, so that the client's next call runs the new code.
+//! the new revision of the catalog, so that the client's next call runs the new code. With `Prefer: respond-async`, it
+//! responds with the state of the deployment instead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,15 +14,14 @@ use oprc_types::id::{ClassName, NodeId};
 use oprc_types::limits::{COMPONENT_BYTES_MAX, DEADLINE_MS_MAX, DEPLOY_MS_MAX, MANIFEST_BYTES_MAX};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Deploy, DeployCanary, Deployed, Op, PreviewDeployment};
-use schemars::JsonSchema;
-use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::handlers::async_invocations::prefers_async;
 use crate::handlers::audit::{audited, change_catalog};
-use crate::handlers::classes::{MethodDocument, hex, methods};
 use crate::handlers::component_upload::{ComponentUpload, UploadedComponent};
-use crate::handlers::deployment_preview;
+use crate::handlers::deploy_result::DeployResult;
 use crate::handlers::manifest_params::{DeployOptions, expect_name, manifest_from_query};
+use crate::handlers::{deployment_preview, deployment_status};
 use crate::http::api_error::ApiError;
 use crate::http::request::body::{RequestBody, too_large};
 use crate::http::request::media_type::content_type;
@@ -45,30 +45,6 @@ struct DeployRequest {
     component: UploadedComponent,
     manifest: Manifest,
     options: DeployOptions,
-}
-
-/// The result of a deployment.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct DeployResult<'a> {
-    /// The class's name.
-    class: &'a str,
-    /// The number of the deployment, from 1.
-    version: u64,
-    /// SHA-256 of the component.
-    #[schemars(regex(pattern = "^[0-9a-f]{64}$"))]
-    digest: String,
-    /// The component has a generic handler, which accepts every method name.
-    generic: bool,
-    /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
-    serves_http: bool,
-    methods: Vec<MethodDocument<'a>>,
-    /// If the version is a canary, the percentage of objects that it serves.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 99))]
-    canary: Option<u32>,
-    /// The version of the canary that this deployment ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ended_canary: Option<u64>,
 }
 
 /// `PUT /classes/{class}`.
@@ -102,7 +78,14 @@ pub(crate) async fn deploy(
         .limit_deployment(class, &mut request.manifest.settings)?;
     let is_dry_run = request.options.dry_run;
     let deployment = Box::pin(deploy_on_any_host(context, class, request, deadline));
-    let (host, deployed) = unless_stopped(context.state, deployment).await?;
+    let (host, answer) = unless_stopped(context.state, deployment).await?;
+    let deployed = match answer {
+        Answer::Deployed(deployed) => deployed,
+        Answer::Deployment(status) => {
+            return deployment_status::respond_accepted(context, class, host, status).await;
+        }
+        _ => return Err(ApiError::unexpected_answer()),
+    };
     if is_dry_run {
         let view = context.state.catalog();
         let class = class.clone();
@@ -126,12 +109,12 @@ async fn deploy_on_any_host(
     class: &ClassName,
     mut request: DeployRequest,
     deadline: Instant,
-) -> Result<(NodeId, Deployed), ApiError> {
+) -> Result<(NodeId, Answer), ApiError> {
     let mut failed_hosts = BTreeSet::new();
     loop {
         let host = context.state.choose_host(&failed_hosts, deadline).await?;
         match deploy_on(context, host, class, &mut request, deadline).await {
-            Ok(deployed) => return Ok((host, deployed)),
+            Ok(answer) => return Ok((host, answer)),
             Err(error)
                 if can_retry_elsewhere(error.problem())
                     && request.component.can_be_sent()
@@ -170,7 +153,7 @@ async fn deploy_on(
     class: &ClassName,
     request: &mut DeployRequest,
     deadline: Instant,
-) -> Result<Deployed, ApiError> {
+) -> Result<Answer, ApiError> {
     // an old host would ignore what it does not know of the settings
     context
         .state
@@ -203,6 +186,7 @@ async fn deploy_on(
         settings: request.manifest.settings.clone(),
         force: request.options.force,
         deployable: context.caller.deployable_classes(),
+        respond_async: prefers_async(context.headers()),
     };
     let op = match request.options {
         DeployOptions {
@@ -225,16 +209,11 @@ async fn deploy_on(
             op.clone()
         });
     let mut answer = Box::pin(answer); // it is large
-    let answer = if let Ok(answer) = timeout(RESEND_TIME, &mut answer).await {
-        answer?
-    } else {
-        request.component.release();
-        answer.await?
-    };
-    match answer {
-        Answer::Deployed(deployed) => Ok(deployed),
-        _ => Err(ApiError::unexpected_answer()),
+    if let Ok(answer) = timeout(RESEND_TIME, &mut answer).await {
+        return answer;
     }
+    request.component.release();
+    answer.await
 }
 
 /// Whether the deployment had no effect, and failed for a reason that does not apply to other hosts.
@@ -270,23 +249,12 @@ pub(crate) async fn redeploy(
 }
 
 fn respond(deployed: &Deployed) -> Result<ApiResponse, ApiError> {
-    let class = &deployed.class;
     let status = if deployed.unchanged {
         StatusCode::OK
     } else {
         StatusCode::CREATED
     };
-    let result = DeployResult {
-        class: &class.name,
-        version: class.version,
-        digest: hex(&class.digest),
-        generic: class.generic,
-        serves_http: class.serves_http,
-        methods: methods(class),
-        canary: Some(deployed.canary_percent).filter(|share| *share > 0),
-        ended_canary: Some(deployed.ended_canary_version).filter(|version| *version > 0),
-    };
-    Ok(json(status, &result)?)
+    Ok(json(status, &DeployResult::new(deployed))?)
 }
 
 /// Reads a body that consists of the component. The query contains the manifest.

@@ -20,9 +20,10 @@ use crate::handlers::invocation_request::MethodAddress;
 use crate::handlers::{
     api_keys, async_invocations, audit, backup, backup_archive, call_listings, canary_promotion,
     class_config, class_http, class_http_confinement, class_statistics, class_suspension, classes,
-    cluster_status, console, dead_letters, deploy, events, fields, health, held_turns, invoke,
-    live_query, log_split, logs, metrics_endpoint, nodes, object_count, object_json, object_query,
-    objects, openapi, readonly_call, replica_verification, rollback, timers, web_socket,
+    cluster_status, console, dead_letters, deploy, deployment_status, events, fields, health,
+    held_turns, invoke, live_query, log_split, logs, metrics_endpoint, nodes, object_count,
+    object_json, object_query, objects, openapi, readonly_call, replica_verification, rollback,
+    timers, web_socket,
 };
 use crate::http::api_error::ApiError;
 use crate::http::csrf_protection;
@@ -355,6 +356,9 @@ async fn run_management_handler(
         }
         (Resource::Statistics(class), Verb::Get) => class_statistics::read(context, class).await,
         (Resource::Versions(class), Verb::Get) => classes::versions(context, class).await,
+        (Resource::Deployment(class, id), Verb::Get) => {
+            deployment_status::read(context, class, *id).await
+        }
         (Resource::Rollback(class), Verb::Post) => rollback::roll_back(context, class, body).await,
         (Resource::Promote(class), Verb::Post) => canary_promotion::promote(context, class).await,
         (Resource::Config(class), Verb::Get) => class_config::list_values(context, class).await,

@@ -236,6 +236,7 @@ const fn rest_route(resource: &Resource) -> Option<&'static str> {
         Resource::Classes => "/api/v1/classes",
         Resource::Class(..) => "/api/v1/classes/{class}",
         Resource::Versions(..) => "/api/v1/classes/{class}/versions",
+        Resource::Deployment(..) => "/api/v1/classes/{class}/deployments/{deployment}",
         Resource::Statistics(..) => "/api/v1/classes/{class}/statistics",
         Resource::ClassDocument(..) => "/api/v1/classes/{class}/openapi.json",
         Resource::Config(..) => "/api/v1/classes/{class}/config",

@@ -14,6 +14,7 @@ use oprc_types::wire::CallListing;
 use crate::handlers::async_invocation_id::AsyncInvocationId;
 use crate::handlers::console::ConsoleFile;
 use crate::handlers::dead_letters::DeadLetterAction;
+use crate::handlers::deployment_status::DeploymentId;
 use crate::handlers::held_turns::HeldTurnChange;
 use crate::handlers::nodes::NodeAction;
 use crate::http::api_error::ApiError;
@@ -49,6 +50,7 @@ pub(crate) enum Resource {
     Classes,
     Class(ClassName),
     Versions(ClassName),
+    Deployment(ClassName, DeploymentId),
     /// Calls of the class's methods in the last hour.
     Statistics(ClassName),
     /// OpenAPI document of the class.
@@ -204,6 +206,9 @@ fn parse_api_path(segments: &[&str]) -> Result<Resource, ApiError> {
         ["classes"] => Resource::Classes,
         ["classes", c] => Resource::Class(class(c)?),
         ["classes", c, "versions"] => Resource::Versions(class(c)?),
+        ["classes", c, "deployments", d] => {
+            Resource::Deployment(class(c)?, DeploymentId::parse(d)?)
+        }
         ["classes", c, "statistics"] => Resource::Statistics(class(c)?),
         ["classes", c, "openapi.json"] => Resource::ClassDocument(class(c)?),
         ["classes", c, "rollback"] => Resource::Rollback(class(c)?),
@@ -313,6 +318,7 @@ impl Resource {
             Self::ConfirmKey(..) => &[(Verb::Post, "confirm key")],
             Self::Statistics(..) => &[(Verb::Get, "read statistics")],
             Self::Versions(..) => &[(Verb::Get, "list versions")],
+            Self::Deployment(..) => &[(Verb::Get, "read deployment")],
             Self::Rollback(..) => &[(Verb::Post, "roll back")],
             Self::Promote(..) => &[(Verb::Post, "promote")],
             Self::Config(..) => &[
@@ -402,6 +408,7 @@ impl fmt::Display for Resource {
             Self::Invocation(id) | Self::CancelInvocation(id) => write!(f, "{id}"),
             Self::Class(class)
             | Self::Versions(class)
+            | Self::Deployment(class, _)
             | Self::Statistics(class)
             | Self::ClassDocument(class)
             | Self::Rollback(class)

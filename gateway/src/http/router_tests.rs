@@ -34,6 +34,10 @@ fn documented_paths_support_their_methods() {
         ("/api/v1/classes", "GET, HEAD"),
         ("/api/v1/classes/A", "GET, HEAD, PUT, DELETE"),
         ("/api/v1/classes/A/versions", "GET, HEAD"),
+        (
+            "/api/v1/classes/A/deployments/00000000000000010000000000000001",
+            "GET, HEAD",
+        ),
         ("/api/v1/classes/A/statistics", "GET, HEAD"),
         ("/api/v1/classes/A/openapi.json", "GET, HEAD"),
         ("/api/v1/classes/A/rollback", "POST"),

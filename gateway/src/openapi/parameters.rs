@@ -138,6 +138,11 @@ fn in_paths() -> Vec<Parameter> {
             "The id of an asynchronous call, from `Location` or member `id` of the response to the call.",
         ),
         Parameter::path(
+            "deployment",
+            json!({ "type": "string", "pattern": "^[0-9a-f]{32}$" }),
+            "The id of a deployment, from `Location` or member `id` of the response with status 202.",
+        ),
+        Parameter::path(
             "path",
             json!({ "type": "string" }),
             "The path for the handler; it may contain slashes.",
@@ -333,7 +338,7 @@ fn in_headers() -> Vec<Parameter> {
             "Prefer",
             json!({ "type": "string", "examples": ["respond-async"] }),
             "With `respond-async` (RFC 7240), the gateway responds with 202 as soon as the call is stored \
-             durably.",
+             durably, or the deployment has begun.",
         ),
         Parameter::header(
             "traceparent",

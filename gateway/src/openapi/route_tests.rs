@@ -21,6 +21,7 @@ fn sample(name: &str) -> &'static str {
         "f" | "key" | "k" | "name" | "t" | "timer" => "k",
         "n" | "node" => "ab",
         "path" => "p",
+        "d" | "deployment" => "00000000000000010000000000000001",
         "invocation" => "ATEyMzQ1Njc4QwBvAGs",
         other => panic!("no sample for {other}"),
     }

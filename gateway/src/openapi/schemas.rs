@@ -10,9 +10,9 @@ use serde_json::{Map, Value, json};
 use super::wit_schemas::{self, BASE64_PATTERN};
 use crate::handlers::{
     api_keys, async_invocations, audit, backup, backup_archive, call_listings, class_config,
-    class_statistics, classes, cluster_status, dead_letters, deploy, deployment_preview, health,
-    held_turns, invoke, log_split, logs, nodes, object_count, object_listing, objects, page_json,
-    replica_verification, rollback, timers,
+    class_statistics, classes, cluster_status, dead_letters, deploy_result, deployment_preview,
+    deployment_status, health, held_turns, invoke, log_split, logs, nodes, object_count,
+    object_listing, objects, page_json, replica_verification, rollback, timers,
 };
 use crate::http::api_error;
 
@@ -46,7 +46,8 @@ fn response_schemas() -> Map<String, Value> {
     add::<async_invocations::InvocationDocument<'_>>(generator);
     add::<classes::ClassDocument<'_>>(generator);
     add::<class_statistics::StatisticsDocument>(generator);
-    add::<deploy::DeployResult<'_>>(generator);
+    add::<deploy_result::DeployResult<'_>>(generator);
+    add::<deployment_status::DeploymentDocument<'_>>(generator);
     add::<deployment_preview::DeploymentPreview>(generator);
     add::<objects::ObjectVersion<'_>>(generator);
     add::<dead_letters::DeadLetterCount>(generator);

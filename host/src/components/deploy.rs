@@ -19,12 +19,13 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChunkStored, Deploy, DeployCanary, Deployed, FetchComponent, Op,
-    PreviewDeployment, Promotion, PutChunk, RemoveClass, Revision, Rollback,
+    Answer, AuditedOperation, ChunkStored, Deploy, Deployed, FetchComponent, Op, PreviewDeployment,
+    Promotion, PutChunk, ReadDeployment, RemoveClass, Revision, Rollback,
 };
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::class_registry::{component_missing, egress_policy, load_component};
+use crate::components::deployments::{Deployments, NewDeployment, Progress};
 use crate::components::fetch::ComponentFetcher;
 use crate::configuration::SecretKeys;
 use crate::fairness::Shareholder;
@@ -34,6 +35,10 @@ use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time before the deadline for the response that the component is still being compiled.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
+/// The time after which a deployment fails. The component store keeps an unused component for longer.
+const DEPLOYMENT_TIME_MAX: Duration = Duration::from_mins(50);
+/// How long the answer waits for a deployment with `respond_async`. Most end sooner, and their clients need not poll.
+const ASYNC_WAIT: Duration = Duration::from_secs(1);
 
 /// The parts of the host that changes of classes use.
 #[derive(Clone)]
@@ -43,6 +48,7 @@ pub(crate) struct DeployContext {
     pub(crate) runtime: Runtime,
     pub(crate) fetcher: ComponentFetcher,
     pub(crate) secret_keys: SecretKeys,
+    pub(crate) deployments: Deployments,
 }
 
 /// Stores a chunk of an uploaded component. The component counts for the storage quota of its team, even if no deployment
@@ -69,38 +75,68 @@ pub(crate) async fn upload(host: &DeployContext, chunk: PutChunk) -> Result<Chun
     Ok(stored)
 }
 
-/// Deploys a component as a new revision of its class.
+/// Deploys a component as a new revision of its class, or as its canary for a percentage of the objects. Returns the result,
+/// or with `respond_async` the state. The deployment continues if the future is dropped.
 ///
 /// # Errors
-/// `invalid-component` with the reason, `unavailable` if no host stores the component, `no-quorum`, `conflict`, `deadline` while
-/// the component is still being compiled.
+/// `invalid-component` with the reason, `unavailable` if no host stores the component, `no-quorum`, `conflict`, `overloaded`,
+/// `deadline` while the deployment continues. For a canary also `not-found` for the class, and `invalid` for the percentage.
 pub(crate) async fn deploy(
     host: &DeployContext,
     deploy: Deploy,
+    canary_percent: Option<u32>,
     operation: &AuditedOperation,
     deadline: Instant,
-) -> Result<Deployed, Problem> {
-    deploy_revision(host, deploy, None, operation, deadline).await
+) -> Result<Answer, Problem> {
+    let class = ClassName::parse(&deploy.class)?;
+    let respond_async = deploy.respond_async;
+    let deployment = NewDeployment {
+        class: class.clone(),
+        digest: Digest::from_bytes(&deploy.digest)?,
+        holder: Shareholder::new(&class, deploy.settings.team()),
+        keeps_result: respond_async,
+    };
+    let work = |progress| {
+        let work = deploy_revision(
+            host.clone(),
+            deploy,
+            canary_percent,
+            operation.clone(),
+            progress,
+        );
+        Box::pin(work) // it is large
+    };
+    let waiter = host.deployments.begin(deployment, work)?;
+    let until = deadline - RESPONSE_MARGIN;
+    if !respond_async {
+        let result = waiter.result(until).await.ok_or_else(still_running)?;
+        return result.map(Answer::Deployed);
+    }
+    let read = ReadDeployment {
+        class: class.as_str().to_owned(),
+        number: waiter.number,
+    };
+    match waiter.result(until.min(Instant::now() + ASYNC_WAIT)).await {
+        // as an error, so that the gateway can try another host
+        Some(Err(problem)) => Err(problem),
+        _ => status(host, &read),
+    }
 }
 
-/// Deploys a component as the canary of an existing class, for a share of its objects.
+fn still_running() -> Problem {
+    Problem::new(Code::Deadline, "the deployment has not ended yet, and continues")
+        .with_execution(Execution::Unknown)
+        .hint("deploy again with Prefer: respond-async to follow it: the host waits for the same compilation")
+}
+
+/// Returns the state of a deployment.
 ///
 /// # Errors
-/// As [`deploy`]; also `not-found` for the class, and `invalid` for the percentage.
-pub(crate) async fn deploy_canary(
-    host: &DeployContext,
-    request: DeployCanary,
-    operation: &AuditedOperation,
-    deadline: Instant,
-) -> Result<Deployed, Problem> {
-    deploy_revision(
-        host,
-        request.deploy,
-        Some(request.percent),
-        operation,
-        deadline,
-    )
-    .await
+/// Those of [`Deployments::status`].
+pub(crate) fn status(host: &DeployContext, read: &ReadDeployment) -> Result<Answer, Problem> {
+    let is_queued = |digest: &Digest| host.runtime.compiler().is_queued(digest);
+    let status = host.deployments.status(read, is_queued)?;
+    Ok(Answer::Deployment(Box::new(status)))
 }
 
 /// Checks a deployment like [`deploy`], without deploying anything. Returns the class as it would be.
@@ -117,18 +153,24 @@ pub(crate) async fn preview(
 }
 
 async fn deploy_revision(
-    host: &DeployContext,
+    host: DeployContext,
     deploy: Deploy,
     canary_percent: Option<u32>,
-    operation: &AuditedOperation,
-    deadline: Instant,
+    operation: AuditedOperation,
+    progress: Progress,
 ) -> Result<Deployed, Problem> {
-    let revision = check_revision(host, deploy, canary_percent, deadline).await?;
-    failpoint("before-spread");
-    let replicated = replicate(host, &revision.digest, deadline).await;
-    replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
+    let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
+    let steps = async {
+        let revision = check_revision(&host, deploy, canary_percent, deadline).await?;
+        progress.begin_distribution();
+        failpoint("before-spread");
+        let replicated = replicate(&host, &revision.digest, deadline).await;
+        replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
+        Ok(revision)
+    };
+    let revision = progress.unless_replaced(Box::pin(steps)).await?;
     failpoint("before-revision");
-    let deployed = host.odgm.catalog().deploy(revision, operation).await;
+    let deployed = host.odgm.catalog().deploy(revision, &operation).await;
     failpoint("after-revision");
     deployed
 }
@@ -198,6 +240,7 @@ pub(crate) async fn roll_back(
     deadline: Instant,
 ) -> Result<Deployed, Problem> {
     let class = ClassName::parse(&request.class)?;
+    host.deployments.replace(&class);
     let catalog = host.odgm.catalog();
     let target = catalog.rollback_target(&class, request.version);
     let mut version = request.version;
@@ -238,6 +281,7 @@ pub(crate) async fn promote(
     deadline: Instant,
 ) -> Result<Deployed, Problem> {
     let class = ClassName::parse(&request.class)?;
+    host.deployments.replace(&class);
     let catalog = host.odgm.catalog();
     if let Some(canary) = catalog
         .view()
@@ -345,11 +389,13 @@ fn majority(voters: &BTreeSet<NodeId>) -> usize {
 /// # Errors
 /// `not-found` for the class, `denied` for a suspended one, `unavailable`, `no-quorum`.
 pub(crate) async fn remove(
-    odgm: &Odgm,
+    host: &DeployContext,
     remove: RemoveClass,
     operation: &AuditedOperation,
 ) -> Result<Revision, Problem> {
     let class = ClassName::parse(&remove.class)?;
+    host.deployments.replace(&class);
+    let odgm = &host.odgm;
     let revision = if remove.purge && remove.keeps_suspended {
         odgm.catalog()
             .purge_unless_suspended(&class, operation)

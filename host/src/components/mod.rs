@@ -2,6 +2,7 @@
 
 pub(crate) mod class_registry;
 pub(crate) mod deploy;
+pub(crate) mod deployments;
 pub(crate) mod fetch;
 pub(crate) mod gc;
 pub(crate) mod preload;

@@ -21,11 +21,10 @@ pub(crate) async fn change_catalog(
 ) -> Result<Answer, Problem> {
     let catalog = host.odgm.catalog();
     Ok(match op {
-        Op::Deploy(request) => {
-            Answer::Deployed(deploy::deploy(host, request, description, deadline).await?)
-        }
-        Op::DeployCanary(request) => {
-            Answer::Deployed(deploy::deploy_canary(host, request, description, deadline).await?)
+        Op::Deploy(request) => deploy::deploy(host, request, None, description, deadline).await?,
+        Op::DeployCanary(canary) => {
+            let percent = Some(canary.percent);
+            deploy::deploy(host, canary.deploy, percent, description, deadline).await?
         }
         Op::RollBack(request) => {
             Answer::Deployed(deploy::roll_back(host, request, description, deadline).await?)
@@ -34,7 +33,7 @@ pub(crate) async fn change_catalog(
             Answer::Deployed(deploy::promote(host, request, description, deadline).await?)
         }
         Op::RemoveClass(request) => {
-            Answer::Removed(deploy::remove(&host.odgm, request, description).await?)
+            Answer::Removed(deploy::remove(host, request, description).await?)
         }
         Op::SetHost(set) => {
             let revision = catalog

@@ -52,7 +52,7 @@ mod total_memory;
 
 pub(crate) use buffer_memory::BufferMemory;
 pub(crate) use call_context::CallContext;
-pub(crate) use compiler::LoadPurpose;
+pub(crate) use compiler::{CodePeers, LoadPurpose};
 pub use compiler::{CompilerConfig, CompilerProgram, run_as_compiler};
 pub(crate) use component::LoadedComponent;
 pub(crate) use component_store::ComponentStore;

@@ -16,7 +16,7 @@ use wasmtime_wasi::p2::bindings::io::poll;
 
 use super::bindings::Generic;
 use super::compiled_cache::{CompiledCache, CompiledCode};
-use super::compiler::{Compiler, CompilerConfig, CompilerParts, LoadPurpose};
+use super::compiler::{CodePeers, Compiler, CompilerConfig, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
 use super::config_imports;
@@ -44,6 +44,8 @@ pub(crate) struct RuntimeConfig {
     /// The data directory. Components are in its `components/`, compiled code in its `aot/`.
     pub(crate) data_dir: PathBuf,
     pub(crate) compiler: CompilerConfig,
+    /// The hosts with which this one exchanges compiled code.
+    pub(crate) code_peers: Option<CodePeers>,
     /// Places for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
     /// `overloaded`.
     pub(crate) turns_max: u32,
@@ -61,6 +63,7 @@ impl RuntimeConfig {
         Self {
             data_dir: data_dir.into(),
             compiler,
+            code_peers: None,
             turns_max: 2_048,
             components_max: 512,
             code_bytes_max: code_memory_bytes(),
@@ -146,6 +149,7 @@ impl Runtime {
             engine,
             components: components.clone(),
             compiled: compiled.clone(),
+            peers: config.code_peers.clone(),
             refusals: config.data_dir.join("refused-components.json"),
         };
         Ok(Self(Arc::new(Shared {
@@ -162,6 +166,11 @@ impl Runtime {
     /// The components on this host's disk.
     pub(crate) fn components(&self) -> &ComponentStore {
         &self.0.components
+    }
+
+    /// The compiler of this host.
+    pub(crate) fn compiler(&self) -> &Compiler {
+        &self.0.compiler
     }
 
     /// Returns the size of a component and its compiled code on disk; 0 if there is neither. Blocks on the file system.

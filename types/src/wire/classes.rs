@@ -63,6 +63,9 @@ pub struct Deploy {
     /// The classes that the caller can deploy; absent for all. There is a limit for them.
     #[prost(message, optional, tag = "5")]
     pub deployable: Option<ClassPatterns>,
+    /// Answer with the state of the deployment instead of waiting for its end. A host of an older version waits.
+    #[prost(bool, tag = "6")]
+    pub respond_async: bool,
 }
 
 /// Deploys a stored component as the canary of an existing class.

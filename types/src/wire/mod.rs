@@ -11,6 +11,7 @@ mod class_config;
 mod classes;
 mod consistency;
 mod dead_letters;
+mod deployments;
 mod empty;
 mod envelope;
 mod events;
@@ -50,6 +51,9 @@ pub use consistency::Consistency;
 pub use dead_letters::{
     ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
     ListDeadLetters,
+};
+pub use deployments::{
+    CodeRead, CodeState, DeploymentState, DeploymentStatus, ReadCode, ReadDeployment,
 };
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};

@@ -101,6 +101,14 @@ fn class_operations() -> Vec<Operation> {
         )
         .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound]]),
         deploy(),
+        operation(
+            Get,
+            "/api/v1/classes/{class}/deployments/{deployment}",
+            "readDeployment",
+            "Read the state of a deployment with `Prefer: respond-async`",
+        )
+        .response(200, "The state.", json_content(&schema("Deployment")), &[])
+        .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound]]),
         operation(Delete, CLASS, "removeClass", remove)
             .parameters(&["purge"])
             .response(204, "The class was removed.", no_content(), &[])
@@ -214,6 +222,7 @@ fn deploy() -> Operation {
             "force",
             "canary",
             "dry_run",
+            "Prefer",
         ])
         .parameters(&settings)
         .body(true, &upload)
@@ -228,6 +237,12 @@ fn deploy() -> Operation {
             "The version was deployed.",
             json_content(&schema("DeployResult")),
             &[],
+        )
+        .response(
+            202,
+            "With `Prefer: respond-async`: the state of the deployment, which may be `done` already.",
+            json_content(&schema("Deployment")),
+            &["Location", "Preference-Applied"],
         )
         .errors(&[ANY_REQUEST, FORWARDED, DEPLOYMENT])
         .error_with_status(415, Code::Invalid)

@@ -385,7 +385,10 @@ impl FakeHost {
             Op::ReadChunk(_) => {
                 return Err(Problem::new(Code::NotFound, "this host has no components"));
             }
-            Op::FetchComponent(_) | Op::Audited(_) => {
+            Op::ReadDeployment(_) => {
+                return Err(Problem::new(Code::NotFound, "this host has no deployments"));
+            }
+            Op::FetchComponent(_) | Op::ReadCode(_) | Op::Audited(_) => {
                 return Err(Problem::new(
                     Code::Internal,
                     "gateways do not send this operation",

@@ -2,13 +2,15 @@
 //!
 //! A compilation is a task of its own. If its caller leaves, it goes on, and the next caller waits for the same one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
+use oprc_types::wire::{CodeRead, ReadCode};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -16,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wasmtime::Engine;
 
+use super::code_exchange::{CodeExchange, CodePeers};
 use super::compile_component::{CompileRequest, machine_code};
 use super::compile_error::{CompileError, GiveUpReason};
 use super::concurrency_limit::Lanes;
@@ -42,13 +45,14 @@ const MACHINE_DIVISOR: u64 = 2;
 
 /// Compiles components. Clones share everything.
 #[derive(Clone)]
-pub(in crate::wasm) struct Compiler(Arc<Shared>);
+pub(crate) struct Compiler(Arc<Shared>);
 
 /// The parts of the runtime that the compiler works with.
 pub(in crate::wasm) struct CompilerParts {
     pub(in crate::wasm) engine: Engine,
     pub(in crate::wasm) components: ComponentStore,
     pub(in crate::wasm) compiled: Arc<CompiledCache>,
+    pub(in crate::wasm) peers: Option<CodePeers>,
     /// The file with the refused components.
     pub(in crate::wasm) refusals: PathBuf,
 }
@@ -60,13 +64,28 @@ struct Shared {
     compiled: Arc<CompiledCache>,
     refusals: Mutex<Refusals>,
     lanes: Lanes,
+    /// `None` if this host compiles everything itself.
+    exchange: Option<CodeExchange>,
+    /// The components that have a place in a lane.
+    running: Mutex<HashSet<Digest>>,
     /// The compilations that run or wait.
     compilations: Mutex<HashMap<Digest, CompileResult>>,
     /// One place for each of them.
     places: FairPool,
     refused: Counter,
+    compiled_here: Counter,
+    fetched: Counter,
     tasks: TaskTracker,
     stop: CancellationToken,
+}
+
+/// Counts a component as running until it is dropped.
+struct RunningGuard<'s>(&'s Shared, Digest);
+
+impl Drop for RunningGuard<'_> {
+    fn drop(&mut self) {
+        self.0.running.lock().remove(&self.1);
+    }
 }
 
 /// The result of a compilation. `None` while it is in progress.
@@ -78,6 +97,9 @@ impl Compiler {
         let machine_mib = machine_bytes().map_or(u64::MAX, |bytes| bytes as u64 / (1024 * 1024));
         let memory_mib = config.memory_mib.min(machine_mib / MACHINE_DIVISOR);
         let refusals = Refusals::open(parts.refusals, engine_config::code_version(&parts.engine));
+        let exchange = parts
+            .peers
+            .and_then(|peers| CodeExchange::new(peers, parts.compiled.clone()));
         Self(Arc::new(Shared {
             config: CompilerConfig {
                 memory_mib,
@@ -88,15 +110,19 @@ impl Compiler {
             compiled: parts.compiled,
             refusals: Mutex::new(refusals),
             lanes: Lanes::new(),
+            exchange,
+            running: Mutex::default(),
             compilations: Mutex::default(),
             places: FairPool::new(COMPILATIONS_MAX),
             refused: Counter::default(),
+            compiled_here: Counter::default(),
+            fetched: Counter::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         }))
     }
 
-    /// Compiles a component that this host stores, and stores its code. Concurrent calls for one component share the
+    /// Compiles a component that this host stores, or fetches its code, and stores the code. Concurrent calls share the
     /// compilation, which counts for the class of the first one. It goes on if the future is dropped.
     ///
     /// # Errors
@@ -170,6 +196,31 @@ impl Compiler {
         self.0.compilations.lock().len()
     }
 
+    /// Returns whether a component waits for a place in a lane, or for the code of another host.
+    pub(crate) fn is_queued(&self, digest: &Digest) -> bool {
+        let is_begun = self.0.compilations.lock().contains_key(digest);
+        is_begun && !self.0.running.lock().contains(digest)
+    }
+
+    /// The number of components whose code this host has got since the start, by the host that compiled it.
+    pub(crate) fn compiled(&self) -> [(&'static str, u64); 2] {
+        [
+            ("this_host", self.0.compiled_here.get()),
+            ("other_host", self.0.fetched.get()),
+        ]
+    }
+
+    /// Answers another host that asks for compiled code.
+    ///
+    /// # Errors
+    /// Those of [`CodeExchange::read`].
+    pub(crate) async fn read_code(&self, read: &ReadCode) -> Result<CodeRead, Problem> {
+        match &self.0.exchange {
+            Some(exchange) => exchange.read(read).await,
+            None => Ok(CodeRead::default()),
+        }
+    }
+
     /// The number of compilations since the start that ended at a limit, or in a crash.
     pub(in crate::wasm) fn refused(&self) -> u64 {
         self.0.refused.get()
@@ -195,10 +246,20 @@ impl Shared {
             return Err(problem);
         }
         let start = Instant::now();
-        let code = self
-            .lanes
-            .run(holder, || self.run_compiler(digest, limits))
-            .await;
+        let search = self.exchange.as_ref().map(|peers| peers.search(digest));
+        let mut code = None;
+        if let Some(search) = &search {
+            let bytes_max = code_bytes_max(component_bytes as usize) + Footprint::BYTES;
+            let patience = Duration::from_secs(limits.cpu_s);
+            code = search.fetch(holder, bytes_max, patience).await;
+        }
+        let is_fetched = code.is_some();
+        let code = if let Some(code) = code {
+            Ok(code)
+        } else {
+            let compile = || self.run_compiler(digest, limits);
+            self.lanes.run(holder, compile).await
+        };
         let ms = start.elapsed().as_millis();
         let shared = self.clone();
         let code = code.and_then(|code| Ok((checked_footprint(&code, component_bytes)?, code)));
@@ -209,7 +270,13 @@ impl Shared {
                     instance_bytes,
                 } = footprint;
                 let code_bytes = code.len();
-                tracing::info!(%digest, component_bytes, code_bytes, loaded_bytes, instance_bytes, ms, "compiled a component");
+                if is_fetched {
+                    shared.fetched.increment();
+                    tracing::info!(%digest, code_bytes, ms, "fetched compiled code");
+                } else {
+                    shared.compiled_here.increment();
+                    tracing::info!(%digest, component_bytes, code_bytes, loaded_bytes, instance_bytes, ms, "compiled a component");
+                }
                 Ok(shared.compiled.put(&digest, code.into(), footprint))
             }
             Err(CompileError::Problem(problem)) => Err(problem),
@@ -229,6 +296,8 @@ impl Shared {
         digest: Digest,
         limits: CompileLimits,
     ) -> Result<Vec<u8>, CompileError> {
+        self.running.lock().insert(digest);
+        let _running = RunningGuard(self, digest);
         let components = self.components.clone();
         let component = blocking(move || components.read(&digest)).await??;
         check_header(&component)?;

@@ -1,0 +1,321 @@
+//! The deployments that this host runs, and the results of those that clients can still ask for.
+//!
+//! A deployment is a task of its own, so it ends even if its request does not wait. It could then overwrite a later version.
+//! Therefore a later change of its class replaces a deployment that no request waits for. All of this is in memory.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use oprc_telemetry::trace::Span;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, Digest};
+use oprc_types::wire::{Deployed, DeploymentState, DeploymentStatus, ReadDeployment};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use crate::fairness::{FairPool, Shareholder};
+
+/// Running deployments; half of them can be of one class or team. The host rejects further ones with `overloaded`.
+const RUNNING_MAX: usize = 256;
+/// Results of ended deployments. Beyond it, the class or team with the most results loses its oldest one.
+const RESULTS_MAX: usize = 128;
+/// How long the host keeps a result.
+const RESULT_RETENTION: Duration = Duration::from_hours(1);
+/// When a rejected deployer may retry.
+const RETRY_AFTER_MS: u64 = 1_000;
+
+/// The deployments of a host. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Deployments {
+    table: Arc<Mutex<Table>>,
+    places: FairPool,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+struct Table {
+    entries: BTreeMap<u64, Entry>,
+    /// The numbers that this process has used. The first one is random, so those of an earlier process are outside.
+    numbers: Range<u64>,
+}
+
+struct Entry {
+    deployment: NewDeployment,
+    began: Instant,
+    progress: Progress,
+}
+
+/// What is deployed.
+pub(crate) struct NewDeployment {
+    pub(crate) class: ClassName,
+    pub(crate) digest: Digest,
+    pub(crate) holder: Shareholder,
+    /// A client gets the number of the deployment, and can ask for its result.
+    pub(crate) keeps_result: bool,
+}
+
+/// Connects the work of a deployment with its entry.
+#[derive(Clone)]
+pub(crate) struct Progress {
+    /// Each receiver is a request that waits.
+    phase: watch::Sender<Phase>,
+    replaced: CancellationToken,
+}
+
+enum Phase {
+    Compiling,
+    Distributing,
+    Ended {
+        at: Instant,
+        result: Box<Result<Deployed, Problem>>,
+    },
+}
+
+/// A request that waits for a deployment.
+pub(crate) struct Waiter {
+    pub(crate) number: u64,
+    phase: watch::Receiver<Phase>,
+}
+
+impl Deployments {
+    /// Creates an empty table. Each deployment is a task of `tasks`, and fails at `stop`.
+    pub(crate) fn new(tasks: TaskTracker, stop: CancellationToken) -> Self {
+        let first = Uuid::new_v4().as_u64_pair().1 >> 1;
+        let table = Table {
+            entries: BTreeMap::new(),
+            numbers: first..first,
+        };
+        Self {
+            table: Arc::new(Mutex::new(table)),
+            places: FairPool::new(RUNNING_MAX),
+            tasks,
+            stop,
+        }
+    }
+
+    /// Starts `work`, which replaces the earlier deployments of the class.
+    ///
+    /// # Errors
+    /// `overloaded` if the class has its share of [`RUNNING_MAX`].
+    pub(crate) fn begin<F>(
+        &self,
+        deployment: NewDeployment,
+        work: impl FnOnce(Progress) -> F,
+    ) -> Result<Waiter, Problem>
+    where
+        F: Future<Output = Result<Deployed, Problem>> + Send + 'static,
+    {
+        let place = self.places.take(&deployment.holder).map_err(|reached| {
+            reached
+                .problem("deployments")
+                .retry_after_ms(RETRY_AFTER_MS)
+        })?;
+        let (sender, phase) = watch::channel(Phase::Compiling);
+        let progress = Progress {
+            phase: sender,
+            replaced: CancellationToken::new(),
+        };
+        let number = self.table.lock().insert(Entry {
+            deployment,
+            began: Instant::now(),
+            progress: progress.clone(),
+        });
+        let work = AssertUnwindSafe(Span::current().within(work(progress))).catch_unwind();
+        let work = self.stop.clone().run_until_cancelled_owned(work);
+        let table = self.table.clone();
+        self.tasks.spawn(async move {
+            let result = match work.await {
+                Some(Ok(result)) => result,
+                Some(Err(_)) => Err(interrupted(Code::Internal, "the host panicked")),
+                None => Err(interrupted(Code::Unavailable, "the host is stopping")),
+            };
+            drop(place);
+            table.lock().end(number, result);
+        });
+        Ok(Waiter { number, phase })
+    }
+
+    /// Replaces the running deployments of a class, because another change of the class begins.
+    pub(crate) fn replace(&self, class: &ClassName) {
+        self.table.lock().replace(class);
+    }
+
+    /// Returns the state of a deployment; `lost` for one of an earlier process. `is_queued` says whether a component waits
+    /// for the compiler.
+    ///
+    /// # Errors
+    /// `not-found` if the host no longer has the result, or if the deployment is of another class.
+    pub(crate) fn status(
+        &self,
+        read: &ReadDeployment,
+        is_queued: impl FnOnce(&Digest) -> bool,
+    ) -> Result<DeploymentStatus, Problem> {
+        let mut status = DeploymentStatus {
+            number: read.number,
+            ..DeploymentStatus::default()
+        };
+        let mut table = self.table.lock();
+        table.remove_old_results(Instant::now());
+        if !table.numbers.contains(&read.number) {
+            status.set_state(DeploymentState::Lost);
+            return Ok(status);
+        }
+        let entry = table.entries.get(&read.number).filter(|entry| {
+            entry.deployment.keeps_result && entry.deployment.class.as_str() == read.class
+        });
+        let entry = entry.ok_or_else(not_found)?;
+        let state = match &*entry.progress.phase.borrow() {
+            Phase::Compiling if is_queued(&entry.deployment.digest) => DeploymentState::Waiting,
+            Phase::Compiling => DeploymentState::Compiling,
+            Phase::Distributing => DeploymentState::Distributing,
+            Phase::Ended { result, .. } => match &**result {
+                Ok(deployed) => {
+                    status.deployed = Some(deployed.clone());
+                    DeploymentState::Done
+                }
+                Err(problem) => {
+                    status.problem = Some(problem.clone());
+                    DeploymentState::Failed
+                }
+            },
+        };
+        status.set_state(state);
+        let end = entry.ended_at().unwrap_or_else(Instant::now);
+        status.elapsed_ms = (end - entry.began).as_millis() as u64;
+        Ok(status)
+    }
+}
+
+impl Table {
+    fn insert(&mut self, entry: Entry) -> u64 {
+        self.replace(&entry.deployment.class);
+        let number = self.numbers.end;
+        self.numbers.end += 1;
+        self.entries.insert(number, entry);
+        number
+    }
+
+    fn replace(&self, class: &ClassName) {
+        for entry in self.entries.values() {
+            if entry.deployment.class == *class {
+                entry.progress.replaced.cancel();
+            }
+        }
+    }
+
+    fn end(&mut self, number: u64, result: Result<Deployed, Problem>) {
+        let Some(entry) = self.entries.get(&number) else {
+            return;
+        };
+        if let Err(problem) = &result
+            && entry.progress.phase.is_closed()
+        {
+            let class = &entry.deployment.class;
+            tracing::info!(%class, %problem, "a deployment failed after its request had ended");
+        }
+        entry.progress.phase.send_replace(Phase::Ended {
+            at: Instant::now(),
+            result: Box::new(result),
+        });
+        if !entry.deployment.keeps_result {
+            self.entries.remove(&number);
+        }
+        self.remove_old_results(Instant::now());
+    }
+
+    /// Removes the results beyond [`RESULT_RETENTION`], and one beyond [`RESULTS_MAX`].
+    fn remove_old_results(&mut self, now: Instant) {
+        let is_expired = |at: Instant| now - at > RESULT_RETENTION;
+        self.entries
+            .retain(|_, entry| !entry.ended_at().is_some_and(is_expired));
+        let mut results: HashMap<&Shareholder, Vec<(Instant, u64)>> = HashMap::new();
+        for (number, entry) in &self.entries {
+            if let Some(at) = entry.ended_at() {
+                let of_holder = results.entry(&entry.deployment.holder).or_default();
+                of_holder.push((at, *number));
+            }
+        }
+        if results.values().map(Vec::len).sum::<usize>() <= RESULTS_MAX {
+            return;
+        }
+        let most = results.values().map(Vec::len).max();
+        let candidates = results.into_values().filter(|own| Some(own.len()) == most);
+        if let Some((_, oldest)) = candidates.flatten().min() {
+            self.entries.remove(&oldest);
+        }
+    }
+}
+
+impl Entry {
+    fn ended_at(&self) -> Option<Instant> {
+        match *self.progress.phase.borrow() {
+            Phase::Ended { at, .. } => Some(at),
+            _ => None,
+        }
+    }
+}
+
+impl Progress {
+    /// Reports that the component is compiled and checked.
+    pub(crate) fn begin_distribution(&self) {
+        self.phase.send_replace(Phase::Distributing);
+    }
+
+    /// Runs the steps of a deployment before its commit.
+    ///
+    /// # Errors
+    /// Those of `steps`; `conflict` as soon as the deployment is replaced and no request waits for it.
+    pub(crate) async fn unless_replaced<T>(
+        &self,
+        steps: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        let replaced = async {
+            self.replaced.cancelled().await;
+            self.phase.closed().await;
+        };
+        tokio::select! {
+            biased;
+            () = replaced => Err(
+                Problem::new(Code::Conflict, "a later change of the class has replaced this deployment")
+                    .with_execution(Execution::NotRun)
+                    .hint("deploy again if this component should be the current version"),
+            ),
+            result = steps => result,
+        }
+    }
+}
+
+impl Waiter {
+    /// Returns the result of the deployment; `None` if it still runs at the time `until`.
+    pub(crate) async fn result(mut self, until: Instant) -> Option<Result<Deployed, Problem>> {
+        let ended = self
+            .phase
+            .wait_for(|phase| matches!(phase, Phase::Ended { .. }));
+        match &*timeout_at(until, ended).await.ok()?.ok()? {
+            Phase::Ended { result, .. } => Some((**result).clone()),
+            _ => None,
+        }
+    }
+}
+
+fn interrupted(code: Code, detail: &str) -> Problem {
+    Problem::new(code, detail).with_execution(Execution::Unknown)
+}
+
+fn not_found() -> Problem {
+    Problem::new(Code::NotFound, "the class has no such deployment").hint(
+        "a host keeps a result for up to an hour; `oprc versions` lists what has taken effect",
+    )
+}
+
+#[cfg(test)]
+#[path = "deployments_tests.rs"]
+mod tests;

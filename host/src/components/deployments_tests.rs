@@ -1,0 +1,129 @@
+//! Deployments whose work the test ends.
+
+#![allow(clippy::unwrap_used)]
+
+use tokio::sync::oneshot;
+
+use super::*;
+
+fn deployments() -> Deployments {
+    Deployments::new(TaskTracker::new(), CancellationToken::new())
+}
+
+/// Begins a deployment that succeeds when the returned sender is dropped.
+fn begin(deployments: &Deployments, class: &str) -> Result<(Waiter, oneshot::Sender<()>), Problem> {
+    let deployment = NewDeployment {
+        class: ClassName::parse(class).unwrap(),
+        digest: Digest::of(b""),
+        holder: Shareholder::class(class),
+        keeps_result: true,
+    };
+    let (finish, finished) = oneshot::channel();
+    let work = |progress: Progress| async move {
+        let steps = finished.map(|_| Ok(Deployed::default()));
+        progress.unless_replaced(steps).await
+    };
+    Ok((deployments.begin(deployment, work)?, finish))
+}
+
+/// Runs a deployment to its end, and returns its number.
+async fn deploy(deployments: &Deployments, class: &str) -> u64 {
+    let (waiter, _) = begin(deployments, class).unwrap();
+    let number = waiter.number;
+    let result = waiter.result(Instant::now() + RESULT_RETENTION).await;
+    assert!(result.unwrap().is_ok());
+    number
+}
+
+fn state(deployments: &Deployments, class: &str, number: u64) -> Result<DeploymentState, Code> {
+    let class = class.to_owned();
+    let status = deployments.status(&ReadDeployment { class, number }, |_| false);
+    status
+        .map(|status| status.state())
+        .map_err(|problem| problem.kind())
+}
+
+/// Lets the tasks of the deployments run. They share the test's thread, and wait for nothing but the test.
+async fn settle() {
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn deployment_ends_without_its_request() {
+    let deployments = deployments();
+    let (waiter, finish) = begin(&deployments, "A").unwrap();
+    let number = waiter.number;
+    assert!(waiter.result(Instant::now()).await.is_none());
+    let state_of = |class| state(&deployments, class, number);
+    assert_eq!(state_of("A"), Ok(DeploymentState::Compiling));
+    let class = "A".to_owned();
+    let queued = deployments.status(&ReadDeployment { class, number }, |_| true);
+    assert_eq!(queued.unwrap().state(), DeploymentState::Waiting);
+    drop(finish);
+    settle().await;
+    assert_eq!(state_of("A"), Ok(DeploymentState::Done));
+    assert_eq!(state_of("B"), Err(Code::NotFound));
+}
+
+#[tokio::test]
+async fn later_deployment_replaces_one_without_a_request() {
+    let deployments = deployments();
+    let (waiter, _finish) = begin(&deployments, "A").unwrap();
+    let (other, _finish_other) = begin(&deployments, "B").unwrap();
+    let first = waiter.number;
+    let of_other_class = other.number;
+    drop(other);
+    deploy(&deployments, "A").await;
+    settle().await;
+    let running = Ok(DeploymentState::Compiling);
+    assert_eq!(state(&deployments, "A", first), running);
+    drop(waiter);
+    settle().await;
+    assert_eq!(state(&deployments, "A", first), Ok(DeploymentState::Failed));
+    assert_eq!(state(&deployments, "B", of_other_class), running);
+}
+
+#[tokio::test]
+async fn class_past_its_share_is_rejected() {
+    let deployments = deployments();
+    let _running: Vec<_> = (0..RUNNING_MAX / 2)
+        .map(|_| begin(&deployments, "A").unwrap())
+        .collect();
+    let rejected = begin(&deployments, "A").err().unwrap();
+    assert_eq!(rejected.kind(), Code::Overloaded);
+    assert!(begin(&deployments, "B").is_ok());
+}
+
+#[tokio::test]
+async fn class_with_the_most_results_loses_its_oldest() {
+    let deployments = deployments();
+    let modest = deploy(&deployments, "Modest").await;
+    let oldest = deploy(&deployments, "Busy").await;
+    for _ in 2..RESULTS_MAX {
+        deploy(&deployments, "Busy").await;
+    }
+    let done = Ok(DeploymentState::Done);
+    assert_eq!(state(&deployments, "Busy", oldest), done);
+    deploy(&deployments, "Busy").await;
+    assert_eq!(state(&deployments, "Busy", oldest), Err(Code::NotFound));
+    assert_eq!(state(&deployments, "Modest", modest), done);
+}
+
+#[tokio::test]
+async fn result_expires() {
+    let deployments = deployments();
+    let number = deploy(&deployments, "A").await;
+    let ended = deployments.table.lock().entries[&number].ended_at();
+    let expire = |age| {
+        deployments
+            .table
+            .lock()
+            .remove_old_results(ended.unwrap() + age)
+    };
+    expire(RESULT_RETENTION);
+    assert_eq!(state(&deployments, "A", number), Ok(DeploymentState::Done));
+    expire(RESULT_RETENTION + Duration::from_millis(1));
+    assert_eq!(state(&deployments, "A", number), Err(Code::NotFound));
+}

@@ -1,0 +1,120 @@
+//! The state of a deployment that runs without a request, and the exchange of compiled code between hosts.
+
+use bytes::Bytes;
+
+use super::classes::Deployed;
+use crate::error::Problem;
+
+/// Reads the state of a deployment on the host that runs it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReadDeployment {
+    /// The class that the caller may deploy. A deployment of another class is not found.
+    #[prost(string, tag = "1")]
+    pub class: String,
+    /// See [`DeploymentStatus::number`].
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+}
+
+/// The state of a deployment, with its result once it has ended.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DeploymentStatus {
+    /// Identifies the deployment on its host.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// How far it is.
+    #[prost(enumeration = "DeploymentState", tag = "2")]
+    pub state: i32,
+    /// The time from its beginning until now, or until its end.
+    #[prost(uint64, tag = "3")]
+    pub elapsed_ms: u64,
+    /// The result in the state [`DeploymentState::Done`].
+    #[prost(message, optional, tag = "4")]
+    pub deployed: Option<Deployed>,
+    /// The error in the state [`DeploymentState::Failed`].
+    #[prost(message, optional, tag = "5")]
+    pub problem: Option<Problem>,
+}
+
+/// How far a deployment is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum DeploymentState {
+    /// It waits for a place in the compiler, or for the code of another host.
+    Waiting = 0,
+    /// The host compiles and checks the component.
+    Compiling = 1,
+    /// Other hosts copy the component, and the catalog commits the version.
+    Distributing = 2,
+    /// It has taken effect.
+    Done = 3,
+    /// It has ended with an error.
+    Failed = 4,
+    /// Its host has stopped or is unreachable. It may have taken effect.
+    Lost = 5,
+}
+
+impl DeploymentState {
+    /// The name in JSON documents.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Compiling => "compiling",
+            Self::Distributing => "distributing",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+        }
+    }
+}
+
+/// Asks another host for the compiled code of a component.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReadCode {
+    /// SHA-256 of the component.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub digest: Bytes,
+    /// Identifies the engine, its settings and the features of the processor.
+    #[prost(string, tag = "2")]
+    pub code_version: String,
+    /// The key for secrets that has to sign the code.
+    #[prost(uint64, tag = "3")]
+    pub key_id: u64,
+    /// Position of the chunk in the code; absent to read only the state.
+    #[prost(uint64, optional, tag = "4")]
+    pub offset: Option<u64>,
+}
+
+/// What a host has of the compiled code of a component.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CodeRead {
+    /// The other fields are set only for a chunk of [`CodeState::Stored`] code.
+    #[prost(enumeration = "CodeState", tag = "1")]
+    pub state: i32,
+    /// Size of the whole code in bytes.
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    /// All chunks but the last have [`crate::limits::COMPONENT_CHUNK_BYTES`].
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: Bytes,
+    /// SHA-256 of the whole code; only in the first chunk.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub checksum: Bytes,
+    /// HMAC of code version, digest, size and checksum; only in the first chunk.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub signature: Bytes,
+}
+
+/// Whether a host has the compiled code of a component, or is going to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum CodeState {
+    /// It has none for this code version and key.
+    Absent = 0,
+    /// It is going to compile the component, unless another host does.
+    Claimed = 1,
+    /// It compiles the component.
+    Compiling = 2,
+    /// It has the code.
+    Stored = 3,
+}

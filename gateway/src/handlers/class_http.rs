@@ -61,16 +61,16 @@ pub(crate) async fn serve(
         revision: 0,
         can_stream: context.parts.method != Method::HEAD, // its body is dropped
     };
-    let handled = match upload_bytes_max(context, class, &id.invocation, &body).await? {
-        Some(bytes_max) => upload(context, class, request, body, bytes_max).await,
-        None => {
-            let body = context.read(body, REQUEST_BYTES_MAX).await?;
-            let request = HandleHttp {
-                body: body.bytes.clone(),
-                ..request
-            };
-            forward_whole(context, class, request).await
-        }
+    let upload_limit = upload_bytes_max(context, class, &id.invocation, &body).await?;
+    let handled = if let Some(bytes_max) = upload_limit {
+        upload(context, class, request, body, bytes_max).await
+    } else {
+        let body = context.read(body, REQUEST_BYTES_MAX).await?;
+        let request = HandleHttp {
+            body: body.bytes.clone(),
+            ..request
+        };
+        forward_whole(context, class, request).await
     };
     let StreamedResponse { head, body } =
         handled.map_err(|error| error.invocation(&id.invocation))?;

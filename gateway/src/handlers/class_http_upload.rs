@@ -109,7 +109,7 @@ pub(super) async fn upload(
         client,
     };
     let task = Span::current().within(async move {
-        if let Err(error) = upload.run(request, source).await {
+        if let Err(error) = Box::pin(upload.run(request, source)).await {
             upload.send(Err(error)).await;
         }
         drop((body_permit, memory));

@@ -18,10 +18,7 @@ pub(super) fn response_headers() -> Map<String, Value> {
         ),
         (
             "Content-Security-Policy",
-            optional(
-                &text(),
-                "Puts the page into a sandbox, unless the operator trusts the class.",
-            ),
+            optional(&text(), "Puts the page into a sandbox."),
         ),
         ("ETag", required(&etag(), "The version of the object.")),
         (

@@ -96,6 +96,15 @@ fn turns(criterion: &mut Criterion) {
         &empty,
         &[json("empty: noop", "noop", "")],
     );
+    // an async type selects the async engine
+    let empty = EMPTY.replacen("(component", "(component (type (func async))", 1);
+    measure(
+        criterion,
+        &runtime,
+        &dir.path().join("async"),
+        &wat::parse_str(empty).unwrap(),
+        &[json("empty in the async engine: noop", "noop", "")],
+    );
     let rust = rust_guest("guest_empty.wasm");
     let cases = [
         json("rust: noop", "noop", ""),

@@ -77,6 +77,11 @@ pub fn wasmcloud_handler() -> Bytes {
     built("tests/guests/wasmcloud_handler", "wasmcloud_handler")
 }
 
+/// From `tests/guests`: async methods and an HTTP handler for WASI 0.3.
+pub fn waiter() -> Bytes {
+    built("tests/guests/waiter", "waiter")
+}
+
 /// From `tests/guests`: sends and serves HTTP requests.
 pub fn web() -> Bytes {
     built("tests/guests/web", "web")

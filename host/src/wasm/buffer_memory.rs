@@ -19,6 +19,11 @@ impl BufferMemory {
         Self(share)
     }
 
+    /// Returns empty memory of the same class.
+    pub(super) fn another(&self) -> Self {
+        Self(self.0.another())
+    }
+
     /// Makes sure that this many bytes are counted. The share never shrinks.
     ///
     /// # Errors

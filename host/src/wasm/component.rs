@@ -11,9 +11,12 @@ use oprc_types::wire::PayloadForm;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
+use super::async_call;
 use super::bindings::exports::oprc::odgm::handler::Error as HandlerError;
 use super::call_context::CallContext;
-use super::component_interface::{ComponentExports, ComponentInterface, check_imports, names};
+use super::component_interface::{
+    ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
+};
 use super::cpu_time_and_deadline;
 use super::engine_config::places_of;
 use super::error::invalid;
@@ -44,8 +47,7 @@ pub(crate) struct LoadedComponent {
     /// See [`super::memory_footprint::Footprint::instance_bytes`].
     instance_bytes: usize,
     interface: ComponentInterface,
-    /// The function of `wasi:http/incoming-handler`, if the component exports it.
-    pub(super) http_handler: Option<ComponentExportIndex>,
+    pub(super) http_handler: Option<HttpHandler>,
     pub(super) limits: RuntimeLimits,
 }
 
@@ -172,7 +174,7 @@ impl LoadedComponent {
         matches!(self.interface, ComponentInterface::Generic(_))
     }
 
-    /// Returns whether the component exports `wasi:http/incoming-handler`.
+    /// Returns whether the component exports a handler of `wasi:http`.
     pub(crate) fn serves_http(&self) -> bool {
         self.http_handler.is_some()
     }
@@ -226,6 +228,8 @@ impl LoadedComponent {
             }
             _ => {
                 let mut share = self.limits.memory_share(call);
+                // the async engine copies the arguments
+                let bytes = bytes * (1 + usize::from(self.engine.get_concurrency_support()));
                 share.grow(bytes).map_err(|reached| no_memory(&reached))?;
                 Ok(CallPlan::Values(export, arguments, share))
             }
@@ -290,6 +294,10 @@ impl LoadedComponent {
                     Err(HandlerError::Failed(text)) => return Err(handler_error(&text).into()),
                 }
             }
+            CallPlan::Bytes(export, bytes) if export.is_async => {
+                let result = async_call::call_with_bytes(store, instance, export, bytes);
+                bytes_output(Box::pin(result).await?, call.accept)
+            }
             CallPlan::Bytes(export, bytes) => {
                 store.data_mut().result.expect(ResultKind::Bytes, 1);
                 let func =
@@ -310,7 +318,12 @@ impl LoadedComponent {
                 Box::pin(resource_call.run(arguments, call)).await?
             }
             CallPlan::Values(export, arguments, _share) => {
-                let result = call_with_values(store, instance, export, &arguments).await?;
+                let result = if export.is_async {
+                    let result = async_call::call_with_values(store, instance, export, arguments);
+                    Box::pin(result).await?
+                } else {
+                    call_with_values(store, instance, export, &arguments).await?
+                };
                 let bytes_max = payload_bytes_max(call);
                 export
                     .signature

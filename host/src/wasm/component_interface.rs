@@ -22,6 +22,8 @@ use crate::value::WitType;
 const HANDLER: &str = "oprc:odgm/handler@0.1.";
 /// The interface of a component that serves HTTP, in any version 0.2.
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler@0.2.";
+/// The same in any version 0.3.
+const ASYNC_HTTP_HANDLER: &str = "wasi:http/handler@0.3.";
 /// Unsupported imports that an error lists.
 const LISTED_IMPORTS_MAX: usize = 8;
 /// Methods that an error lists.
@@ -47,12 +49,16 @@ const SUPPORTED_IMPORTS: &[&str] = &[
     "wasi:cli/terminal-stderr",
     "wasi:cli/terminal-stdin",
     "wasi:cli/terminal-stdout",
+    "wasi:cli/types",
     "wasi:clocks/monotonic-clock",
+    "wasi:clocks/system-clock",
+    "wasi:clocks/types",
     "wasi:clocks/wall-clock",
     "wasi:config/runtime",
     "wasi:config/store",
     "wasi:filesystem/preopens",
     "wasi:filesystem/types",
+    "wasi:http/client",
     "wasi:http/outgoing-handler",
     "wasi:http/types",
     "wasi:io/error",
@@ -70,6 +76,7 @@ const SUPPORTED_IMPORTS: &[&str] = &[
     "wasi:sockets/network",
     "wasi:sockets/tcp",
     "wasi:sockets/tcp-create-socket",
+    "wasi:sockets/types",
     "wasi:sockets/udp",
     "wasi:sockets/udp-create-socket",
 ];
@@ -77,8 +84,14 @@ const SUPPORTED_IMPORTS: &[&str] = &[
 /// The exports of a component that the host can call.
 pub(super) struct ComponentExports {
     pub(super) interface: ComponentInterface,
-    /// The function `handle` of `wasi:http/incoming-handler`.
-    pub(super) http_handler: Option<ComponentExportIndex>,
+    pub(super) http_handler: Option<HttpHandler>,
+}
+
+/// The function `handle` of a component that serves HTTP.
+pub(super) struct HttpHandler {
+    pub(super) index: ComponentExportIndex,
+    /// It is that of `wasi:http/handler` of WASI 0.3, and not that of `wasi:http/incoming-handler`.
+    pub(super) is_async: bool,
 }
 
 /// How a component exports its methods.
@@ -138,7 +151,7 @@ pub(super) fn check_imports(component: &Component, engine: &Engine) -> Result<()
         "the component imports {}{more}, which this host does not support",
         listed.join(", ")
     );
-    let hint = "supported are WASI 0.2 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
+    let hint = "supported are WASI 0.2 and 0.3 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
                 oprc:odgm@0.1";
     Err(invalid(detail).hint(hint))
 }
@@ -162,9 +175,11 @@ impl ComponentExports {
                     };
                     push_function(&mut functions, function)?;
                 }
-                ComponentItem::ComponentInstance(instance) if name.starts_with(HTTP_HANDLER) => {
+                ComponentItem::ComponentInstance(instance)
+                    if name.starts_with(HTTP_HANDLER) || name.starts_with(ASYNC_HTTP_HANDLER) =>
+                {
                     let handle = instance.get_export(engine, "handle").map(|item| item.ty);
-                    http_handler = Some(http_handler_index(component, name, handle)?);
+                    http_handler = Some(find_http_handler(component, name, handle)?);
                 }
                 // entry points for other hosts, such as the `wasi:cli/run` of every command
                 ComponentItem::ComponentInstance(_) if name.starts_with("wasi:") => {}
@@ -288,6 +303,9 @@ fn handler_index(
     let Some(ComponentItem::ComponentFunc(func)) = invoke else {
         return Err(wrong());
     };
+    if func.async_() {
+        return Err(wrong());
+    }
     let signature = convert_signature("invoke", &func)?;
     let params: Vec<_> = signature.params.iter().map(|(_, ty)| ty).collect();
     let cases = vec![
@@ -304,15 +322,17 @@ fn handler_index(
         .ok_or_else(wrong)
 }
 
-/// Returns the index of `handle`. Linking has checked the resource types, so this checks only the number of parameters.
-fn http_handler_index(
+/// Returns the function `handle`. Linking has checked the resource types, so this checks only the number of parameters.
+fn find_http_handler(
     component: &Component,
     name: &str,
     handle: Option<ComponentItem>,
-) -> Result<ComponentExportIndex, Problem> {
+) -> Result<HttpHandler, Problem> {
+    let is_async = name.starts_with(ASYNC_HTTP_HANDLER);
+    let version = if is_async { "0.3" } else { "0.2" };
     let wrong = || {
         invalid(format!(
-            "the export {name} is not the interface of that name in wasi:http@0.2"
+            "the export {name} is not the interface of that name in wasi:http@{version}"
         ))
     };
     let Some(ComponentItem::ComponentFunc(func)) = handle else {
@@ -322,13 +342,19 @@ fn http_handler_index(
         .params()
         .filter(|(_, ty)| matches!(ty, Type::Own(_)))
         .count();
-    if owned_resources != 2 || func.params().len() != 2 || func.results().len() != 0 {
+    // the response is the second parameter in 0.2, and the result in 0.3
+    let params = if is_async { 1 } else { 2 };
+    if owned_resources != params
+        || func.params().len() != params
+        || func.results().len() != usize::from(is_async)
+        || func.async_() != is_async
+    {
         return Err(wrong());
     }
     let parent = component.get_export_index(None, name);
-    component
-        .get_export_index(parent.as_ref(), "handle")
-        .ok_or_else(wrong)
+    let index = component.get_export_index(parent.as_ref(), "handle");
+    let index = index.ok_or_else(wrong)?;
+    Ok(HttpHandler { index, is_async })
 }
 
 #[cfg(test)]

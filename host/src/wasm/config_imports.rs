@@ -3,6 +3,7 @@
 use oprc_types::error::Problem;
 use wasmtime::component::{HasSelf, Linker};
 use wasmtime_wasi::p2::bindings::cli::environment;
+use wasmtime_wasi::p3::bindings::cli::environment as async_environment;
 
 use super::bindings::config::wasi::config::store;
 use super::store_data::StoreData;
@@ -55,6 +56,20 @@ impl store::Host for StoreData {
 
     fn get_all(&mut self) -> wasmtime::Result<Result<Vec<(String, String)>, store::Error>> {
         Ok(Ok(self.config()?.to_vec()))
+    }
+}
+
+impl async_environment::Host for StoreData {
+    fn get_environment(&mut self) -> wasmtime::Result<Vec<(String, String)>> {
+        environment::Host::get_environment(self)
+    }
+
+    fn get_arguments(&mut self) -> wasmtime::Result<Vec<String>> {
+        environment::Host::get_arguments(self)
+    }
+
+    fn get_initial_cwd(&mut self) -> wasmtime::Result<Option<String>> {
+        environment::Host::initial_cwd(self)
     }
 }
 

@@ -1,4 +1,6 @@
-//! The configuration of the WebAssembly engine and its instance pool, with the limits on what one component may allocate.
+//! The configuration of the WebAssembly engines and their instance pools, with the limits on what one component may allocate.
+//!
+//! Support for the asynchronous component model slows down every small call. So only the async engine has it.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
@@ -20,6 +22,8 @@ const TABLES_PER_COMPONENT_MAX: u32 = 16;
 const MEMORIES_PER_PLACE: u32 = 2;
 /// Tables that the pool has for each place.
 const TABLES_PER_PLACE: u32 = 4;
+/// Stacks that the pool of the async engine has for each place: that of a guest that waits, and one to pass it a result.
+const ASYNC_STACKS_PER_PLACE: u32 = 2;
 /// The places that one turn can need.
 pub(super) const PLACES_PER_TURN_MAX: u32 =
     places_for(MEMORIES_PER_COMPONENT_MAX, TABLES_PER_COMPONENT_MAX);
@@ -40,7 +44,7 @@ const IMAGE_BYTES_PER_BYTE: usize = 8;
 /// A larger image is created only if data fills half of it.
 const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
-const CODE_FORMAT: u32 = 3;
+const CODE_FORMAT: u32 = 4;
 
 /// Creates the engine for concurrent turns that have up to `places` places; see [`places_of`].
 ///
@@ -57,8 +61,35 @@ pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
 /// # Errors
 /// If the processor is not supported.
 pub(super) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
+    Engine::new(&compiler_config(component_bytes))
+}
+
+/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the places, so each pool
+/// has room for all of them. A pool only reserves addresses.
+///
+/// # Errors
+/// If the address space is too small for the pool.
+pub(super) fn new_async_engine(places: u32) -> wasmtime::Result<Engine> {
+    let mut pool = pool(places);
+    pool.total_stacks(places.saturating_mul(ASYNC_STACKS_PER_PLACE));
+    let mut config = code_config();
+    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
+    Engine::new(config.concurrency_support(true))
+}
+
+/// Like [`new_compiler_engine`], for the engine of [`new_async_engine`].
+///
+/// # Errors
+/// If the processor is not supported.
+pub(super) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
+    Engine::new(compiler_config(component_bytes).concurrency_support(true))
+}
+
+fn compiler_config(component_bytes: usize) -> Config {
     let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
-    Engine::new(code_config().memory_guaranteed_dense_image_size(image_bytes as u64))
+    let mut config = code_config();
+    config.memory_guaranteed_dense_image_size(image_bytes as u64);
+    config
 }
 
 /// Returns the places that a turn of `component` takes. With them, the pool has all that the turn allocates.
@@ -93,7 +124,6 @@ fn code_config() -> Config {
     let mut config = Config::new();
     config
         .epoch_interruption(true)
-        // WASI 0.2 does not need the asynchronous component model, which slows down every small call
         .concurrency_support(false)
         .wasm_backtrace_max_frames(NonZeroUsize::new(BACKTRACE_FRAMES_MAX));
     config

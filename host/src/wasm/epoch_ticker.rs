@@ -1,7 +1,7 @@
-//! Interrupts running guests at regular intervals: a thread advances the engine's epoch while turns run, and sleeps otherwise.
+//! Interrupts running guests at regular intervals: a thread advances the epochs of the engines while turns run, and sleeps otherwise.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
@@ -32,6 +32,7 @@ struct Shared {
     turns: AtomicUsize,
     asleep: AtomicBool,
     stop: AtomicBool,
+    async_engine: OnceLock<Engine>,
 }
 
 /// Keeps the thread awake while its turn runs.
@@ -54,6 +55,12 @@ impl EpochTicker {
             thread: Some(thread),
             handle,
         })
+    }
+
+    /// Also interrupts the guests of the async engine. A runtime has at most one.
+    pub(super) fn add_async_engine(&self, engine: &Engine) {
+        let is_first = self.shared.async_engine.set(engine.clone()).is_ok();
+        debug_assert!(is_first, "the guests of a further engine would never stop");
     }
 
     /// Registers a running turn, and wakes the thread if it sleeps.
@@ -91,6 +98,9 @@ impl Shared {
             if idle < IDLE_TICKS {
                 std::thread::park_timeout(TICK);
                 engine.increment_epoch();
+                if let Some(engine) = self.async_engine.get() {
+                    engine.increment_epoch();
+                }
                 TICKS.fetch_add(1, Ordering::Relaxed);
                 continue;
             }

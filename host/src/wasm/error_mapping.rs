@@ -1,6 +1,7 @@
 //! Maps errors of the engine to problems for the caller.
 
 use oprc_types::error::{Code, Problem};
+use wasmtime::component::ResourceTableError;
 use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
@@ -34,6 +35,10 @@ pub(super) fn to_problem(
     }
     if error.is::<PoolConcurrencyLimitError>() {
         return busy("too many functions run at the same time");
+    }
+    if matches!(error.downcast_ref(), Some(ResourceTableError::Full)) {
+        let detail = "the function has too many resources, tasks, streams or futures at once";
+        return Problem::new(Code::Trap, detail).hint("drop or finish some before it creates more");
     }
     let cause = error.root_cause().to_string();
     if cause.contains(HOSTCALL_FUEL_TEXT) {

@@ -31,6 +31,8 @@ pub(super) struct ExportedFunction {
     pub(super) index: ComponentExportIndex,
     /// The type is `func(list<u8>) -> list<u8>`. Such a call needs no `Val` for each byte.
     pub(super) bytes_to_bytes: bool,
+    /// The type is an `async func`.
+    pub(super) is_async: bool,
     /// `None` unless the function is a method of a resource.
     pub(super) constructor: Option<Constructor>,
 }
@@ -126,12 +128,20 @@ impl<'a> MethodCollector<'a> {
             signature,
             index: self.index_of(function)?,
             bytes_to_bytes,
+            is_async: function.func.async_(),
             constructor: None,
         };
         self.add(name, export)
     }
 
     fn add_resource_method(&mut self, name: &str, method: &FunctionExport) -> Result<(), Problem> {
+        if method.func.async_() {
+            let detail =
+                format!("the method `{name}` of a resource is async, which is not supported");
+            return Err(
+                invalid(detail).hint("remove `async`, or make it a function without a resource")
+            );
+        }
         let constructor = self.constructor_of(name, method)?;
         // the first parameter of the method is the handle
         let params = (constructor.func.params()).chain(method.func.params().skip(1));
@@ -149,6 +159,7 @@ impl<'a> MethodCollector<'a> {
             signature,
             index: self.index_of(method)?,
             bytes_to_bytes: false,
+            is_async: false,
             constructor: Some(Constructor {
                 index: self.index_of(constructor)?,
                 params: count,
@@ -247,11 +258,6 @@ fn add_constructor_error(
 /// # Errors
 /// `invalid-component` if a part has no JSON form or is too large.
 pub(super) fn convert_signature(name: &str, func: &ComponentFunc) -> Result<Signature, Problem> {
-    if func.async_() {
-        return Err(invalid(format!(
-            "the function `{name}` is async, which is not supported"
-        )));
-    }
     convert_types(name, func.params(), func.results().next())
 }
 
@@ -273,6 +279,9 @@ fn unsupported_type(name: &str, error: &UnsupportedType) -> Problem {
     let hint = match error {
         UnsupportedType::Resource => {
             "pass plain values such as ids instead, and keep the state in the fields of an object"
+        }
+        UnsupportedType::Kind("a stream" | "a future") => {
+            "a call passes whole values: use a list or the value itself, or stream with an HTTP handler"
         }
         _ => "use types with a JSON form, such as numbers, texts, lists and records",
     };

@@ -19,6 +19,14 @@ use self::environ::{HostPtr, Module, ScopeVec, Tunables, VMOffsets};
 
 /// Handles of resources that the instances of one turn may hold at the same time.
 pub(super) const HANDLES_MAX: usize = 16_000;
+/// Entries in the async engine's table of one turn. A timer or a request takes one, a stream or a future three.
+pub(super) const ASYNC_ITEMS_MAX: usize = 4_096;
+/// These entries with the host's work for them, and the second stack of the turn.
+const ASYNC_BYTES: usize = ASYNC_ITEMS_MAX * 1024 + 512 * 1024;
+/// The handles of one component instance for these entries.
+const ASYNC_HANDLE_TABLE_BYTES: usize = 24 * ASYNC_ITEMS_MAX;
+/// Why a component is rejected whose parts could each wait on their own stack, and pass each other values that no limit counts.
+pub(super) const ASYNC_COMPOSITION: &str = "async calls, streams or futures between its own parts";
 /// The engine's table of one component instance with this many handles. It never shrinks.
 const HANDLE_TABLE_BYTES: usize = 24 * HANDLES_MAX.next_power_of_two();
 /// The engine's records of a core instance or a component instance, without its context.
@@ -38,16 +46,18 @@ pub(super) struct Footprint {
     pub(super) loaded_bytes: usize,
     /// Bytes for each turn: the contexts of its instances, their passive element segments and their tables of handles.
     pub(super) instance_bytes: usize,
+    /// The code is for the async engine.
+    pub(super) is_async: bool,
 }
 
 impl Footprint {
     /// The size of [`Self::to_bytes`].
-    pub(super) const BYTES: usize = 16;
+    pub(super) const BYTES: usize = 24;
 
     /// Measures a component that `engine` has compiled to `code`.
     ///
     /// # Errors
-    /// If the component or the code is not valid.
+    /// If the component or the code is not valid, or the component has [`ASYNC_COMPOSITION`].
     pub(super) fn measure(
         engine: &Engine,
         component: &[u8],
@@ -57,23 +67,30 @@ impl Footprint {
         Ok(Self {
             loaded_bytes: code.len().saturating_add(decoded_bytes),
             instance_bytes: instance_bytes(engine, component)?,
+            is_async: engine.get_concurrency_support(),
         })
     }
 
-    /// Encodes both numbers with 64 bits, in little-endian order.
+    /// Encodes each field with 64 bits, in little-endian order.
     pub(super) fn to_bytes(self) -> Vec<u8> {
-        [self.loaded_bytes, self.instance_bytes]
-            .map(|bytes| (bytes as u64).to_le_bytes())
-            .concat()
+        [
+            usize::from(self.is_async),
+            self.loaded_bytes,
+            self.instance_bytes,
+        ]
+        .map(|bytes| (bytes as u64).to_le_bytes())
+        .concat()
     }
 
     /// Decodes the footprint at the end of `bytes`. Returns `None` if they are too short.
     pub(super) fn from_end(bytes: &[u8]) -> Option<Self> {
         let (rest, instance) = bytes.split_last_chunk()?;
-        let loaded = rest.last_chunk()?;
+        let (rest, loaded) = rest.split_last_chunk()?;
+        let is_async = rest.last_chunk()?;
         Some(Self {
             loaded_bytes: usize::try_from(u64::from_le_bytes(*loaded)).ok()?,
             instance_bytes: usize::try_from(u64::from_le_bytes(*instance)).ok()?,
+            is_async: u64::from_le_bytes(*is_async) != 0,
         })
     }
 }
@@ -89,7 +106,7 @@ fn metadata_bytes(code: &[u8]) -> wasmtime::Result<usize> {
 
 fn instance_bytes(engine: &Engine, component: &[u8]) -> wasmtime::Result<usize> {
     let mut tunables = Tunables::default_host();
-    tunables.concurrency_support = false; // as in the engine
+    tunables.concurrency_support = engine.get_concurrency_support();
     let mut validator = Validator::new_with_features(engine.get_wasm_features());
     let mut types = ComponentTypesBuilder::new(&validator);
     let scope = ScopeVec::new();
@@ -100,6 +117,9 @@ fn instance_bytes(engine: &Engine, component: &[u8]) -> wasmtime::Result<usize> 
         + component.num_runtime_component_instances as usize * INSTANCE_BYTES
         + component.num_resources as usize * RECORD_BYTES
         + large_handle_tables(&translation) * HANDLE_TABLE_BYTES;
+    if tunables.concurrency_support {
+        bytes += async_bytes(&translation)?;
+    }
     // The translator has flattened nested components. A host provides no modules, so all that run are static.
     for initializer in &component.initializers {
         if let GlobalInitializer::InstantiateModule(InstantiateModule::Static(index, _), _) =
@@ -109,6 +129,21 @@ fn instance_bytes(engine: &Engine, component: &[u8]) -> wasmtime::Result<usize> 
         }
     }
     Ok(bytes)
+}
+
+/// What a turn needs more in the async engine.
+fn async_bytes(translation: &ComponentTranslation) -> wasmtime::Result<usize> {
+    let is_composed = translation.trampolines.values().any(|trampoline| {
+        matches!(
+            trampoline,
+            Trampoline::PrepareCall { .. }
+                | Trampoline::StreamTransfer
+                | Trampoline::FutureTransfer
+        )
+    });
+    wasmtime::ensure!(!is_composed, "{ASYNC_COMPOSITION}");
+    let instances = translation.component.num_runtime_component_instances as usize;
+    Ok(ASYNC_BYTES + instances * ASYNC_HANDLE_TABLE_BYTES)
 }
 
 /// The context has the globals, the imports and the references to functions.

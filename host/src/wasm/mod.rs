@@ -1,12 +1,14 @@
 //! Stores, compiles and runs WebAssembly components.
 //!
-//! [`Runtime`] lives as long as the process. It has the engine, the component store and the cache of loaded components.
+//! [`Runtime`] lives as long as the process. It has the engines, the component store and the cache of loaded components.
 //! [`LoadedComponent`] lives as long as it has calls, and then until the cache evicts it.
 //! [`LoadedComponent::call`] runs one call in a fresh instance, which sees the grid only through its [`ObjectAccess`].
 //!
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
 
+mod async_call;
+mod async_imports;
 mod backtrace;
 #[doc(hidden)]
 pub mod bench;
@@ -25,11 +27,14 @@ mod engine_config;
 mod epoch_ticker;
 mod error;
 mod error_mapping;
+mod event_loop;
+mod event_order;
 mod exported_functions;
 mod grid_access;
 mod http;
 mod instance_run;
 mod keyvalue;
+mod linkers;
 mod loaded_components;
 mod logging_imports;
 mod long_steps;

@@ -5,6 +5,12 @@
 //!
 //! The size is unknown until both have ended, so the host counts the largest one that is possible. It counts the part beyond
 //! [`UNCOUNTED_BYTES`] before the copy, and the rest before the turn lets others run. So each thread has at most one uncounted copy.
+//!
+//! An `async func` passes its result in a call of the host, which looks like any other. So the host cannot reserve memory before
+//! this copy, and gives each call only the fuel that [`UNCOUNTED_BYTES`] are enough for.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oprc_types::error::Problem;
 use oprc_types::limits::MIB;
@@ -40,6 +46,23 @@ impl ResultKind {
     pub(super) fn of(ty: &WitType) -> Self {
         list_overhead(ty).map_or(Self::Values, |overhead| Self::Lists { overhead })
     }
+
+    /// The fuel for each call of the host by an `async func`.
+    fn async_fuel(self) -> usize {
+        match self {
+            Self::Bytes | Self::Values => COPY_BYTES,
+            Self::Lists { overhead } => COPY_BYTES.min(UNCOUNTED_BYTES / overhead),
+        }
+    }
+
+    /// The largest copy of the result of an `async func` whose guest has `memory_bytes`.
+    fn async_bytes(self, memory_bytes: usize) -> usize {
+        match self {
+            Self::Bytes => COPY_BYTES.min(memory_bytes) * TEXT_OVERHEAD,
+            Self::Values => COPY_BYTES * TEXT_OVERHEAD,
+            Self::Lists { overhead } => self.async_fuel() * overhead,
+        }
+    }
 }
 
 /// The memory for the result of one run.
@@ -57,6 +80,8 @@ pub(super) struct ResultMemory {
     bytes: usize,
     /// The copy got less fuel than the limits of the class allow, because the class has too little memory left.
     pub(super) is_reduced: bool,
+    /// See [`Self::expect_async`]. `None` for other functions.
+    async_bytes: Option<Arc<AtomicUsize>>,
 }
 
 impl ResultMemory {
@@ -70,6 +95,7 @@ impl ResultMemory {
             depth: 0,
             bytes: 0,
             is_reduced: false,
+            async_bytes: None,
         }
     }
 
@@ -78,6 +104,33 @@ impl ResultMemory {
     pub(super) fn expect(&mut self, kind: ResultKind, allocations: usize) {
         self.kind = Some(kind);
         self.allocations_left = allocations;
+    }
+
+    /// Like [`Self::expect`], for an `async func`. Returns the largest size of a result that the guest has passed to the host so
+    /// far. The caller counts it, because only the caller learns whether there is one.
+    pub(super) fn expect_async(
+        &mut self,
+        kind: ResultKind,
+        allocations: usize,
+    ) -> Arc<AtomicUsize> {
+        self.expect(kind, allocations);
+        Arc::clone(self.async_bytes.insert(Arc::default()))
+    }
+
+    /// Notes that the guest calls the host, and has `memory_bytes`. Returns the fuel for the arguments.
+    pub(super) fn enter_host(&self, memory_bytes: usize) -> usize {
+        let (Some(bytes), Some(kind)) = (&self.async_bytes, self.kind) else {
+            return COPY_BYTES;
+        };
+        bytes.store(kind.async_bytes(memory_bytes), Ordering::Relaxed);
+        kind.async_fuel()
+    }
+
+    /// Notes that the event loop runs. So the guest has returned only to wait, and not to run `post-return`. Returns the fuel for
+    /// the values that the loop reads from futures.
+    pub(super) fn enter_event_loop(&mut self) -> usize {
+        self.bytes = 0;
+        self.kind.map_or(COPY_BYTES, ResultKind::async_fuel)
     }
 
     /// Notes that the host calls the guest.
@@ -94,6 +147,10 @@ impl ResultMemory {
         if self.allocations_left > 0 {
             self.allocations_left -= 1;
             return 0;
+        }
+        if self.async_bytes.is_some() {
+            self.bytes = kind.async_bytes(memory_bytes);
+            return kind.async_fuel();
         }
         match kind {
             ResultKind::Bytes => self.reserve(COPY_BYTES.min(memory_bytes), TEXT_OVERHEAD),

@@ -9,30 +9,22 @@ use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::CALL_DEPTH;
-use wasmtime::Engine;
-use wasmtime::component::{Component, HasSelf, Linker};
-use wasmtime_wasi::p2::bindings::cli::environment;
-use wasmtime_wasi::p2::bindings::io::poll;
+use wasmtime::component::{Component, Linker};
 
-use super::bindings::Generic;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{CodePeers, Compiler, CompilerConfig, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
-use super::config_imports;
 use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
 use super::error::{RuntimeError, invalid};
 use super::error_mapping;
-use super::http::add_head_responses;
 use super::instance_run::RuntimeLimits;
-use super::keyvalue;
+use super::linkers::Linkers;
 use super::loaded_components::LoadedComponents;
-use super::logging_imports;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::no_memory_to_load;
-use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
 use super::total_memory::{code_memory_bytes, guest_memory};
 use crate::fairness::{FairPool, PoolSize, Share, Shareholder};
@@ -77,7 +69,7 @@ impl RuntimeConfig {
 pub(crate) struct Runtime(Arc<Shared>);
 
 struct Shared {
-    linker: Linker<StoreData>,
+    linkers: Linkers,
     limits: RuntimeLimits,
     components: ComponentStore,
     compiled: Arc<CompiledCache>,
@@ -127,9 +119,9 @@ impl Runtime {
             factor: 1,
             nested,
         });
-        let engine =
-            engine_config::new_engine(config.turns_max + nested as u32).map_err(engine_error)?;
-        let linker = linker(&engine).map_err(engine_error)?;
+        let all_places = config.turns_max + nested as u32;
+        let engine = engine_config::new_engine(all_places).map_err(engine_error)?;
+        let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
         let limits = RuntimeLimits {
@@ -153,7 +145,7 @@ impl Runtime {
             refusals: config.data_dir.join("refused-components.json"),
         };
         Ok(Self(Arc::new(Shared {
-            linker,
+            linkers,
             limits,
             components,
             compiled,
@@ -364,7 +356,8 @@ impl Shared {
             return Ok(None);
         };
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
-        match code.load(self.linker.engine()) {
+        let linker = self.linker(code.footprint)?;
+        match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
                 self.link(digest, &component, code.footprint, share)
@@ -386,7 +379,8 @@ impl Shared {
         mut share: Share,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
-        let component = code.load(self.linker.engine()).map_err(|error| {
+        let linker = self.linker(code.footprint)?;
+        let component = code.load(linker.engine()).map_err(|error| {
             self.compiled.remove(digest);
             invalid(format!(
                 "the component exceeds a limit of this host: {}",
@@ -394,6 +388,20 @@ impl Shared {
             ))
         })?;
         self.link(digest, &component, code.footprint, share)
+    }
+
+    /// Returns the linker of the engine that the code with this footprint is for.
+    fn linker(&self, footprint: Footprint) -> Result<&Linker<StoreData>, Problem> {
+        if !footprint.is_async {
+            return Ok(&self.linkers.main);
+        }
+        let linker = self.linkers.for_async(&self.limits.ticker);
+        linker.map_err(|error| {
+            let reason = error_mapping::error_chain(&error);
+            internal(&format!(
+                "the engine for async components does not start: {reason}"
+            ))
+        })
     }
 
     /// Links a component, and adds it to the cache.
@@ -407,7 +415,7 @@ impl Shared {
         let component = Arc::new(LoadedComponent::new(
             component,
             footprint.instance_bytes,
-            &self.linker,
+            self.linker(footprint)?,
             self.limits.clone(),
         )?);
         self.reserve(&mut share, component.signature_bytes())?;
@@ -419,24 +427,6 @@ impl Shared {
         let reserved = self.loaded.reserve(share, bytes);
         reserved.map_err(|reached| no_memory_to_load(&reached, share.units() + bytes))
     }
-}
-
-/// Returns a linker with every interface that guests may import.
-fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
-    let mut linker = Linker::new(engine);
-    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
-    wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    Generic::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
-    config_imports::add_to_linker(&mut linker)?;
-    logging_imports::add_to_linker(&mut linker)?;
-    keyvalue::add_to_linker(&mut linker)?;
-    // replaces implementations of `wasmtime_wasi` and `wasmtime_wasi_http`
-    linker.allow_shadowing(true);
-    poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
-    environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
-    add_head_responses(&mut linker)?;
-    linker.allow_shadowing(false);
-    Ok(linker)
 }
 
 fn internal(detail: &str) -> Problem {

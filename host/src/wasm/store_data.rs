@@ -23,11 +23,12 @@ use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::current_tick;
+use super::event_order::EventOrder;
 use super::grid_access::ObjectAccess;
 use super::http::{HttpState, resource_bytes};
-use super::memory_footprint::HANDLES_MAX;
+use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use super::memory_limiter::MemoryLimiter;
-use super::result_memory::{COPY_BYTES, ResultMemory, VALUE_BYTES};
+use super::result_memory::{ResultMemory, VALUE_BYTES};
 use super::stdio::{GuestOutput, guest_logger};
 use crate::fairness::Share;
 use crate::journal::{MonotonicClock, WallClock};
@@ -61,6 +62,8 @@ pub(super) struct StoreData {
     pub(super) config: Option<Vec<(String, String)>>,
     /// The turn answers an HTTP request with the method HEAD.
     pub(super) answers_head: bool,
+    /// `None` unless the turn runs an `async func` and may run again.
+    pub(super) event_order: Option<Arc<EventOrder>>,
     /// Created at its first use, because seeding the random generators costs more than a small turn.
     wasi: Option<Box<WasiCtx>>,
     /// Created at its first use.
@@ -109,6 +112,7 @@ pub(super) fn new_store(
         missed_ticks: 0,
         config: None,
         answers_head: false,
+        event_order: None,
         wasi: None,
         http: None,
         http_client: http_client.clone(),
@@ -117,6 +121,9 @@ pub(super) fn new_store(
     let mut store = Store::new(engine, data);
     store.limiter(|data| &mut data.memory);
     store.set_max_component_handles(HANDLES_MAX);
+    if let Some(items) = store.concurrent_resource_table() {
+        items.set_max_capacity(ASYNC_ITEMS_MAX);
+    }
     store.call_hook_async(LimitsHook);
     store.set_epoch_deadline(1);
     store.epoch_deadline_callback(|mut store| {
@@ -166,7 +173,8 @@ fn apply_limits(
 ) -> Result<NextStep, Problem> {
     match hook {
         CallHook::CallingHost => {
-            store.set_hostcall_fuel(COPY_BYTES);
+            let fuel = store.data().enter_host();
+            store.set_hostcall_fuel(fuel);
             if store.data_mut().is_interrupt_overdue() {
                 store.data_mut().prepare_yield()?;
                 return Ok(NextStep::Yield);
@@ -204,6 +212,26 @@ impl WasiView for StoreData {
 
 impl WasiHttpView for StoreData {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
+        let (HttpState { ctx, outgoing }, table) = self.http_state();
+        let hooks = &mut outgoing.requests;
+        WasiHttpCtxView { hooks, table, ctx }
+    }
+}
+
+impl StoreData {
+    /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI 0.3.
+    pub(super) fn async_http(&mut self) -> WasiHttpCtxView<'_> {
+        let order = self.event_order.clone();
+        let (HttpState { ctx, outgoing }, table) = self.http_state();
+        outgoing.order = order;
+        WasiHttpCtxView {
+            hooks: outgoing,
+            table,
+            ctx,
+        }
+    }
+
+    fn http_state(&mut self) -> (&mut HttpState, &mut ResourceTable) {
         let Self {
             http,
             table,
@@ -221,16 +249,17 @@ impl WasiHttpView for StoreData {
                 *deadline,
             ))
         });
-        let HttpState { ctx, requests } = &mut **state;
-        WasiHttpCtxView {
-            hooks: requests,
-            table,
-            ctx,
-        }
+        (state, table)
     }
-}
 
-impl StoreData {
+    /// Notes that the guest calls the host. Returns the fuel for the arguments.
+    fn enter_host(&self) -> usize {
+        if let Some(order) = &self.event_order {
+            order.set_guest_idle(false);
+        }
+        self.result.enter_host(self.memory.bytes())
+    }
+
     /// Notes the current tick. Returns whether the guest has missed [`MISSED_TICKS_MAX`] ticks.
     fn is_interrupt_overdue(&mut self) -> bool {
         let tick = current_tick();
@@ -273,7 +302,7 @@ impl StoreData {
     pub(super) fn take_http_misuse(&mut self) -> Option<Problem> {
         self.http
             .as_mut()
-            .and_then(|state| state.requests.take_misuse())
+            .and_then(|state| state.outgoing.requests.take_misuse())
     }
 }
 

@@ -100,13 +100,24 @@ fn compile(request: &str) -> Result<Vec<u8>, CommandError> {
     machine_code(&engine, &component).map_err(CommandError::Invalid)
 }
 
-/// Rewrites a component, compiles it for `engine`, and appends its [`Footprint`] to the code. Uses all processors.
+/// Rewrites a component, compiles it for `engine`, and appends its [`Footprint`] to the code. Uses all processors. A component
+/// with async functions or WASI 0.3 is compiled for the async engine instead.
 ///
 /// # Errors
 /// The reason why it is not valid.
 pub(super) fn machine_code(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, String> {
     let reason = |error| error_chain(&error);
-    let rewritten = rewrite(engine, component).map_err(|error| error.to_string())?;
+    let async_engine;
+    let (engine, rewritten) = match rewrite(engine, component) {
+        Ok(rewritten) if !rewritten.imports_wasi_0_3 => (engine, rewritten),
+        // the async engine accepts all that the other one does, so its error is the reason
+        _ => {
+            async_engine =
+                engine_config::new_async_compiler_engine(component.len()).map_err(reason)?;
+            let rewritten = rewrite(&async_engine, component);
+            (&async_engine, rewritten.map_err(|error| error.to_string())?)
+        }
+    };
     let mut code = engine
         .precompile_component(&rewritten.bytes)
         .map_err(reason)?;

@@ -268,6 +268,7 @@ impl Shared {
                 let Footprint {
                     loaded_bytes,
                     instance_bytes,
+                    ..
                 } = footprint;
                 let code_bytes = code.len();
                 if is_fetched {

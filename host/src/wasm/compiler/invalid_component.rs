@@ -3,6 +3,7 @@
 use oprc_types::error::Problem;
 
 use crate::wasm::error::invalid;
+use crate::wasm::memory_footprint::ASYNC_COMPOSITION;
 
 /// A feature of the component model that this host does not support.
 struct UnsupportedFeature {
@@ -13,11 +14,26 @@ struct UnsupportedFeature {
     hint: &'static str,
 }
 
-const UNSUPPORTED_FEATURES: [UnsupportedFeature; 5] = [
+const UNSUPPORTED_FEATURES: [UnsupportedFeature; 8] = [
     UnsupportedFeature {
-        name: "component model async feature",
-        uses: "async functions, futures or streams of WASI 0.3",
-        hint: "build it for WASI 0.2, such as with the target wasm32-wasip2, and without `async` in its WIT",
+        name: ASYNC_COMPOSITION,
+        uses: ASYNC_COMPOSITION,
+        hint: "deploy each part as its own class, or connect the parts by functions without `async`",
+    },
+    UnsupportedFeature {
+        name: "component model async stackful feature",
+        uses: "async functions without a callback",
+        hint: "build it with a toolchain for WASI 0.3.0, such as wit-bindgen",
+    },
+    UnsupportedFeature {
+        name: "component model more async builtins feature",
+        uses: "async built-ins that are newer than WASI 0.3.0",
+        hint: "build it with a toolchain for WASI 0.3.0, such as wit-bindgen",
+    },
+    UnsupportedFeature {
+        name: "component model threading feature",
+        uses: "threads",
+        hint: "build it without threads, such as with the target wasm32-wasip2",
     },
     UnsupportedFeature {
         name: "component model map feature",

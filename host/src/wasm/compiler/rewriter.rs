@@ -1,12 +1,12 @@
 //! Changes a component before the engine compiles it, so that the limits of the host hold for any code.
 //!
 //! It adds the checks of [`super::interrupt_checks`]. It also truncates the names of functions, because the engine copies the
-//! name of each frame at a trap.
+//! name of each frame at a trap. And it lets imports of the last release candidate of WASI 0.3 link to the release.
 
 use std::ops::Range;
 
 use wasmtime::component::__internal::wasmtime_environ::wasmparser::{
-    BinaryReader, BinaryReaderError, FunctionBody,
+    BinaryReader, BinaryReaderError, ComponentImport, FunctionBody,
 };
 
 use super::interrupt_checks::{CHECK, check_positions};
@@ -17,6 +17,7 @@ const HEADER_BYTES: usize = 8;
 /// Sections of a component.
 const MODULE_SECTION: u8 = 1;
 const COMPONENT_SECTION: u8 = 4;
+const IMPORT_SECTION: u8 = 10;
 /// Sections of a module.
 const CUSTOM_SECTION: u8 = 0;
 const CODE_SECTION: u8 = 10;
@@ -24,12 +25,15 @@ const CODE_SECTION: u8 = 10;
 const FUNCTION_NAMES: u8 = 1;
 /// The content of a custom section without a name and without data.
 const EMPTY_CUSTOM_SECTION: [u8; 1] = [0];
+/// What follows the version 0.3.0 in its last release candidate, which has the same interfaces. Spin 4.0 uses it.
+const RELEASE_CANDIDATE: &str = "-rc-2026-03-15";
 
 type ReadResult = Result<(), BinaryReaderError>;
 
 /// A component with its changes.
 pub(super) struct RewrittenComponent {
     pub(super) bytes: Vec<u8>,
+    pub(super) imports_wasi_0_3: bool,
     /// The end of each change, in ascending order.
     change_ends: Vec<OffsetPair>,
 }
@@ -63,7 +67,11 @@ impl RewrittenComponent {
             });
         }
         bytes.extend_from_slice(&component[copied..]);
-        Ok(Self { bytes, change_ends })
+        Ok(Self {
+            bytes,
+            imports_wasi_0_3: rewriter.imports_wasi_0_3,
+            change_ends,
+        })
     }
 
     /// Returns whether anything was changed.
@@ -93,16 +101,38 @@ struct Edit {
 #[derive(Default)]
 struct Rewriter {
     edits: Vec<Edit>,
+    imports_wasi_0_3: bool,
 }
 
 impl Rewriter {
     fn component(&mut self, mut reader: BinaryReader<'_>) -> ReadResult {
+        let is_outermost = reader.original_position() == 0;
         reader.read_bytes(HEADER_BYTES)?;
         while !reader.eof() {
             match reader.read_u8()? {
+                IMPORT_SECTION if is_outermost => self.sized(&mut reader, Self::imports)?,
                 MODULE_SECTION => self.sized(&mut reader, Self::module)?,
                 COMPONENT_SECTION => self.sized(&mut reader, Self::component)?,
                 _ => skip_sized(&mut reader)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn imports(&mut self, mut reader: BinaryReader<'_>) -> ReadResult {
+        for _ in 0..reader.read_var_u32()? {
+            let mut import = reader.clone();
+            reader.read::<ComponentImport<'_>>()?;
+            let _form = import.read_u8()?;
+            let name = import.read_string()?;
+            if !name.starts_with("wasi:") || !name.contains("@0.3.") {
+                continue;
+            }
+            self.imports_wasi_0_3 = true;
+            if name.ends_with(RELEASE_CANDIDATE) {
+                // makes it the name of a build, which the linker ignores (Semantic Versioning 2.0.0, item 10)
+                let hyphen = import.original_position() - RELEASE_CANDIDATE.len();
+                self.replace(hyphen..hyphen + 1, *b"+");
             }
         }
         Ok(())

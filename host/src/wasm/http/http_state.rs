@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use wasmtime_wasi_http::WasiHttpCtx;
 
+use super::async_requests::AsyncRequests;
 use super::outgoing_handler::OutgoingRequests;
 use crate::outgoing_http::HttpClient;
 use crate::wasm::call_context::CallContext;
@@ -13,7 +14,7 @@ use crate::wasm::grid_access::ObjectAccess;
 /// The context of `wasi:http`, and the requests that the turn sends.
 pub(in crate::wasm) struct HttpState {
     pub(in crate::wasm) ctx: WasiHttpCtx,
-    pub(in crate::wasm) requests: OutgoingRequests,
+    pub(in crate::wasm) outgoing: AsyncRequests,
 }
 
 impl HttpState {
@@ -27,7 +28,10 @@ impl HttpState {
         let requests = OutgoingRequests::new(client, call, access, turn_end);
         Self {
             ctx: WasiHttpCtx::new(),
-            requests,
+            outgoing: AsyncRequests {
+                requests,
+                order: None,
+            },
         }
     }
 }

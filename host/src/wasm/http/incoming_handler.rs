@@ -1,4 +1,4 @@
-//! Serves HTTP requests with the `wasi:http/incoming-handler` of a component.
+//! Serves HTTP requests with the `wasi:http/incoming-handler` of a component, or with its `wasi:http/handler` of WASI 0.3.
 //!
 //! The request has a [`RequestBody`], which may still arrive. The response goes to a [`ReceivedResponse`] as the handler sends it.
 
@@ -15,11 +15,12 @@ use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, M
 use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 use tokio::sync::oneshot;
 use wasmtime::Store;
-use wasmtime::component::{ComponentExportIndex, Resource, ResourceTable};
+use wasmtime::component::{Resource, ResourceTable};
 use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _};
 
+use super::async_handler;
 use super::outgoing_handler::headers_bytes;
 use super::received_response::ReceivedResponse;
 use super::request_body::{RequestBody, UploadBody};
@@ -29,6 +30,7 @@ use crate::wasm::backtrace::truncated;
 use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::component::{LoadedComponent, subject, unbox};
+use crate::wasm::component_interface::HttpHandler;
 use crate::wasm::cpu_time_and_deadline;
 use crate::wasm::grid_access::ObjectAccess;
 use crate::wasm::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
@@ -147,7 +149,7 @@ impl LoadedComponent {
 
     async fn run_handler(
         &self,
-        handler: &ComponentExportIndex,
+        handler: &HttpHandler,
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
         mut request: HttpRequest,
@@ -172,19 +174,27 @@ impl LoadedComponent {
     async fn handle(
         &self,
         store: &mut Store<StoreData>,
-        handler: &ComponentExportIndex,
+        handler: &HttpHandler,
         request: HttpRequest,
         bytes_max: usize,
     ) -> wasmtime::Result<()> {
-        let (sender, receiver) = oneshot::channel();
         let instance = self.instantiate(store).await?;
-        let func = instance.get_typed_func::<HandlerParams, ()>(&mut *store, handler)?;
         let HttpRequest {
             request,
             scheme,
             response: target,
             ..
         } = request;
+        let mut memory = BufferMemory::new(self.limits.memory_share(&store.data().call));
+        if handler.is_async {
+            let read = move |response| async move {
+                copy_response(response, bytes_max, &mut memory, &target).await
+            };
+            let serve = async_handler::serve(store, instance, &handler.index, request, read);
+            return Box::pin(serve).await;
+        }
+        let (sender, receiver) = oneshot::channel();
+        let func = instance.get_typed_func::<HandlerParams, ()>(&mut *store, &handler.index)?;
         store.data_mut().answers_head = request.method() == Method::HEAD;
         let request = store
             .data_mut()
@@ -192,7 +202,6 @@ impl LoadedComponent {
             .new_incoming_request(scheme, request)?;
         let outparam = store.data_mut().http().new_response_outparam(sender)?;
         // the handler blocks while it writes its response, so the host reads the response meanwhile
-        let mut memory = BufferMemory::new(self.limits.memory_share(&store.data().call));
         let response = Box::pin(read_response(receiver, bytes_max, &mut memory, &target));
         let call = Box::pin(func.call_async(&mut *store, (request, outparam)));
         let response = match select(response, call).await {
@@ -212,7 +221,7 @@ impl LoadedComponent {
     }
 }
 
-/// Reads the whole response of a handler into `target`, and counts it in `memory`. The handler may go on for long after it.
+/// Waits until a handler of WASI 0.2 sets its response, and reads it with [`copy_response`].
 async fn read_response(
     receiver: oneshot::Receiver<HandlerResponse>,
     bytes_max: usize,
@@ -233,6 +242,16 @@ async fn read_response(
             ));
         }
     };
+    copy_response(response, bytes_max, memory, target).await
+}
+
+/// Reads the whole response of a handler into `target`, and counts it in `memory`. The handler may go on for long after it.
+async fn copy_response(
+    response: Response<WasiBody>,
+    bytes_max: usize,
+    memory: &mut BufferMemory,
+    target: &ReceivedResponse,
+) -> Result<(), Problem> {
     let (parts, mut body) = response.into_parts();
     let status = parts.status.as_u16();
     if !(200..600).contains(&status) {
@@ -295,7 +314,7 @@ fn end_to_end_headers(headers: &HeaderMap) -> Result<Vec<HttpHeader>, Problem> {
 
 fn handler_failed(detail: &str) -> Problem {
     Problem::new(Code::Trap, detail).hint(
-        "the handler must set its response-outparam to a response and finish the response's body",
+        "the handler must return a response, or set its response-outparam to one, and finish the response's body",
     )
 }
 

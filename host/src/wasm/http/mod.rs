@@ -1,9 +1,12 @@
 //! `wasi:http` for guests: [`outgoing_handler`] sends a turn's requests, [`incoming_handler`] serves requests with a class's
-//! own handler.
+//! own handler. [`async_requests`] and [`async_handler`] connect both to WASI 0.3.
 //!
 //! A turn that may run again gets the same responses in each run: [`response_recording`] puts them into its journal, and
 //! [`response_replay`] gives them to a later run.
 
+mod async_handler;
+mod async_requests;
+mod bounded_errors;
 mod guest_body;
 mod head_response;
 mod http_state;
@@ -18,6 +21,7 @@ mod response_replay;
 mod response_tests;
 mod spin_headers;
 
+pub(super) use bounded_errors::add_to_linker as add_bounded_errors;
 pub(super) use head_response::add_to_linker as add_head_responses;
 pub(super) use http_state::HttpState;
 pub(crate) use incoming_handler::HttpRequest;

@@ -92,7 +92,7 @@ impl PreparedRequest {
 }
 
 /// The future that [`WasiHttpHooks::send_request`] returns.
-type PendingResponse = Box<dyn Future<Output = Result<ResponseHead, Error>> + Send>;
+pub(super) type PendingResponse = Box<dyn Future<Output = Result<ResponseHead, Error>> + Send>;
 
 impl OutgoingRequests {
     /// Creates the state of a turn without requests.

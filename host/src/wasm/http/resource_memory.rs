@@ -3,12 +3,13 @@
 use std::any::Any;
 
 use hyper::HeaderMap;
+use hyper::http::uri::{Authority, PathAndQuery};
 use wasmtime::component::ResourceTable;
-use wasmtime_wasi_http::FieldMap;
 use wasmtime_wasi_http::p2::bindings::http::types::Method;
 use wasmtime_wasi_http::p2::types::{
     HostIncomingResponse, HostOutgoingRequest, HostOutgoingResponse,
 };
+use wasmtime_wasi_http::{FieldMap, p3};
 
 use super::outgoing_handler::{BODY_CHUNK_BYTES, headers_bytes};
 
@@ -31,6 +32,16 @@ fn bytes_of(resource: &dyn Any) -> usize {
     }
     if let Some(response) = resource.downcast_ref::<HostOutgoingResponse>() {
         return map_bytes(&response.headers) + body_bytes(response.body.is_some());
+    }
+    if let Some(response) = resource.downcast_ref::<p3::Response>() {
+        return map_bytes(&response.headers);
+    }
+    if let Some(request) = resource.downcast_ref::<p3::Request>() {
+        let authority = request.authority.as_ref().map(Authority::as_str);
+        let path = request.path_with_query.as_ref().map(PathAndQuery::as_str);
+        let texts = [Some(request.method.as_str()), authority, path];
+        let texts = texts.into_iter().flatten().map(str::len);
+        return texts.sum::<usize>() + map_bytes(&request.headers);
     }
     let Some(request) = resource.downcast_ref::<HostOutgoingRequest>() else {
         return 0;

@@ -169,11 +169,7 @@ async fn unsupported_features_are_named_with_an_alternative() {
             "the type `map`",
             "list<tuple<string, u32>>",
         ),
-        (
-            "(func async (param \"id\" string) (result string))",
-            "async functions",
-            "WASI 0.2",
-        ),
+        ("error-context", "the type `error-context`", "a string"),
     ] {
         let component = wat::parse_str(format!("(component (type {ty}))")).unwrap();
         let (detail, hint) = rejection(&component).await;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod async_components;
 mod compilation;
 mod copies;
 mod deploy;

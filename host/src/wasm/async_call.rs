@@ -1,0 +1,52 @@
+//! Calls an `async func` as a method. The turn ends when the function has returned: tasks that the guest left behind do not go on.
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use oprc_types::error::{Code, Problem};
+use wasmtime::Store;
+use wasmtime::component::{Instance, Val};
+
+use super::event_loop::EventLoop;
+use super::exported_functions::ExportedFunction;
+use super::result_memory::ResultKind;
+use super::store_data::StoreData;
+use crate::value::allocations;
+
+/// Calls a function from bytes to bytes.
+pub(super) async fn call_with_bytes(
+    store: &mut Store<StoreData>,
+    instance: Instance,
+    export: &ExportedFunction,
+    bytes: Bytes,
+) -> wasmtime::Result<Vec<u8>> {
+    let func = instance.get_typed_func::<(Bytes,), (Vec<u8>,)>(&mut *store, &export.index)?;
+    let mut event_loop = EventLoop::new(store, ResultKind::Bytes, 1);
+    let call = event_loop.call(move |accessor| func.call_concurrent(accessor, (bytes,)).boxed());
+    Ok(call.await?.0)
+}
+
+/// Calls a function of any type, and returns its result if it has one.
+pub(super) async fn call_with_values(
+    store: &mut Store<StoreData>,
+    instance: Instance,
+    export: &ExportedFunction,
+    arguments: Vec<Val>,
+) -> wasmtime::Result<Option<Val>> {
+    let func = instance
+        .get_func(&mut *store, export.index)
+        .ok_or_else(|| Problem::new(Code::Internal, "the instance lacks an export"))?;
+    let signature = &export.signature;
+    let allocations = allocations(&arguments, signature.params.iter().map(|(_, ty)| ty));
+    let ty = signature.result.as_ref();
+    let mut result = ty.map(|_| Val::Bool(false));
+    let kind = ty.map_or(ResultKind::Bytes, ResultKind::of);
+    let mut event_loop = EventLoop::new(store, kind, allocations);
+    let call = event_loop.call(move |accessor| {
+        Box::pin(async move {
+            func.call_concurrent(accessor, &arguments, result.as_mut_slice())
+                .await?;
+            Ok(result)
+        })
+    });
+    call.await
+}

@@ -1,0 +1,75 @@
+//! The linkers of the two engines, with all that guests may import. Most hosts never start the async engine.
+
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
+use wasmtime::Engine;
+use wasmtime::component::{HasSelf, Linker};
+use wasmtime_wasi::p2::bindings::cli::environment;
+use wasmtime_wasi::p2::bindings::io::poll;
+
+use super::bindings::Generic;
+use super::epoch_ticker::EpochTicker;
+use super::http::add_head_responses;
+use super::recorded_poll::HasRecordedPoll;
+use super::store_data::StoreData;
+use super::{async_imports, config_imports, engine_config, keyvalue, logging_imports};
+
+/// The linkers of a runtime. Each one has its engine.
+pub(super) struct Linkers {
+    /// For components without async functions and without WASI 0.3.
+    pub(super) main: Linker<StoreData>,
+    for_async: OnceLock<Linker<StoreData>>,
+    /// Held while the async engine starts, which can fail.
+    start: Mutex<()>,
+    places: u32,
+}
+
+impl Linkers {
+    /// `engine` is the main engine, whose pool has these `places`.
+    ///
+    /// # Errors
+    /// If an interface is defined twice.
+    pub(super) fn new(engine: &Engine, places: u32) -> wasmtime::Result<Self> {
+        Ok(Self {
+            main: linker(engine)?,
+            for_async: OnceLock::new(),
+            start: Mutex::default(),
+            places,
+        })
+    }
+
+    /// Returns the linker of the async engine. The first call starts that engine, and blocks meanwhile.
+    ///
+    /// # Errors
+    /// Those of [`engine_config::new_async_engine`]. The next call tries again.
+    pub(super) fn for_async(&self, ticker: &EpochTicker) -> wasmtime::Result<&Linker<StoreData>> {
+        let _start = self.start.lock();
+        if let Some(linker) = self.for_async.get() {
+            return Ok(linker);
+        }
+        let engine = engine_config::new_async_engine(self.places)?;
+        let mut linker = linker(&engine)?;
+        async_imports::add_to_linker(&mut linker)?;
+        ticker.add_async_engine(&engine);
+        Ok(self.for_async.get_or_init(|| linker))
+    }
+}
+
+/// Returns a linker with the interfaces that both engines have.
+fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
+    let mut linker = Linker::new(engine);
+    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
+    wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
+    Generic::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    config_imports::add_to_linker(&mut linker)?;
+    logging_imports::add_to_linker(&mut linker)?;
+    keyvalue::add_to_linker(&mut linker)?;
+    // replaces implementations of `wasmtime_wasi` and `wasmtime_wasi_http`
+    linker.allow_shadowing(true);
+    poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
+    environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    add_head_responses(&mut linker)?;
+    linker.allow_shadowing(false);
+    Ok(linker)
+}

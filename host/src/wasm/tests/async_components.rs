@@ -1,0 +1,164 @@
+//! Small components for the async engine. `tests/e2e/async_components.rs` runs one that is built from Rust.
+
+use futures::FutureExt as _;
+use oprc_types::error::Code;
+use oprc_types::limits::MIB;
+use wasmtime::component::Val;
+
+use super::deploy::rejection;
+use super::hostile::unlimited;
+use super::{Fixture, call_error, call_json, run, runtime_in};
+use crate::wasm::LoadPurpose;
+use crate::wasm::bench::upload;
+use crate::wasm::result_memory::COPY_BYTES;
+
+/// Its method `run` has this body and these canonical options. `$return` passes the text at 16 as its result.
+fn async_method(body: &str, options: &str) -> String {
+    format!(
+        r#"(component
+            (core module $memory (memory (export "memory") 1) (data (i32.const 8) "\10\00\00\00\02\00\00\00hi"))
+            (core instance $memory (instantiate $memory))
+            (alias core export $memory "memory" (core memory $bytes))
+            (core func $return (canon task.return (result string) (memory $bytes)))
+            (core module $m
+                (import "host" "return" (func $task-return (param i32 i32)))
+                (func $return (call $task-return (i32.const 16) (i32.const 2)))
+                (func (export "run") (result i32) {body})
+                (func (export "yield") (param i32 i32 i32) (result i32) (i32.const 1))
+                (func (export "spin") (param i32) (loop (br 0))))
+            (core instance $i (instantiate $m (with "host" (instance (export "return" (func $return))))))
+            (func (export "run") async (result string) (canon lift (core func $i "run") (memory $bytes) {options})))"#
+    )
+}
+
+const CALLBACK: &str = r#"async (callback (core func $i "yield"))"#;
+
+#[tokio::test]
+async fn code_on_disk_is_loaded_into_the_async_engine() {
+    let fixture = Fixture::new();
+    let text = async_method("(call $return) (i32.const 0)", CALLBACK);
+    let component = wat::parse_str(text).unwrap();
+    let digest = upload(&fixture.runtime, &component).await.unwrap();
+    fixture.load_stored(&digest).await.unwrap();
+    let restarted = runtime_in(fixture.dir.path());
+    let holder = super::class("Bench");
+    let loaded = restarted.load(&digest, &holder, LoadPurpose::Calls).await;
+    assert_eq!(call_json(&loaded.unwrap(), "run", "").await, r#""hi""#);
+    assert!(restarted.usage().loads.contains(&("compiled", 0)));
+}
+
+#[tokio::test]
+async fn result_is_counted_only_while_the_guest_goes_on_after_it() {
+    let fixture = Fixture::new();
+    for (body, options, has_result) in [
+        ("(i32.const 1)", CALLBACK, false),
+        ("(loop (br 0)) unreachable", CALLBACK, false),
+        ("(call $return) (loop (br 0)) unreachable", CALLBACK, true),
+        (
+            "(i32.const 8)",
+            r#"(post-return (core func $i "spin"))"#,
+            true,
+        ),
+    ] {
+        let component = fixture.load_text(&async_method(body, options)).await;
+        let component = component.unwrap();
+        let mut turn = run(&component, unlimited("")).boxed();
+        let is_counted = || fixture.runtime.usage().memory_bytes > 64 * MIB;
+        // an interrupt can also come before the guest has its result
+        for _ in 0..if has_result { 1_000 } else { 10 } {
+            assert!((&mut turn).now_or_never().is_none(), "{body}");
+            if is_counted() {
+                break;
+            }
+        }
+        assert_eq!(is_counted(), has_result, "{body}");
+        drop(turn);
+        assert_eq!(fixture.runtime.usage().memory_bytes, 0);
+    }
+}
+
+#[tokio::test]
+async fn result_past_the_limit_on_values_is_rejected() {
+    let text = r#"(component
+        (core module $memory (memory (export "memory") 17))
+        (core instance $memory (instantiate $memory))
+        (alias core export $memory "memory" (core memory $bytes))
+        (core func $return (canon task.return (result (list u8)) (memory $bytes)))
+        (core module $m
+            (import "host" "return" (func $return (param i32 i32)))
+            (func (export "run") (param i32) (result i32) (call $return (i32.const 0) (local.get 0)) (i32.const 0))
+            (func (export "callback") (param i32 i32 i32) (result i32) unreachable))
+        (core instance $i (instantiate $m (with "host" (instance (export "return" (func $return))))))
+        (func (export "run") async (param "count" u32) (result (list u8))
+            (canon lift (core func $i "run") (memory $bytes) async (callback (core func $i "callback")))))"#;
+    let fixture = Fixture::new();
+    let component = fixture.load_text(text).await.unwrap();
+    let call = |count: usize| {
+        let mut call = unlimited(&format!("[{count}]"));
+        call.limits.payload_kib = 4_096;
+        call
+    };
+    let values_max = COPY_BYTES / size_of::<Val>();
+    run(&component, call(values_max)).await.unwrap();
+    call_error(&component, call(values_max + 1), Code::PayloadTooLarge).await;
+}
+
+#[tokio::test]
+async fn imports_of_wasi_0_3_link_without_async_and_as_its_release_candidate() {
+    let fixture = Fixture::new();
+    for version in ["0.3.0", "0.3.0-rc-2026-03-15"] {
+        let text = format!(
+            r#"(component
+                (import "wasi:clocks/monotonic-clock@{version}" (instance $clock (export "get-resolution" (func (result u64)))))
+                (core func $resolution (canon lower (func $clock "get-resolution")))
+                (core module $m
+                    (import "host" "resolution" (func $resolution (result i64)))
+                    (func (export "run") (result i32) (i64.gt_u (call $resolution) (i64.const 0))))
+                (core instance $i (instantiate $m (with "host" (instance (export "resolution" (func $resolution))))))
+                (func (export "run") (result bool) (canon lift (core func $i "run"))))"#
+        );
+        let component = fixture.load_text(&text).await.unwrap();
+        assert_eq!(call_json(&component, "run", "").await, "true");
+    }
+}
+
+#[tokio::test]
+async fn stream_or_future_in_a_signature_is_rejected() {
+    for ty in ["stream", "future"] {
+        let text = format!(
+            r#"(component
+                (core module $m (func (export "f") (param i32)))
+                (core instance $i (instantiate $m))
+                (func (export "take") async (param "data" ({ty} u8)) (canon lift (core func $i "f"))))"#
+        );
+        let (detail, hint) = rejection(&wat::parse_str(text).unwrap()).await;
+        let expected = format!("the function `take` takes or returns a {ty}");
+        assert!(detail.starts_with(&expected), "{detail}");
+        assert!(hint.contains("HTTP handler"), "{hint}");
+    }
+}
+
+#[tokio::test]
+async fn async_call_between_parts_is_rejected() {
+    let callee = async_method("(call $return) (i32.const 0)", CALLBACK);
+    let callee = callee.replacen("(component", "(component $callee", 1);
+    let text = format!(
+        r#"(component
+            {callee}
+            (instance $callee (instantiate $callee))
+            (component $caller
+                (import "run" (func $run async (result string)))
+                (core module $memory
+                    (memory (export "memory") 1)
+                    (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 64)))
+                (core instance $memory (instantiate $memory))
+                (core func $run (canon lower (func $run)
+                    (memory (core memory $memory "memory")) (realloc (core func $memory "realloc"))))
+                (core module $m (import "callee" "run" (func (param i32))))
+                (core instance (instantiate $m (with "callee" (instance (export "run" (func $run)))))))
+            (instance (instantiate $caller (with "run" (func $callee "run")))))"#
+    );
+    let (detail, hint) = rejection(&wat::parse_str(text).unwrap()).await;
+    assert!(detail.contains("between its own parts"), "{detail}");
+    assert!(hint.contains("its own class"), "{hint}");
+}

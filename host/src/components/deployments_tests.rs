@@ -120,7 +120,7 @@ async fn result_expires() {
         deployments
             .table
             .lock()
-            .remove_old_results(ended.unwrap() + age)
+            .remove_old_results(ended.unwrap() + age);
     };
     expire(RESULT_RETENTION);
     assert_eq!(state(&deployments, "A", number), Ok(DeploymentState::Done));

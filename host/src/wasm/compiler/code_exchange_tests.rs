@@ -162,7 +162,7 @@ async fn code_for_another_component_engine_or_key_is_rejected() {
             read.key_id = SecretKeys::parse(&"b".repeat(64))
                 .unwrap()
                 .first_id()
-                .unwrap()
+                .unwrap();
         },
     ];
     for (case, request) in requests.into_iter().enumerate() {

@@ -147,7 +147,7 @@ fn no_key() -> Problem {
         .with_execution(Execution::NotRun)
         .hint(
             "create one, `(umask 077; openssl rand -hex 32 > FILE)`, outside the data directory, and start each host with \
-             --secrets-key-file FILE",
+             --secrets-key-file FILE or OPRC_SECRETS_KEY_FILE=FILE",
         )
 }
 

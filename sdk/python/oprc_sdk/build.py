@@ -4,6 +4,7 @@ The module `app` contains the class, which has the name in oprc.toml. A componen
 manifest of its own: `python -m oprc_sdk.build Sensor Alerts`.
 """
 
+import os
 import subprocess
 import sys
 import sysconfig
@@ -49,6 +50,14 @@ def _has_package(sdk_file: Path) -> bool:
     return any(declaration in file.read_text(encoding="utf-8") for file in files)
 
 
+def failure_message(output: str) -> str:
+    """Returns the error that componentize-py has printed, without the traceback of this program itself."""
+    message = "error: " + output.split("AssertionError: ", 1)[-1].strip()
+    if "found keyword" in message:
+        message += "\nhint: in WIT, write % before a keyword that is a name, such as %list"
+    return message
+
+
 def main() -> None:
     """Builds the project in the current directory."""
     manifest = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8"))["class"]
@@ -70,9 +79,11 @@ def main() -> None:
             world += ["--import-interface-name", f"{interface}={module}"]
         paths = ["--python-path", folder, "--python-path", "."]
         command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", component]
-        done = subprocess.run(command, stdout=subprocess.DEVNULL, check=False)
+        environment = {**os.environ, "RUST_BACKTRACE": "0"}
+        done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     if done.returncode != 0:
-        sys.exit(done.returncode)
+        sys.exit(failure_message(done.stderr))
+    sys.stderr.write(done.stderr)
     print(f"built {component}")
 
 

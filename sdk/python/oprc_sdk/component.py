@@ -36,7 +36,7 @@ def world(*classes: type) -> type:
     missing = [name for name in sorted(exports) if not any(callable(getattr(cls, name, None)) for cls in classes)]
     if missing:
         names = " or ".join(cls.__name__ for cls in classes)
-        raise TypeError(f"the world exports {', '.join(missing)}, but {names} has no such method")
+        raise TypeError(f"{names} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}")
     return type("WitWorld", (), {name: _exported(classes, name) for name in exports})
 
 

@@ -119,5 +119,8 @@ try {
   else throw new Error("usage: oprc-sdk types, or oprc-sdk build SOURCE COMPONENT");
 } catch (error) {
   console.error(`error: ${error.message}`);
+  if (error.message.includes("invalid character in identifier")) {
+    console.error("hint: names in wit/world.wit are lower case with hyphens: write add-tags for the method addTags");
+  }
   process.exitCode = 1;
 }

@@ -66,7 +66,7 @@ struct Shared {
     lanes: Lanes,
     /// `None` if this host compiles everything itself.
     exchange: Option<CodeExchange>,
-    /// The components that have a place in a lane.
+    /// The components that have got a place in a lane, until their code is stored.
     running: Mutex<HashSet<Digest>>,
     /// The compilations that run or wait.
     compilations: Mutex<HashMap<Digest, CompileResult>>,
@@ -79,7 +79,7 @@ struct Shared {
     stop: CancellationToken,
 }
 
-/// Counts a component as running until it is dropped.
+/// Removes a component from the running ones when it is dropped.
 struct RunningGuard<'s>(&'s Shared, Digest);
 
 impl Drop for RunningGuard<'_> {
@@ -245,6 +245,7 @@ impl Shared {
         if let Some(problem) = self.refusals.lock().find(&digest, &limits) {
             return Err(problem);
         }
+        let _running = RunningGuard(self, digest);
         let start = Instant::now();
         let search = self.exchange.as_ref().map(|peers| peers.search(digest));
         let mut code = None;
@@ -298,7 +299,6 @@ impl Shared {
         limits: CompileLimits,
     ) -> Result<Vec<u8>, CompileError> {
         self.running.lock().insert(digest);
-        let _running = RunningGuard(self, digest);
         let components = self.components.clone();
         let component = blocking(move || components.read(&digest)).await??;
         check_header(&component)?;

@@ -65,11 +65,12 @@ async fn result_is_counted_only_while_the_guest_goes_on_after_it() {
         let mut turn = run(&component, unlimited("")).boxed();
         let is_counted = || fixture.runtime.usage().memory_bytes > 64 * MIB;
         // an interrupt can also come before the guest has its result
-        for _ in 0..if has_result { 1_000 } else { 10 } {
+        for _ in 0..if has_result { 10_000 } else { 30 } {
             assert!((&mut turn).now_or_never().is_none(), "{body}");
             if is_counted() {
                 break;
             }
+            tokio::task::yield_now().await; // a busy turn gets its permit from another task
         }
         assert_eq!(is_counted(), has_result, "{body}");
         drop(turn);

@@ -35,7 +35,7 @@ fn component(signature: &str, core_params: &str, body: &str, post_return: &str) 
 const SPIN: &str = "(loop (br 0))";
 
 /// Returns the memory that the class uses after its turn was interrupted many times.
-pub(super) fn memory_of_spinning(
+pub(super) async fn memory_of_spinning(
     fixture: &Fixture,
     component: &LoadedComponent,
     call: CallContext,
@@ -43,9 +43,10 @@ pub(super) fn memory_of_spinning(
 ) -> usize {
     let mut turn = component.call(call, object).boxed();
     // more often than the turn passes a check before it spins
-    for _ in 0..40 {
+    for _ in 0..120 {
         let ended = (&mut turn).now_or_never();
         assert!(ended.is_none(), "{:?}", ended.map(|(result, _)| result));
+        tokio::task::yield_now().await; // a busy turn gets its permit from another task
     }
     fixture.runtime.usage().memory_bytes
 }
@@ -74,7 +75,8 @@ async fn result_counts_while_post_return_runs() {
     ] {
         let text = component(signature, core_params, "", SPIN);
         let component = fixture.load_text(&text).await.unwrap();
-        let used = memory_of_spinning(&fixture, &component, unlimited(body), MapObject::default());
+        let used =
+            memory_of_spinning(&fixture, &component, unlimited(body), MapObject::default()).await;
         assert_eq!(used - GUEST_BYTES, bytes, "{signature}");
         assert_eq!(fixture.runtime.usage().memory_bytes, 0);
     }
@@ -93,7 +95,8 @@ async fn result_does_not_count_before_the_method_returns() {
         let body = format!("[{arguments}, {:?}]", vec![0; numbers]);
         let text = component(&signature, &core_params, SPIN, "");
         let spinning = fixture.load_text(&text).await.unwrap();
-        let used = memory_of_spinning(&fixture, &spinning, unlimited(&body), MapObject::default());
+        let used =
+            memory_of_spinning(&fixture, &spinning, unlimited(&body), MapObject::default()).await;
         assert!(used < GUEST_BYTES + MIB, "{numbers}: {used}");
         let text = component(&signature, &core_params, "", "");
         let returning = fixture.load_text(&text).await.unwrap();
@@ -154,6 +157,6 @@ async fn result_of_an_import_counts_while_the_guest_allocates_for_it() {
     let component = fixture.load_text(&text).await.unwrap();
     let mut object = MapObject::default();
     object.map.insert("k".into(), Bytes::from(vec![0; MIB]));
-    let used = memory_of_spinning(&fixture, &component, unlimited(""), object);
+    let used = memory_of_spinning(&fixture, &component, unlimited(""), object).await;
     assert!(used - GUEST_BYTES > 15 * MIB, "{used}");
 }

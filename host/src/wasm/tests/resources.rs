@@ -119,7 +119,7 @@ async fn only_the_encoded_result_counts_while_the_guest_goes_on() {
         let mut call = unlimited("");
         call.method = "r.get".parse().unwrap();
         let object = MapObject::default();
-        used.push(memory_of_spinning(&fixture, &loaded, call, object));
+        used.push(memory_of_spinning(&fixture, &loaded, call, object).await);
     }
     assert!(used[0] < MIB, "{used:?}");
     assert_eq!(used[1] - used[0], OUTPUT_BYTES);

@@ -45,6 +45,8 @@ pub struct HostConfig {
     pub secret_keys: SecretKeys,
     /// Exchange compiled code with the hosts that have the same key for secrets.
     pub share_code: bool,
+    /// The classes of teams may use async functions and WASI 0.3.
+    pub allow_team_async: bool,
 }
 
 /// Why a host does not start.
@@ -91,6 +93,7 @@ impl Host {
             keys: config.secret_keys.clone(),
         });
         let runtime = Runtime::new(&RuntimeConfig {
+            allow_team_async: config.allow_team_async,
             code_peers,
             ..RuntimeConfig::new(config.data_dir, config.compiler)
         })

@@ -57,6 +57,7 @@ impl Node {
             health,
             secret_keys,
             share_code: compiler_args.share_code,
+            allow_team_async: compiler_args.allow_team_async,
         };
         // before the host announces itself: its peers send Raft messages as soon as they see it
         let receiving = mesh.receive_datagrams(odgm.receiver()).await;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use oprc_types::error::{Code, Problem};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::epoch_ticker::TICK;
@@ -49,6 +50,24 @@ impl ExecutionTime {
             start => Duration::from_nanos(thread_nanos().saturating_sub(start)),
         };
         Duration::from_nanos(self.completed.load(Ordering::Relaxed)) + current
+    }
+
+    /// Checks the processor time so far. Call it from within a poll.
+    ///
+    /// # Errors
+    /// `cpu-limit` if it exceeds `cpu_ms`.
+    pub(super) fn check(&self, cpu_ms: u64) -> Result<(), Problem> {
+        if self.used() <= Duration::from_millis(cpu_ms) {
+            return Ok(());
+        }
+        let detail = format!("the function exceeded its processor time of {cpu_ms} ms");
+        let hint = "raise cpu_ms in the manifest, or do less in one call";
+        Err(Problem::new(Code::CpuLimit, detail).hint(hint))
+    }
+
+    /// Returns a number that changes after each poll that took time.
+    pub(super) fn poll_number(&self) -> u64 {
+        self.completed.load(Ordering::Relaxed)
     }
 
     /// Starts a poll other than the first one.

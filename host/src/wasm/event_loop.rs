@@ -1,12 +1,13 @@
 //! Runs an `async func` of a guest in the engine's event loop, which also runs the timers, streams and requests of WASI 0.3.
 //!
-//! The loop is part of the turn's future, so the limits on time apply to it. What it has not finished ends with the turn.
+//! The loop is part of the turn's future, so the limits on time apply to it; see [`super::loop_budget`]. What it has not finished ends
+//! with the turn.
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, Wake, Waker, ready};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -86,7 +87,11 @@ impl<'s> EventLoop<'s> {
         &mut self,
         work: impl for<'a> FnOnce(&'a Accessor<StoreData>) -> Work<'a, T> + Send,
     ) -> wasmtime::Result<T> {
-        let order = self.store.data().event_order.clone();
+        let data = self.store.data();
+        let order = data.event_order.clone();
+        let budget = data.loop_budget.clone();
+        let execution_time = Arc::clone(&data.execution_time);
+        let cpu_ms = data.call.limits.cpu_ms;
         let mut running = pin!(self.store.run_concurrent(async move |accessor| {
             let mut work = work(accessor);
             // the engine polls this first in each round of the loop
@@ -98,7 +103,15 @@ impl<'s> EventLoop<'s> {
         }));
         poll_fn(|cx| {
             let poll = running.as_mut().poll(cx);
-            if let Some(order) = order.as_ref().filter(|_| poll.is_pending()) {
+            if poll.is_ready() {
+                return poll;
+            }
+            execution_time.check(cpu_ms)?;
+            // a guest whose writes wait for the budget is not idle
+            if let Some(budget) = &budget {
+                ready!(budget.poll_ready(cx));
+            }
+            if let Some(order) = &order {
                 order.deliver_next(cx.waker())?;
             }
             poll

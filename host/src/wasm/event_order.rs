@@ -4,7 +4,7 @@
 //! another branch. So an event that is ready waits until the guest has nothing else to do. Then the guest gets one event, and the
 //! journal records its number. [`super::recorded_poll`] does the same for WASI 0.2.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ const ALL_EVENTS: u32 = u32::MAX;
 /// The events of one run.
 pub(super) struct EventOrder {
     pub(super) journal: Arc<Journal>,
-    /// The event loop has run since the guest last called the host. So the guest is not interrupted, and is not in an import.
+    /// The event loop has run since the last transition between guest and host. So the guest is not interrupted, and is not in an import.
     is_guest_idle: AtomicBool,
     state: Mutex<State>,
 }
@@ -30,11 +30,19 @@ pub(super) struct EventOrder {
 struct State {
     /// Events are numbered as the guest starts their operations.
     next_number: u32,
+    /// The events that have not been dropped.
+    open: BTreeSet<u32>,
     /// The events that are ready and wait for their delivery.
     ready: BTreeMap<u32, Waker>,
     /// The next event of an earlier run, if it is not ready yet.
     recorded: Option<u32>,
     event_loop: Option<Waker>,
+}
+
+impl State {
+    fn is_dropped(&self, number: u32) -> bool {
+        number < self.next_number && !self.open.contains(&number)
+    }
 }
 
 /// The end of an operation, such as a timer.
@@ -58,6 +66,7 @@ impl EventOrder {
         let mut state = self.state.lock();
         let number = state.next_number;
         state.next_number = number.wrapping_add(1);
+        state.open.insert(number);
         Event {
             order: Arc::clone(self),
             number,
@@ -80,9 +89,13 @@ impl EventOrder {
         let Some(&oldest) = state.ready.keys().next().filter(|_| is_guest_idle) else {
             return Ok(());
         };
-        if state.recorded.is_none() {
+        // A guest that yields can cancel an operation whose event is already recorded. That event never comes again.
+        while state.recorded.is_none_or(|number| state.is_dropped(number)) {
             let recorded = self.journal.next_poll(ALL_EVENTS)?;
             state.recorded = recorded.and_then(|numbers| numbers.first().copied());
+            if state.recorded.is_none() {
+                break;
+            }
         }
         let number = state.recorded.unwrap_or(oldest);
         let Some(operation) = state.ready.remove(&number) else {
@@ -123,7 +136,13 @@ impl Event {
 
 impl Drop for Event {
     fn drop(&mut self) {
-        self.order.state.lock().ready.remove(&self.number);
+        let mut state = self.order.state.lock();
+        state.ready.remove(&self.number);
+        state.open.remove(&self.number);
+        let is_awaited = state.recorded == Some(self.number);
+        if let Some(event_loop) = state.event_loop.as_ref().filter(|_| is_awaited) {
+            event_loop.wake_by_ref();
+        }
     }
 }
 
@@ -162,6 +181,26 @@ mod tests {
         assert!(is_delivered(&mut fast) && !is_delivered(&mut slow));
         second.deliver_next(Waker::noop()).unwrap();
         assert!(is_delivered(&mut slow), "the first run did not get so far");
+    }
+
+    #[test]
+    fn rerun_skips_a_recorded_event_that_the_guest_has_cancelled() {
+        let (first, [mut cancelled, _other]) = run(Journal::new([0; 32]));
+        assert!(!is_delivered(&mut cancelled));
+        first.deliver_next(Waker::noop()).unwrap();
+        let inputs = [first.journal.take_new().unwrap()];
+
+        for is_awaited in [false, true] {
+            let (second, [cancelled, mut other]) = run(Journal::replay([0; 32], &inputs).unwrap());
+            assert!(!is_delivered(&mut other));
+            if is_awaited {
+                second.deliver_next(Waker::noop()).unwrap();
+                assert!(!is_delivered(&mut other));
+            }
+            drop(cancelled);
+            second.deliver_next(Waker::noop()).unwrap();
+            assert!(is_delivered(&mut other));
+        }
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod linkers;
 mod loaded_components;
 mod logging_imports;
 mod long_steps;
+mod loop_budget;
 mod memory_footprint;
 mod memory_limiter;
 mod message_imports;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use oprc_telemetry::metrics::Counter;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::CALL_DEPTH;
+use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 
 use super::compiled_cache::{CompiledCache, CompiledCode};
@@ -47,6 +48,8 @@ pub(crate) struct RuntimeConfig {
     pub(crate) code_bytes_max: usize,
     /// Compiled code in `aot/` that no deployed class runs. Beyond it, the host deletes the oldest.
     pub(crate) undeployed_code_bytes_max: u64,
+    /// The classes of teams may use the async engine.
+    pub(crate) allow_team_async: bool,
 }
 
 impl RuntimeConfig {
@@ -60,6 +63,7 @@ impl RuntimeConfig {
             components_max: 512,
             code_bytes_max: code_memory_bytes(),
             undeployed_code_bytes_max: 1 << 30,
+            allow_team_async: false,
         }
     }
 }
@@ -76,6 +80,7 @@ struct Shared {
     compiler: Compiler,
     loaded: LoadedComponents,
     loads: LoadCounts,
+    allow_team_async: bool,
 }
 
 /// The number of loads, by source.
@@ -152,6 +157,7 @@ impl Runtime {
             compiler: Compiler::new(&config.compiler, parts),
             loaded: LoadedComponents::new(config.code_bytes_max, config.components_max),
             loads: LoadCounts::default(),
+            allow_team_async: config.allow_team_async,
         })))
     }
 
@@ -210,7 +216,8 @@ impl Runtime {
     ///
     /// # Errors
     /// `not-found` if the host does not store the component, `invalid-component` if it cannot run, `overloaded` if
-    /// components with calls leave too little memory, and the errors of [`Compiler::compile`].
+    /// components with calls leave too little memory, `denied` if `holder` may not use the async engine, and the errors of
+    /// [`Compiler::compile`].
     pub(crate) async fn load(
         &self,
         digest: &Digest,
@@ -229,7 +236,10 @@ impl Runtime {
     ) -> Result<Arc<LoadedComponent>, Problem> {
         // The blocking tasks go on if this future is dropped. So they keep the lock too.
         let lock = Arc::new(self.0.loaded.begin_load(digest).await);
+        let allows_async = self.0.allow_team_async || !matches!(holder, Shareholder::Team(_));
         if let Some(component) = self.loaded(&digest) {
+            let is_async = !Engine::same(&component.engine, self.0.linkers.main.engine());
+            check_engine(is_async, allows_async)?;
             self.0.loads.memory.increment();
             return Ok(component);
         }
@@ -237,13 +247,14 @@ impl Runtime {
         let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
             let _lock = task_lock;
-            shared.load_stored(digest, share)
+            shared.load_stored(digest, share, allows_async)
         });
         if let Some(component) = stored.await? {
             return Ok(component);
         }
         let code = self.0.compiler.compile(&digest, holder, purpose).await?;
         self.0.loads.compiled.increment();
+        check_engine(code.footprint.is_async, allows_async)?;
         let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
             let _lock = lock;
@@ -351,10 +362,12 @@ impl Shared {
         &self,
         digest: &Digest,
         mut share: Share,
+        allows_async: bool,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
+        check_engine(code.footprint.is_async, allows_async)?;
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
         let linker = self.linker(code.footprint)?;
         match code.load(linker.engine()) {
@@ -427,6 +440,17 @@ impl Shared {
         let reserved = self.loaded.reserve(share, bytes);
         reserved.map_err(|reached| no_memory_to_load(&reached, share.units() + bytes))
     }
+}
+
+/// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
+fn check_engine(is_async: bool, allows_async: bool) -> Result<(), Problem> {
+    if allows_async || !is_async {
+        return Ok(());
+    }
+    let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
+    let hint = "build it for WASI 0.2, deploy it with a key for all classes, or start all hosts with --allow-team-async";
+    let problem = Problem::new(Code::Denied, detail).hint(hint);
+    Err(problem.with_execution(Execution::NotRun))
 }
 
 fn internal(detail: &str) -> Problem {

@@ -5,7 +5,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
@@ -18,6 +18,7 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use super::call_context::CallContext;
 use super::grid_access::ObjectAccess;
+use super::loop_budget::LoopBudget;
 use crate::logs::{GuestLogger, LogSource};
 
 /// Longer lines are split.
@@ -73,6 +74,8 @@ struct LineWriter {
     lines_left: usize,
     /// The log of the process already reports that the rest is dropped.
     is_truncated: bool,
+    /// For the writes of WASI 0.3.
+    loop_budget: Option<Arc<LoopBudget>>,
 }
 
 impl GuestOutput {
@@ -85,7 +88,16 @@ impl GuestOutput {
             bytes_left: TURN_BYTES_MAX,
             lines_left: TURN_LINES_MAX,
             is_truncated: false,
+            loop_budget: None,
         })))
+    }
+
+    /// Lets the writes of WASI 0.3 wait for this budget.
+    pub(super) fn with_budget(self, budget: Option<Arc<LoopBudget>>) -> Self {
+        if budget.is_some() {
+            self.0.lock().loop_budget = budget;
+        }
+        self
     }
 
     fn append(&self, bytes: &[u8]) {
@@ -207,10 +219,14 @@ fn oversized_write(bytes: usize) -> Problem {
 impl AsyncWrite for GuestOutput {
     fn poll_write(
         self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<std::io::Result<usize>> {
         let bytes = &bytes[..bytes.len().min(WRITE_BYTES_MAX)];
+        if let Some(budget) = &self.0.lock().loop_budget {
+            ready!(budget.poll_ready(cx));
+            budget.spend(bytes.len());
+        }
         self.append(bytes);
         Poll::Ready(Ok(bytes.len()))
     }

@@ -3,14 +3,13 @@
 use std::future::{poll_fn, ready};
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use chacha20::ChaCha20Rng;
 use chacha20::rand_core::SeedableRng as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::catalog::ClassLimits;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::LogStream;
 use tokio::time::Instant;
@@ -26,6 +25,7 @@ use super::epoch_ticker::current_tick;
 use super::event_order::EventOrder;
 use super::grid_access::ObjectAccess;
 use super::http::{HttpState, resource_bytes};
+use super::loop_budget::LoopBudget;
 use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use super::memory_limiter::MemoryLimiter;
 use super::result_memory::{ResultMemory, VALUE_BYTES};
@@ -53,7 +53,9 @@ pub(super) struct StoreData {
     pub(super) result: ResultMemory,
     /// The nested call that the turn waits for.
     pub(super) pending_callee: Option<String>,
-    execution_time: Arc<ExecutionTime>,
+    pub(super) execution_time: Arc<ExecutionTime>,
+    /// `None` unless the turn runs in the async engine.
+    pub(super) loop_budget: Option<Arc<LoopBudget>>,
     /// The tick at the last call of the host.
     last_tick: u64,
     /// How often `last_tick` has changed since the last interrupt.
@@ -108,6 +110,7 @@ pub(super) fn new_store(
         result,
         pending_callee: None,
         execution_time: Arc::clone(execution_time),
+        loop_budget: None,
         last_tick: current_tick(),
         missed_ticks: 0,
         config: None,
@@ -123,6 +126,8 @@ pub(super) fn new_store(
     store.set_max_component_handles(HANDLES_MAX);
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
+        let budget = LoopBudget::new(Arc::clone(execution_time));
+        store.data_mut().loop_budget = Some(Arc::new(budget));
     }
     store.call_hook_async(LimitsHook);
     store.set_epoch_deadline(1);
@@ -171,6 +176,10 @@ fn apply_limits(
     mut store: StoreContextMut<'_, StoreData>,
     hook: CallHook,
 ) -> Result<NextStep, Problem> {
+    // The guest can be interrupted after each transition, also before its first call of the host.
+    if let Some(order) = &store.data().event_order {
+        order.set_guest_idle(false);
+    }
     match hook {
         CallHook::CallingHost => {
             let fuel = store.data().enter_host();
@@ -203,9 +212,11 @@ impl WasiView for StoreData {
             table,
             call,
             access,
+            loop_budget,
             ..
         } = self;
-        let ctx = wasi.get_or_insert_with(|| Box::new(wasi_ctx(call, &**access)));
+        let new = || Box::new(wasi_ctx(call, &**access, loop_budget.as_ref()));
+        let ctx = wasi.get_or_insert_with(new);
         WasiCtxView { ctx, table }
     }
 }
@@ -254,8 +265,8 @@ impl StoreData {
 
     /// Notes that the guest calls the host. Returns the fuel for the arguments.
     fn enter_host(&self) -> usize {
-        if let Some(order) = &self.event_order {
-            order.set_guest_idle(false);
+        if let Some(budget) = &self.loop_budget {
+            budget.renew();
         }
         self.result.enter_host(self.memory.bytes())
     }
@@ -274,13 +285,8 @@ impl StoreData {
     /// `cpu-limit` if the turn has used its processor time, and those of [`ResultMemory::count_copy`].
     fn prepare_yield(&mut self) -> Result<(), Problem> {
         self.missed_ticks = 0;
-        let cpu_ms = self.call.limits.cpu_ms;
-        if self.execution_time.used() <= Duration::from_millis(cpu_ms) {
-            return self.result.count_copy();
-        }
-        let detail = format!("the function exceeded its processor time of {cpu_ms} ms");
-        let hint = "raise cpu_ms in the manifest, or do less in one call";
-        Err(Problem::new(Code::CpuLimit, detail).hint(hint))
+        self.execution_time.check(self.call.limits.cpu_ms)?;
+        self.result.count_copy()
     }
 
     /// Counts what the host stores for the run, and `more` bytes. Called after each import.
@@ -308,11 +314,16 @@ impl StoreData {
 
 /// Creates a context with clocks, random numbers and output; without arguments, files or network. A turn that may have to run
 /// again gets its clocks and random numbers from its journal. [`super::config_imports`] has the environment.
-fn wasi_ctx(call: &CallContext, access: &dyn ObjectAccess) -> WasiCtx {
+fn wasi_ctx(
+    call: &CallContext,
+    access: &dyn ObjectAccess,
+    budget: Option<&Arc<LoopBudget>>,
+) -> WasiCtx {
     let logger = guest_logger(call, access);
+    let output = |logger, stream| GuestOutput::new(logger, stream).with_budget(budget.cloned());
     let mut wasi = WasiCtx::builder();
-    wasi.stdout(GuestOutput::new(logger.clone(), LogStream::Stdout))
-        .stderr(GuestOutput::new(logger, LogStream::Stderr))
+    wasi.stdout(output(logger.clone(), LogStream::Stdout))
+        .stderr(output(logger, LogStream::Stderr))
         .max_random_size(RANDOM_BYTES_MAX)
         .allow_tcp(false)
         .allow_udp(false)
@@ -329,4 +340,44 @@ fn wasi_ctx(call: &CallContext, access: &dyn ObjectAccess) -> WasiCtx {
             .monotonic_clock(MonotonicClock::new(journal));
     }
     wasi.build()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use wasmtime::AsContextMut as _;
+
+    use super::*;
+    use crate::journal::Journal;
+    use crate::wasm::bench::{MapObject, call};
+    use crate::wasm::engine_config::new_async_compiler_engine;
+    use crate::wasm::total_memory::guest_memory;
+
+    #[tokio::test]
+    async fn guest_that_is_interrupted_after_any_transition_gets_no_event() {
+        let call = Arc::new(call("Bench", "run").unwrap());
+        let mut store = new_store(
+            &new_async_compiler_engine(0).unwrap(),
+            &HttpClient::new(),
+            Arc::clone(&call),
+            Box::new(MapObject::default()),
+            call.deadline,
+            &Arc::new(ExecutionTime::new()),
+            guest_memory().share(call.shareholder(), 0),
+        );
+        let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));
+        store.data_mut().event_order = Some(Arc::clone(&order));
+        let mut event = order.event();
+        let cx = Context::from_waker(Waker::noop());
+        assert!(event.poll_delivery(&cx).is_pending());
+        // a callback begins, and a guest goes on after `waitable-set.wait`
+        for hook in [CallHook::CallingWasm, CallHook::ReturningFromHost] {
+            order.set_guest_idle(true);
+            apply_limits(store.as_context_mut(), hook).unwrap();
+            order.deliver_next(Waker::noop()).unwrap();
+            assert!(event.poll_delivery(&cx).is_pending(), "{hook:?}");
+        }
+    }
 }

@@ -4,13 +4,14 @@
 //! same megabytes of text hundreds of times. So the host reads each of these futures itself, and passes on a short error.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::sync::oneshot;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{
     Access, FutureConsumer, FutureReader, Lift, Linker, Lower, Resource, Source, StreamReader,
 };
+use wasmtime::error::Context as _;
 use wasmtime_wasi_http::p3::bindings::http::types::{
     ErrorCode, Fields, HostRequestWithStore, HostResponseWithStore, Request, RequestOptions,
     Response,
@@ -18,6 +19,7 @@ use wasmtime_wasi_http::p3::bindings::http::types::{
 use wasmtime_wasi_http::{WasiHttp, WasiHttpView as _};
 
 use crate::wasm::backtrace::truncated;
+use crate::wasm::loop_budget::BUDGET_BYTES;
 use crate::wasm::store_data::StoreData;
 
 /// The interface in the version that `wasmtime_wasi_http` implements.
@@ -94,25 +96,29 @@ impl<T: Lift + Send + 'static> FutureConsumer<StoreData> for Forwarder<T> {
 
     fn poll_consume(
         mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        cx: &mut Context<'_>,
         store: StoreContextMut<'_, StoreData>,
         mut source: Source<'_, Self::Item>,
         _: bool,
     ) -> Poll<wasmtime::Result<()>> {
+        let budget = store.data().loop_budget.clone();
+        let budget = budget.context("the store has no event loop")?;
+        ready!(budget.poll_ready(cx));
         let mut value = None;
         source.read(store, &mut value)?;
         if let Some((value, sender)) = value.zip(self.0.take()) {
-            drop(sender.send(value.map_err(shortened))); // the request may have been dropped
+            let short = value.as_ref().err().and_then(shortened);
+            // the engine does not say how much it has copied, and a long error can have megabytes
+            budget.spend(if short.is_some() { BUDGET_BYTES } else { 0 });
+            drop(sender.send(short.map_or(value, Err))); // the request may have been dropped
         }
         Poll::Ready(Ok(()))
     }
 }
 
-/// Returns an error unchanged, unless its text is long.
-fn shortened(code: ErrorCode) -> ErrorCode {
+/// Returns a short form of an error if its text is long.
+fn shortened(code: &ErrorCode) -> Option<ErrorCode> {
     let text = truncated(format_args!("{code:?}"));
-    if text.ends_with("...") {
-        return ErrorCode::InternalError(Some(text));
-    }
-    code
+    let is_long = text.ends_with("...");
+    is_long.then_some(ErrorCode::InternalError(Some(text)))
 }

@@ -1,6 +1,7 @@
 //! Small components for the async engine. `tests/e2e/async_components.rs` runs one that is built from Rust.
 
 use futures::FutureExt as _;
+use oprc_types::catalog::ClassSettings;
 use oprc_types::error::Code;
 use oprc_types::limits::MIB;
 use wasmtime::component::Val;
@@ -8,9 +9,10 @@ use wasmtime::component::Val;
 use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json, run, runtime_in};
-use crate::wasm::LoadPurpose;
-use crate::wasm::bench::upload;
+use crate::fairness::Shareholder;
+use crate::wasm::bench::{compiler_in_this_process, upload};
 use crate::wasm::result_memory::COPY_BYTES;
+use crate::wasm::{LoadPurpose, Runtime, RuntimeConfig};
 
 /// Its method `run` has this body and these canonical options. `$return` passes the text at 16 as its result.
 fn async_method(body: &str, options: &str) -> String {
@@ -45,6 +47,35 @@ async fn code_on_disk_is_loaded_into_the_async_engine() {
     let loaded = restarted.load(&digest, &holder, LoadPurpose::Calls).await;
     assert_eq!(call_json(&loaded.unwrap(), "run", "").await, r#""hi""#);
     assert!(restarted.usage().loads.contains(&("compiled", 0)));
+}
+
+#[tokio::test]
+async fn team_needs_the_flag_for_the_async_engine() {
+    let fixture = Fixture::new();
+    let text = async_method("(call $return) (i32.const 0)", CALLBACK);
+    let component = wat::parse_str(text).unwrap();
+    let digest = upload(&fixture.runtime, &component).await.unwrap();
+    let team = Shareholder::Team(ClassSettings::of_team("Shop*").team().unwrap());
+    let assert_denied = async |purpose| {
+        let loaded = fixture.runtime.load(&digest, &team, purpose).await;
+        let problem = loaded.err().unwrap();
+        assert_eq!(problem.kind(), Code::Denied);
+        assert!(problem.hint.contains("--allow-team-async"), "{problem}");
+    };
+    assert_denied(LoadPurpose::Deployment).await; // just compiled
+    assert_denied(LoadPurpose::Calls).await; // on disk
+    assert!(fixture.runtime.loaded(&digest).is_none());
+    fixture.load_stored(&digest).await.unwrap();
+    assert_denied(LoadPurpose::Deployment).await; // loaded for a class without a team
+
+    let allowing = Runtime::new(&RuntimeConfig {
+        turns_max: 16,
+        allow_team_async: true,
+        ..RuntimeConfig::new(fixture.dir.path(), compiler_in_this_process())
+    })
+    .unwrap();
+    let loaded = allowing.load(&digest, &team, LoadPurpose::Calls).await;
+    assert_eq!(call_json(&loaded.unwrap(), "run", "").await, r#""hi""#);
 }
 
 #[tokio::test]

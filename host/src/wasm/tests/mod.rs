@@ -12,6 +12,7 @@ mod hostile;
 mod limits;
 mod loaded_code;
 mod logs;
+mod queued_writes;
 mod resources;
 mod spin_imports;
 mod types;

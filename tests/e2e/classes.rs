@@ -222,25 +222,27 @@ async fn one_component_many_classes(server: Server) {
     );
 }
 
-/// Each of many concurrent deployments of a class creates a version, and the last version runs.
+/// Each of many concurrent deployments of a class creates a version, unless a later one has replaced it. The last version runs.
 async fn concurrent_deployments(server: Server) {
     let class = Class::deploy(&server, "Crowd", guests::prober_generation(1), "").await;
     let mut deployments = tokio::task::JoinSet::new();
     for generation in 2..=9 {
         let class = class.clone();
         deployments.spawn(async move {
-            let deployed = class
+            let reply = class
                 .redeploy(guests::prober_generation(generation), "")
-                .await
-                .expect(201)
-                .json();
-            (deployed["version"].as_u64().unwrap(), generation)
+                .await;
+            if reply.status == 409 {
+                return None;
+            }
+            let deployed = reply.expect(201).json();
+            Some((deployed["version"].as_u64().unwrap(), generation))
         });
     }
-    let mut deployed = deployments.join_all().await;
+    let mut deployed: Vec<_> = deployments.join_all().await.into_iter().flatten().collect();
     deployed.sort_unstable();
     let versions: Vec<_> = deployed.iter().map(|(version, _)| *version).collect();
-    assert_eq!(versions, (2..=9).collect::<Vec<_>>());
+    assert_eq!(versions, (2..).take(deployed.len()).collect::<Vec<_>>());
     let last = deployed.last().unwrap().1;
     assert_eq!(
         class.function("generation").send().await.expect(200).json(),
@@ -253,5 +255,8 @@ async fn concurrent_deployments(server: Server) {
         .await
         .expect(200)
         .json();
-    assert_eq!(listed["items"].as_array().unwrap().len(), 9);
+    assert_eq!(
+        listed["items"].as_array().unwrap().len(),
+        1 + deployed.len()
+    );
 }

@@ -179,25 +179,33 @@ fn compiler_and_deployment_do_not_outlive_a_killed_host() {
     run(async {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let class = Class {
-            http: server.http(),
-            name: unique("Endless"),
-        };
+        let class = Class::deploy(&server, "Endless", guests::counter(), "").await;
         let file = server.scratch().join("endless.wasm");
         fs::write(file, heavy_components::endless(0)).unwrap();
         let args = ["deploy", "endless.wasm", "--class", &class.name];
-        let later = async { (running_compiler(&server).await, begin_endless(&class).await) };
-        let (replaced, (compiler, location)) = tokio::join!(server.cli(&args), later);
+        let later = async {
+            running_compiler(&server).await;
+            let location = begin_endless(&class).await;
+            class.roll_back(None).await.problem(Code::Conflict);
+            let state = class.http.get(location).send().await.expect(200).json();
+            assert_eq!(state["state"], "compiling", "after a rejected rollback");
+            class.http.delete(class.path()).send().await.expect(204);
+        };
+        let (replaced, ()) = tokio::join!(server.cli(&args), later);
         let complaint = replaced.fails(1);
         assert!(complaint.contains("has replaced this"), "{complaint}");
+        let location = begin_endless(&class).await;
+        let compiler = running_compiler(&server).await;
         let of_other_class = location.replace(&class.name, "Other");
         class.http.get(of_other_class).send().await.expect(404);
         server.kill_host();
         compiler_gone(compiler).await;
+        // the gateway cannot know whether an unreachable host still runs the deployment
+        let unknown = class.http.get(&location).send().await;
+        assert!(unknown.status >= 500, "{}", unknown.json());
+        launch(&server).await;
         let lost = state_reached(&class, &location, "lost").await;
         assert_eq!(lost["problem"]["outcome"], "unknown");
-        launch(&server).await;
-        state_reached(&class, &location, "lost").await;
     });
 }
 

@@ -235,7 +235,8 @@ async fn headers_are_bounded(server: Server) {
     let call = class.http.get(at(&class, "/headers"));
     let shown = call
         .clone()
-        .header("cookie", "a=b")
+        .header("cookie", format!("session=s; oprc~{}~a=b", class.name))
+        .header("x-forwarded-access-token", "s")
         .header("x-twice", "1")
         .header("x-twice", "2")
         .header("x-forwarded-for", "10.0.0.1")

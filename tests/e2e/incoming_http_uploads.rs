@@ -98,7 +98,7 @@ impl Pipe {
         let (writer, response) = begin(class, version, path).await;
         writer.send(vec![0; PIECE_BYTES]);
         let response = response.await.unwrap();
-        assert_eq!(response.status(), 200);
+        assert!(response.status().is_success(), "{}", response.status());
         let response = response.into_body();
         let mut pipe = Self { writer, response };
         pipe.expect(&[0; PIECE_BYTES]).await;
@@ -121,6 +121,14 @@ impl Pipe {
         self.expect(&bytes).await;
         drop(self.writer);
         assert_eq!(self.response.collect().await.unwrap().to_bytes(), "");
+    }
+}
+
+/// Checks that the handler at `path` returns each piece before the client sends the next one, in both versions of HTTP.
+pub(crate) async fn echoes_an_upload(class: &Class, path: &str) {
+    for version in [Version::HTTP_11, Version::HTTP_2] {
+        let pipe = Pipe::open(class, version, path).await;
+        pipe.finish(100 * KIB).await;
     }
 }
 
@@ -208,7 +216,7 @@ fn upload_has_the_limit_of_its_key_and_ends_with_key_or_host() {
         let (server, root) = closed(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = &Class::deploy(&root, "Web", guests::web(), MANIFEST).await;
-        let scopes = [format!("invoke:{}", class.name)];
+        let scopes = [format!("call:{}", class.name)];
         let limited =
             json!({ "name": "limited", "scopes": scopes, "limits": { "payload_kib": 1 } });
         let limited = root.post("/api/v1/keys").json(&limited).send().await;

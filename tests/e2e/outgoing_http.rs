@@ -237,7 +237,7 @@ async fn bodies_are_bounded(server: Server) {
     assert_eq!(download(format!("/announced/{}", most + 1)).await, past);
     let result = download(format!("/chunked/{}", most + 1)).await;
     assert!(
-        result.starts_with("broken: ") && result.contains("body size"),
+        result.starts_with("broken: ") && result.contains("body size") && !result.contains('\n'),
         "{result}"
     );
     let upload = async |bytes: u64| {

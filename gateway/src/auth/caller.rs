@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::access::{Action, Scopes, Team, Token};
+use oprc_types::access::{Action, ROOT_KEY, Scopes, Team, Token};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
@@ -51,6 +51,18 @@ impl Caller {
             Principal::Key { name, .. } => name.clone(),
             Principal::Jwt(token) => token.caller().into(),
         })
+    }
+
+    /// The public part of the caller's token, if the catalog has its key.
+    pub(crate) fn token_id(&self) -> Option<u64> {
+        match &self.principal {
+            Some(Principal::Key { token, name, .. })
+                if name.strip_prefix("key:") != Some(ROOT_KEY) =>
+            {
+                Some(token.id())
+            }
+            _ => None,
+        }
     }
 
     /// Names the caller's quota of the audit log; empty for an administrator. The JWTs of a team have one quota together,

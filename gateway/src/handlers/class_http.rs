@@ -1,6 +1,6 @@
 //! `/classes/{class}/http/...`: requests that a class handles with its own HTTP handler
 //! (`wasi:http/incoming-handler`). The gateway forwards the request and the response unchanged, except for
-//! headers of the connection (RFC 9110, 7.6.1) and credentials for the gateway itself.
+//! headers of the connection (RFC 9110, 7.6.1) and credentials for the gateway itself or for a proxy.
 
 use bytes::Bytes;
 use hyper::header::{
@@ -17,6 +17,7 @@ use oprc_types::limits::{
 };
 use oprc_types::wire::{Answer, HandleHttp, HttpHeader, HttpResponse, Op};
 
+use super::class_http_confinement::request_headers;
 use super::class_http_response::{StreamedResponse, read_rest};
 use super::class_http_upload::{upload, upload_bytes_max};
 use crate::handlers::invoke::guest_headers;
@@ -43,7 +44,10 @@ pub(crate) async fn serve(
     body: RequestBody,
 ) -> Result<ApiResponse, ApiError> {
     let path = path_and_query(path, context.query())?;
-    let headers = forwarded_headers(context.headers(), context.caller.is_authenticated())?;
+    let headers = forwarded_headers(
+        &request_headers(context, class),
+        context.caller.is_authenticated(),
+    )?;
     let guest_headers = guest_headers(context.headers())?;
     let authority = authority(context)?;
     let id = IdempotencyKey::generate();

@@ -1,16 +1,20 @@
-//! Keeps the response of a class's HTTP handler from acting for the whole gateway.
+//! Keeps a class's HTTP handler from acting for the whole gateway.
 //!
 //! All classes, the API and the console have one origin. So the gateway checks redirects, removes headers that apply to the
-//! origin, limits cookies to the path of the class, and lets browsers show its pages in a sandbox.
+//! origin, limits cookies to the path of the class, and lets browsers show its pages in a sandbox. The class does
+//! not get the cookies of others or the tokens of a login proxy.
 
-use hyper::StatusCode;
+use std::borrow::Cow;
+
 use hyper::header::{
-    CONTENT_SECURITY_POLICY, HeaderMap, HeaderName, HeaderValue, LOCATION, REFRESH, SET_COOKIE,
+    CONTENT_SECURITY_POLICY, COOKIE, HeaderMap, HeaderName, HeaderValue, LOCATION, REFRESH,
+    SET_COOKIE,
 };
+use hyper::{Method, StatusCode};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
-use super::class_http_redirects::{RedirectError, check_target, refresh_target};
+use super::class_http_redirects::{RedirectError, check_repetition, check_target, refresh_target};
 use crate::http::api_error::{ApiError, INVOCATION_ID};
 use crate::http::request_context::RequestContext;
 use crate::http::response::ApiResponse;
@@ -35,6 +39,39 @@ const ORIGIN_HEADERS: [&str; 11] = [
 ];
 /// The beginning of the headers of CORS, about which the operator decides.
 const CORS_PREFIX: &str = "access-control-";
+/// The beginnings of the headers in which well-known login proxies pass on the credentials of their user.
+const PROXY_TOKEN_PREFIXES: [&str; 18] = [
+    "cf-access-client-secret",
+    "cf-access-jwt-assertion",
+    "cf-access-token",
+    "teleport-jwt-assertion",
+    "x-amzn-oidc-accesstoken",
+    "x-amzn-oidc-data",
+    "x-auth-request-access-token",
+    "x-auth-request-id-token",
+    "x-authentik-jwt",
+    "x-forwarded-access-token",
+    "x-forwarded-authorization",
+    "x-forwarded-id-token",
+    "x-goog-iap-jwt-assertion",
+    "x-ms-token-",
+    "x-original-authorization",
+    "x-pomerium-jwt-assertion",
+    "x-serverless-authorization",
+    "x-vouch-idp-",
+];
+
+/// Returns the headers of the request that a class may see. For a class whose pages the operator trusts, these are all.
+pub(crate) fn request_headers<'c>(
+    context: &'c RequestContext<'_>,
+    class: &ClassName,
+) -> Cow<'c, HeaderMap> {
+    if is_trusted(context, class) {
+        Cow::Borrowed(context.headers())
+    } else {
+        Cow::Owned(confined_request_headers(class, context.headers()))
+    }
+}
 
 /// Returns the response of a class as its client gets it. For a class whose pages the operator trusts, only redirects are
 /// checked.
@@ -47,7 +84,9 @@ pub(crate) fn confine(
     mut response: ApiResponse,
 ) -> Result<ApiResponse, ApiError> {
     let path = context.parts.uri.path();
-    if let Err(error) = check_redirects(class, path, response.status(), response.headers()) {
+    let method = Some(&context.parts.method).filter(|_| context.caller.is_authenticated());
+    if let Err(error) = check_redirects(class, path, method, response.status(), response.headers())
+    {
         let id = response
             .headers()
             .get(INVOCATION_ID)
@@ -62,23 +101,60 @@ pub(crate) fn confine(
             .execution(Execution::Unknown) // the handler has run
             .invocation(id.unwrap_or_default()));
     }
-    let trusted = &context.state.config.trusted_pages;
-    if !trusted
-        .iter()
-        .any(|classes| classes.matches(class.as_str()))
-    {
+    if !is_trusted(context, class) {
         *response.headers_mut() = confined_headers(class, response.headers());
     }
     Ok(response)
+}
+
+fn is_trusted(context: &RequestContext<'_>, class: &ClassName) -> bool {
+    let trusted = &context.state.config.trusted_pages;
+    trusted
+        .iter()
+        .any(|classes| classes.matches(class.as_str()))
+}
+
+/// Begins the names of the cookies that a class has set, as clients store them. No name of a class contains `~`.
+fn cookie_prefix(class: &ClassName) -> String {
+    format!("oprc~{class}~")
+}
+
+fn confined_request_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
+    let mut confined = HeaderMap::new();
+    for (name, value) in headers {
+        let is_token = |prefix: &&str| name.as_str().starts_with(prefix);
+        if name == COOKIE {
+            if let Some(cookies) = own_cookies(class, value) {
+                confined.append(name, cookies);
+            }
+        } else if !PROXY_TOKEN_PREFIXES.iter().any(is_token) {
+            confined.append(name, value.clone());
+        }
+    }
+    confined
+}
+
+/// The cookies that the class has set, with the names that it has given them; `None` if there are none.
+fn own_cookies(class: &ClassName, cookies: &HeaderValue) -> Option<HeaderValue> {
+    let prefix = cookie_prefix(class);
+    let own: Vec<&[u8]> = cookies
+        .as_bytes()
+        .split(|byte| *byte == b';')
+        .filter_map(|cookie| cookie.trim_ascii().strip_prefix(prefix.as_bytes()))
+        .collect();
+    let own = HeaderValue::from_bytes(&own.join(&b"; "[..])).ok();
+    own.filter(|own| !own.is_empty())
 }
 
 fn own_path(class: &ClassName) -> String {
     format!("/api/v1/classes/{class}/http")
 }
 
+/// `method` is that of a request with credentials.
 fn check_redirects(
     class: &ClassName,
     path: &str,
+    method: Option<&Method>,
     status: StatusCode,
     headers: &HeaderMap,
 ) -> Result<(), RedirectError> {
@@ -94,6 +170,7 @@ fn check_redirects(
         && let Some(target) = single(LOCATION)?
     {
         check_target(class, path, &target)?;
+        method.map_or(Ok(()), |method| check_repetition(method, status, &target))?;
     }
     single(REFRESH)?.map_or(Ok(()), |value| {
         check_target(class, path, refresh_target(&value))
@@ -118,11 +195,12 @@ fn confined_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
 }
 
 /// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own path as `/`, so any other
-/// path is taken as relative to it.
+/// path is taken as relative to it. The name gets the prefix of the class.
 fn confined_cookie(class: &ClassName, cookie: &HeaderValue) -> Option<HeaderValue> {
     let own = own_path(class);
     let mut parts = cookie.as_bytes().split(|byte| *byte == b';');
-    let mut kept = vec![parts.next()?];
+    let pair = [cookie_prefix(class).as_bytes(), parts.next()?.trim_ascii()].concat();
+    let mut kept = vec![&pair[..]];
     let mut path: &[u8] = b"";
     for attribute in parts {
         let mut halves = attribute
@@ -158,7 +236,7 @@ mod tests {
     #[test]
     fn location_of_a_redirect_and_refresh_are_checked() {
         let check = |status, given: &[(&'static str, &str)]| {
-            check_redirects(&web(), &own_path(&web()), status, &headers(given))
+            check_redirects(&web(), &own_path(&web()), None, status, &headers(given))
         };
         let keys = [("location", "/api/v1/keys")];
         assert_eq!(
@@ -177,6 +255,49 @@ mod tests {
             Err(RedirectError::OtherRoute)
         );
         assert_eq!(check(StatusCode::OK, &[("refresh", "5")]), Ok(()));
+    }
+
+    #[test]
+    fn change_with_a_key_is_not_redirected_to_another_site() {
+        let check = |method, status, target| {
+            let status = StatusCode::from_u16(status).unwrap();
+            let given = headers(&[("location", target)]);
+            check_redirects(&web(), &own_path(&web()), method, status, &given)
+        };
+        let site = "https://example.com/a";
+        for (method, status, target) in [
+            (Some(&Method::POST), 307, site),
+            (Some(&Method::PUT), 308, "//example.com/a"),
+            (Some(&Method::DELETE), 302, site),
+        ] {
+            assert_eq!(check(method, status, target), Err(RedirectError::OtherSite));
+        }
+        for (method, status, target) in [
+            (None, 307, site),
+            (Some(&Method::GET), 307, site),
+            (Some(&Method::POST), 302, site),
+            (Some(&Method::DELETE), 303, site),
+            (Some(&Method::POST), 307, "/a?to=https://example.com"),
+        ] {
+            assert_eq!(check(method, status, target), Ok(()), "{method:?} {status}");
+        }
+    }
+
+    #[test]
+    fn class_gets_only_its_own_cookies_and_no_tokens_of_a_proxy() {
+        let given = headers(&[
+            (
+                "cookie",
+                "session=s; oprc~Web~a=b;oprc~Web2~c=s; x=oprc~Web~s; oprc~Web~d=e",
+            ),
+            ("x-forwarded-access-token", "s"),
+            ("x-ms-token-aad-id-token", "s"),
+            ("x-forwarded-user", "alice"),
+        ]);
+        let expected = headers(&[("cookie", "a=b; d=e"), ("x-forwarded-user", "alice")]);
+        assert_eq!(confined_request_headers(&web(), &given), expected);
+        let foreign = headers(&[("cookie", "session=s")]);
+        assert!(confined_request_headers(&web(), &foreign).is_empty());
     }
 
     #[test]
@@ -212,7 +333,7 @@ mod tests {
             let confined = confined_headers(&web(), &headers(&[("set-cookie", given)]));
             assert_eq!(
                 confined[SET_COOKIE],
-                expected.replace("OWN", &own_path(&web()))
+                format!("oprc~Web~{expected}").replace("OWN", &own_path(&web()))
             );
         }
     }

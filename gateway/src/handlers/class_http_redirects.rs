@@ -4,6 +4,7 @@
 //! scopes of its clients on the rest of the gateway. The host of a target is ignored: behind a proxy, the gateway does not
 //! know its own names.
 
+use hyper::{Method, StatusCode};
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use percent_encoding::percent_decode_str;
@@ -21,6 +22,10 @@ pub(crate) enum RedirectError {
     OtherRoute,
     #[error("it has no single target that all clients and proxies resolve in the same way")]
     Ambiguous,
+    #[error(
+        "it names a host, which could send the request with its key and method back to the gateway"
+    )]
+    OtherSite,
 }
 
 /// Checks the target of a redirect in the response to a request for the path `base`. The target is resolved as browsers do
@@ -49,6 +54,29 @@ pub(crate) fn check_target(
         if is_other_route(class, url.path()) {
             return Err(RedirectError::OtherRoute);
         }
+    }
+    Ok(())
+}
+
+/// Checks a redirect for a request with a key. Another site could redirect it back to any route, where some clients send
+/// their key again. `target` must have passed [`check_target`].
+///
+/// # Errors
+/// [`RedirectError::OtherSite`] if the target names a host, and clients repeat a method that can change something.
+pub(crate) fn check_repetition(
+    method: &Method,
+    status: StatusCode,
+    target: &str,
+) -> Result<(), RedirectError> {
+    // RFC 9110, 15.4
+    let becomes_get = match status {
+        StatusCode::SEE_OTHER => true,
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => false,
+        _ => *method == Method::POST,
+    };
+    let names_host = target.trim_start().starts_with("//") || Url::parse(target).is_ok();
+    if names_host && !method.is_safe() && !becomes_get {
+        return Err(RedirectError::OtherSite);
     }
     Ok(())
 }

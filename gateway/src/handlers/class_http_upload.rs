@@ -293,7 +293,7 @@ impl Upload {
         self.state
             .authenticator
             .revalidate(&self.caller, &self.state.catalog())?
-            .check(Permission::InClass(Action::Invoke, &self.class))
+            .check(Permission::InClass(Action::Call, &self.class))
     }
 
     /// Waits until the client has room for `part`. Drops it if the client is gone.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use hyper::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::catalog::NodeState;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{Answer, DeploymentState, DeploymentStatus, Op, ReadDeployment};
@@ -56,7 +57,7 @@ impl fmt::Display for DeploymentId {
 pub(crate) struct DeploymentDocument<'a> {
     /// The id for `GET /api/v1/classes/{class}/deployments/{deployment}`.
     id: String,
-    /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has stopped or is unreachable.
+    /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has restarted or was removed.
     #[schemars(extend("enum" = ["waiting", "compiling", "distributing", "done", "failed", "lost"]))]
     state: &'static str,
     /// The time from the end of the upload until now, or until the end of the deployment. Absent if it is lost.
@@ -102,7 +103,11 @@ pub(crate) async fn read(
     Query::parse(context.query(), &[])?;
     let deadline = context.deadline.at;
     // a gateway that has not found the cluster yet must not report the host as lost
-    context.state.load_catalog(deadline).await?;
+    let catalog = context.state.load_catalog(deadline).await?;
+    // any other host may still run the deployment, also if it is unreachable
+    let is_removed = catalog
+        .node(id.host)
+        .is_none_or(|host| host.state() == NodeState::Removed);
     let read = |_| {
         Op::ReadDeployment(ReadDeployment {
             class: class.as_str().to_owned(),
@@ -115,11 +120,16 @@ pub(crate) async fn read(
     let status = match answer.await {
         Ok(Answer::Deployment(status)) => status,
         Ok(_) => return Err(ApiError::unexpected_answer()),
-        Err(error) if error.problem().kind() == Code::Unavailable => Box::new(DeploymentStatus {
+        Err(error) if error.problem().kind() != Code::Unavailable => return Err(error),
+        Err(_) if is_removed => Box::new(DeploymentStatus {
             state: DeploymentState::Lost.into(),
             ..DeploymentStatus::default()
         }),
-        Err(error) => return Err(error),
+        Err(error) => {
+            return Err(error
+                .execution(Execution::Unknown)
+                .hint("the deployment may still run on its host: ask again, or deploy again"));
+        }
     };
     respond(context, class, id, status).await
 }
@@ -161,7 +171,7 @@ async fn respond(
 
 fn lost(id: DeploymentId) -> Problem {
     let detail = format!(
-        "host {}, which ran the deployment, has stopped or is unreachable",
+        "host {}, which ran the deployment, has restarted or was removed",
         id.host
     );
     Problem::new(Code::Unavailable, detail)

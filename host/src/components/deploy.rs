@@ -19,8 +19,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChunkStored, Deploy, Deployed, FetchComponent, Op, PreviewDeployment,
-    Promotion, PutChunk, ReadDeployment, RemoveClass, Revision, Rollback,
+    Answer, AuditedOperation, ChunkStored, Deploy, Deployed, DeploymentStart, FetchComponent, Op,
+    PreviewDeployment, Promotion, PutChunk, ReadDeployment, RemoveClass, Revision, Rollback,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -80,7 +80,8 @@ pub(crate) async fn upload(host: &DeployContext, chunk: PutChunk) -> Result<Chun
 ///
 /// # Errors
 /// `invalid-component` with the reason, `unavailable` if no host stores the component, `no-quorum`, `conflict`, `overloaded`,
-/// `deadline` while the deployment continues. For a canary also `not-found` for the class, and `invalid` for the percentage.
+/// `unauthenticated` if its key has lost its validity, `deadline` while the deployment continues. For a canary also
+/// `not-found` for the class, and `invalid` for the percentage.
 pub(crate) async fn deploy(
     host: &DeployContext,
     deploy: Deploy,
@@ -96,11 +97,13 @@ pub(crate) async fn deploy(
         holder: Shareholder::new(&class, deploy.settings.team()),
         keeps_result: respond_async,
     };
+    let start = host.odgm.catalog().deployment_start(&class, now_ms());
     let work = |progress| {
         let work = deploy_revision(
             host.clone(),
             deploy,
             canary_percent,
+            start,
             operation.clone(),
             progress,
         );
@@ -156,6 +159,7 @@ async fn deploy_revision(
     host: DeployContext,
     deploy: Deploy,
     canary_percent: Option<u32>,
+    start: DeploymentStart,
     operation: AuditedOperation,
     progress: Progress,
 ) -> Result<Deployed, Problem> {
@@ -166,7 +170,10 @@ async fn deploy_revision(
         failpoint("before-spread");
         let replicated = replicate(&host, &revision.digest, deadline).await;
         replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
-        Ok(revision)
+        Ok(NewRevision {
+            start: Some(start),
+            ..revision
+        })
     };
     let revision = progress.unless_replaced(Box::pin(steps)).await?;
     failpoint("before-revision");
@@ -223,6 +230,7 @@ async fn check_revision(
         force: deploy.force,
         canary: canary_percent,
         deployable: deploy.deployable,
+        start: None,
     })
 }
 
@@ -240,7 +248,6 @@ pub(crate) async fn roll_back(
     deadline: Instant,
 ) -> Result<Deployed, Problem> {
     let class = ClassName::parse(&request.class)?;
-    host.deployments.replace(&class);
     let catalog = host.odgm.catalog();
     let target = catalog.rollback_target(&class, request.version);
     let mut version = request.version;
@@ -264,9 +271,11 @@ pub(crate) async fn roll_back(
             .await
             .map_err(|problem| problem.on("roll back", &class))?;
     }
-    catalog
+    let deployed = catalog
         .rollback(&class, version, deployable, now_ms(), operation)
-        .await
+        .await?;
+    host.deployments.replace(&class);
+    Ok(deployed)
 }
 
 /// Deploys the canary of a class for all its objects.
@@ -281,7 +290,6 @@ pub(crate) async fn promote(
     deadline: Instant,
 ) -> Result<Deployed, Problem> {
     let class = ClassName::parse(&request.class)?;
-    host.deployments.replace(&class);
     let catalog = host.odgm.catalog();
     if let Some(canary) = catalog
         .view()
@@ -292,7 +300,9 @@ pub(crate) async fn promote(
             .await
             .map_err(|problem| problem.on("promote", &class))?;
     }
-    catalog.promote(request, now_ms(), operation).await
+    let deployed = catalog.promote(request, now_ms(), operation).await?;
+    host.deployments.replace(&class);
+    Ok(deployed)
 }
 
 /// Checks that the component of `target` loads on this host, and replicates it to the catalog's voters.
@@ -394,7 +404,6 @@ pub(crate) async fn remove(
     operation: &AuditedOperation,
 ) -> Result<Revision, Problem> {
     let class = ClassName::parse(&remove.class)?;
-    host.deployments.replace(&class);
     let odgm = &host.odgm;
     let revision = if remove.purge && remove.keeps_suspended {
         odgm.catalog()
@@ -405,5 +414,6 @@ pub(crate) async fn remove(
             .remove(&class, remove.purge, operation)
             .await?
     };
+    host.deployments.replace(&class);
     Ok(Revision { revision })
 }

@@ -1,7 +1,7 @@
 //! The deployments that this host runs, and the results of those that clients can still ask for.
 //!
-//! A deployment is a task of its own, so it ends even if its request does not wait. It could then overwrite a later version.
-//! Therefore a later change of its class replaces a deployment that no request waits for. All of this is in memory.
+//! A deployment is a task of its own, so it ends even if its request does not wait. The catalog rejects it if its class
+//! has a later change. A host that has committed such a change also ends the deployment at once. All of this is in memory.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -13,7 +13,9 @@ use futures::FutureExt as _;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest};
-use oprc_types::wire::{Deployed, DeploymentState, DeploymentStatus, ReadDeployment};
+use oprc_types::wire::{
+    Deployed, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -101,7 +103,7 @@ impl Deployments {
         }
     }
 
-    /// Starts `work`, which replaces the earlier deployments of the class.
+    /// Starts `work`. If it succeeds, it replaces the earlier deployments of other components for the class.
     ///
     /// # Errors
     /// `overloaded` if the class has its share of [`RUNNING_MAX`].
@@ -143,9 +145,13 @@ impl Deployments {
         Ok(Waiter { number, phase })
     }
 
-    /// Replaces the running deployments of a class, because another change of the class begins.
+    /// Replaces the running deployments of a class, because a rollback, promotion or removal of the class has taken effect.
     pub(crate) fn replace(&self, class: &ClassName) {
-        self.table.lock().replace(class);
+        for entry in self.table.lock().entries.values() {
+            if entry.deployment.class == *class {
+                entry.progress.replaced.cancel();
+            }
+        }
     }
 
     /// Returns the state of a deployment; `lost` for one of an earlier process. `is_queued` says whether a component waits
@@ -196,16 +202,16 @@ impl Deployments {
 
 impl Table {
     fn insert(&mut self, entry: Entry) -> u64 {
-        self.replace(&entry.deployment.class);
         let number = self.numbers.end;
         self.numbers.end += 1;
         self.entries.insert(number, entry);
         number
     }
 
-    fn replace(&self, class: &ClassName) {
-        for entry in self.entries.values() {
-            if entry.deployment.class == *class {
+    /// An earlier deployment of the same component continues: it may be the same one, which the catalog accepts.
+    fn replace_earlier(&self, number: u64, later: &NewDeployment) {
+        for (_, entry) in self.entries.range(..number) {
+            if entry.deployment.class == later.class && entry.deployment.digest != later.digest {
                 entry.progress.replaced.cancel();
             }
         }
@@ -215,6 +221,9 @@ impl Table {
         let Some(entry) = self.entries.get(&number) else {
             return;
         };
+        if result.is_ok() {
+            self.replace_earlier(number, &entry.deployment);
+        }
         if let Err(problem) = &result
             && entry.progress.phase.is_closed()
         {
@@ -272,22 +281,14 @@ impl Progress {
     /// Runs the steps of a deployment before its commit.
     ///
     /// # Errors
-    /// Those of `steps`; `conflict` as soon as the deployment is replaced and no request waits for it.
+    /// Those of `steps`; `conflict` as soon as the deployment is replaced.
     pub(crate) async fn unless_replaced<T>(
         &self,
         steps: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        let replaced = async {
-            self.replaced.cancelled().await;
-            self.phase.closed().await;
-        };
         tokio::select! {
             biased;
-            () = replaced => Err(
-                Problem::new(Code::Conflict, "a later change of the class has replaced this deployment")
-                    .with_execution(Execution::NotRun)
-                    .hint("deploy again if this component should be the current version"),
-            ),
+            () = self.replaced.cancelled() => Err(DeploymentStart::replaced()),
             result = steps => result,
         }
     }

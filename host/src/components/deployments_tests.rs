@@ -10,17 +10,28 @@ fn deployments() -> Deployments {
     Deployments::new(TaskTracker::new(), CancellationToken::new())
 }
 
-/// Begins a deployment that succeeds when the returned sender is dropped.
-fn begin(deployments: &Deployments, class: &str) -> Result<(Waiter, oneshot::Sender<()>), Problem> {
+/// Begins a deployment that succeeds when the returned sender is dropped, and fails with a problem that it sends.
+fn begin(
+    deployments: &Deployments,
+    class: &str,
+) -> Result<(Waiter, oneshot::Sender<Problem>), Problem> {
+    begin_with(deployments, class, b"")
+}
+
+fn begin_with(
+    deployments: &Deployments,
+    class: &str,
+    component: &[u8],
+) -> Result<(Waiter, oneshot::Sender<Problem>), Problem> {
     let deployment = NewDeployment {
         class: ClassName::parse(class).unwrap(),
-        digest: Digest::of(b""),
+        digest: Digest::of(component),
         holder: Shareholder::class(class),
         keeps_result: true,
     };
     let (finish, finished) = oneshot::channel();
     let work = |progress: Progress| async move {
-        let steps = finished.map(|_| Ok(Deployed::default()));
+        let steps = finished.map(|sent| sent.map_or_else(|_| Ok(Deployed::default()), Err));
         progress.unless_replaced(steps).await
     };
     Ok((deployments.begin(deployment, work)?, finish))
@@ -68,21 +79,25 @@ async fn deployment_ends_without_its_request() {
 }
 
 #[tokio::test]
-async fn later_deployment_replaces_one_without_a_request() {
+async fn only_a_successful_deployment_replaces_earlier_ones() {
     let deployments = deployments();
-    let (waiter, _finish) = begin(&deployments, "A").unwrap();
+    let state_of = |class, waiter: &Waiter| state(&deployments, class, waiter.number).unwrap();
+    let (slow, _finish_slow) = begin_with(&deployments, "A", b"slow").unwrap();
+    let (same, _finish_same) = begin_with(&deployments, "A", b"fix").unwrap();
     let (other, _finish_other) = begin(&deployments, "B").unwrap();
-    let first = waiter.number;
-    let of_other_class = other.number;
-    drop(other);
-    deploy(&deployments, "A").await;
+    let (invalid, fail) = begin_with(&deployments, "A", b"invalid").unwrap();
+    let (_fix, finish_fix) = begin_with(&deployments, "A", b"fix").unwrap();
+    let (later, _finish_later) = begin_with(&deployments, "A", b"later").unwrap();
+    fail.send(Problem::new(Code::InvalidComponent, "")).unwrap();
     settle().await;
-    let running = Ok(DeploymentState::Compiling);
-    assert_eq!(state(&deployments, "A", first), running);
-    drop(waiter);
+    assert_eq!(state_of("A", &invalid), DeploymentState::Failed);
+    assert_eq!(state_of("A", &slow), DeploymentState::Compiling);
+    drop(finish_fix);
     settle().await;
-    assert_eq!(state(&deployments, "A", first), Ok(DeploymentState::Failed));
-    assert_eq!(state(&deployments, "B", of_other_class), running);
+    assert_eq!(state_of("A", &slow), DeploymentState::Failed);
+    for (class, waiter) in [("A", &same), ("A", &later), ("B", &other)] {
+        assert_eq!(state_of(class, waiter), DeploymentState::Compiling);
+    }
 }
 
 #[tokio::test]

@@ -127,6 +127,7 @@ pub(super) async fn deploy(odgm: &Odgm, digest: Digest) -> u64 {
         force: false,
         canary: None,
         deployable: None,
+        start: None,
     };
     odgm.catalog()
         .deploy(revision, &AuditedOperation::default())

@@ -3,11 +3,12 @@
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use wasmtime::Engine;
-use wasmtime::component::{HasSelf, Linker};
+use wasmtime::component::{HasSelf, Linker, Resource};
+use wasmtime::{Engine, StoreContextMut};
 use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p2::bindings::io::poll;
 
+use super::backtrace::truncated;
 use super::bindings::Generic;
 use super::epoch_ticker::EpochTicker;
 use super::http::add_head_responses;
@@ -70,6 +71,38 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     add_head_responses(&mut linker)?;
+    linker
+        .instance("wasi:io/error@0.2.12")?
+        .func_wrap("[method]error.to-debug-string", describe_error)?;
     linker.allow_shadowing(false);
     Ok(linker)
+}
+
+/// Returns the messages of a stream's error. Its debug form would contain a backtrace of the host if `RUST_BACKTRACE` is set.
+#[allow(
+    clippy::needless_pass_by_value,
+    reason = "the signature of a host function"
+)]
+fn describe_error(
+    store: StoreContextMut<'_, StoreData>,
+    (error,): (Resource<wasmtime::Error>,),
+) -> wasmtime::Result<(String,)> {
+    let error = store.data().table.get(&error)?;
+    Ok((messages(error),))
+}
+
+fn messages(error: &wasmtime::Error) -> String {
+    truncated(format_args!("{error:#}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guest_gets_only_the_messages_of_an_error() {
+        let error = wasmtime::Error::msg("reset").context("read");
+        assert_eq!(messages(&error), "read: reset");
+        assert!(messages(&wasmtime::Error::msg("x".repeat(1_000))).ends_with("x..."));
+    }
 }

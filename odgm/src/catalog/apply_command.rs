@@ -1,12 +1,29 @@
 //! Decides what a command does to the catalog.
 
+use super::caller_reach::check_reach;
 use super::change_set::{CommandResult, unchanged};
+use super::class_quota::make_space;
+use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
     api_keys, canary, class_config, class_suspension, classes, lost_hosts, nodes, partitions,
     rollback,
 };
-use crate::storage::records::CatalogCommand;
+use crate::storage::records::{CatalogChange, CatalogCommand};
+
+/// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its caller and log version.
+pub(super) fn apply_change(
+    state: &CatalogState,
+    change: &CatalogChange,
+    command: &CatalogCommand,
+    index: u64,
+) -> CommandResult {
+    check_key(state, change)?;
+    check_reach(state, change)?;
+    let accepted = apply_command(state, command, index)?;
+    let accepted = keep_order(state, change, accepted, index)?;
+    make_space(state, change, accepted)
+}
 
 /// Applies the command at position `index` of the catalog's log. A rejected command changes nothing.
 ///

@@ -298,3 +298,21 @@ pub(super) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) ->
     }
     changes.changed()
 }
+
+/// What identifies a version and its canary.
+pub(super) fn version_summary(class: &Class) -> Class {
+    let canary = class.canary.as_ref().map(|canary| Canary {
+        percent: canary.percent,
+        class: version_summary(&canary.class),
+    });
+    Class {
+        id: class.id,
+        name: class.name.clone(),
+        revision: class.revision,
+        version: class.version,
+        digest: class.digest.clone(),
+        deployed_at_ms: class.deployed_at_ms,
+        canary: canary.map(Box::new),
+        ..Class::default()
+    }
+}

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use oprc_types::access::{ChangeKey, ClassPatterns};
 use oprc_types::catalog::{
-    Canary, CatalogView, Class, ConfigEntry, Founding, Node, NodeState, SHARED_LOGS_VERSION,
+    CatalogView, Class, ConfigEntry, Founding, Node, NodeState, SHARED_LOGS_VERSION,
 };
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
-    AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, Empty, Promotion,
-    Propose, Proposed, ReadAuditLog, SplitLog,
+    AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
+    Promotion, Propose, Proposed, ReadAuditLog, SplitLog,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -21,9 +21,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::api_keys::check_supported;
 use super::change_set::CatalogReply;
+use super::classes::version_summary;
 use super::command_router::CommandRouter;
 use super::new_revision::NewRevision;
 use super::shared_catalog::SharedCatalog;
+use super::stale_deployments;
 use super::state::CatalogState;
 use crate::partition::problems::read_failed;
 use crate::peers::peer_client::PeerClient;
@@ -124,11 +126,18 @@ impl Catalog {
         self.group.staleness_ms()
     }
 
+    /// The start of a deployment of `class` that begins at `at_ms`, for [`NewRevision::start`].
+    pub fn deployment_start(&self, class: &ClassName, at_ms: u64) -> DeploymentStart {
+        self.shared
+            .with(|state| stale_deployments::start(state, class.as_str(), at_ms))
+    }
+
     /// Deploys a class or a canary. If component, settings and methods are the same as before, nothing changes.
     ///
     /// # Errors
     /// - `conflict` if the class would change its grid, would break its callers, or has a canary, or if there is no
-    ///   space for it in the catalog;
+    ///   space for it in the catalog, or if the class has a later change;
+    /// - `unauthenticated` if the API key of the operation is no longer valid;
     /// - `invalid` for a grid or percentage that is not possible;
     /// - `not-found` for a canary without a class;
     /// - `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
@@ -478,22 +487,4 @@ fn unexpected_reply() -> Problem {
         Code::Internal,
         "the catalog has sent the reply to another command",
     )
-}
-
-/// What identifies a version and its canary.
-fn version_summary(class: &Class) -> Class {
-    let canary = class.canary.as_ref().map(|canary| Canary {
-        percent: canary.percent,
-        class: version_summary(&canary.class),
-    });
-    Class {
-        id: class.id,
-        name: class.name.clone(),
-        revision: class.revision,
-        version: class.version,
-        digest: class.digest.clone(),
-        deployed_at_ms: class.deployed_at_ms,
-        canary: canary.map(Box::new),
-        ..Class::default()
-    }
 }

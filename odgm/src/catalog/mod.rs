@@ -40,6 +40,9 @@ mod schedule_starts;
 mod shared_catalog;
 #[cfg(test)]
 mod shared_logs_tests;
+mod stale_deployments;
+#[cfg(test)]
+mod stale_deployments_tests;
 mod state;
 pub(crate) mod teams;
 #[cfg(test)]

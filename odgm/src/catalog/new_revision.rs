@@ -4,6 +4,7 @@ use bytes::Bytes;
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{ClassSettings, Method};
 use oprc_types::id::{ClassName, Digest};
+use oprc_types::wire::DeploymentStart;
 
 use crate::storage::records::{CanaryRecord, CatalogCommand, DeployRecord};
 
@@ -30,6 +31,8 @@ pub struct NewRevision {
     pub canary: Option<u32>,
     /// The classes that the caller can deploy; `None` for all. There is a limit for them.
     pub deployable: Option<ClassPatterns>,
+    /// When the deployment began; `None` if it may overwrite any change.
+    pub start: Option<DeploymentStart>,
 }
 
 impl NewRevision {
@@ -44,6 +47,7 @@ impl NewRevision {
             deployed_at_ms: self.deployed_at_ms,
             keep_methods: !self.force,
             deployable: self.deployable,
+            start: self.start,
         };
         match self.canary {
             None => CatalogCommand::Deploy(deploy),

@@ -27,6 +27,7 @@ pub(super) fn roll_back(
         // A rollback may remove methods that were added since.
         keep_methods: false,
         deployable: None,
+        start: None,
     };
     let current = state
         .classes

@@ -8,11 +8,9 @@ use oprc_types::error::Problem;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::apply_command::apply_command;
+use super::apply_command::apply_change;
 use super::audit::record_of;
-use super::caller_reach::check_reach;
 use super::change_set::CatalogReply;
-use super::class_quota::make_space;
 use super::class_teams::ClassTeams;
 use super::record_keys::CatalogWrite;
 use super::rollback;
@@ -73,22 +71,18 @@ impl SharedCatalog {
             || OdgmError::corrupt("a catalog command", "this build does not know its kind");
         let command = change.command.as_ref().ok_or_else(unknown)?;
         let state = self.state.read();
-        let result =
-            check_reach(&state, change).and_then(|()| apply_command(&state, command, index));
-        Ok(
-            match result.and_then(|accepted| make_space(&state, change, accepted)) {
-                Ok(accepted) => CatalogOutcome {
-                    audit_record: record_of(change, &accepted),
-                    writes: accepted.writes,
-                    reply: Ok(accepted.reply),
-                },
-                Err(problem) => CatalogOutcome {
-                    writes: Vec::new(),
-                    audit_record: None,
-                    reply: Err(problem),
-                },
+        Ok(match apply_change(&state, change, command, index) {
+            Ok(accepted) => CatalogOutcome {
+                audit_record: record_of(change, &accepted),
+                writes: accepted.writes,
+                reply: Ok(accepted.reply),
             },
-        )
+            Err(problem) => CatalogOutcome {
+                writes: Vec::new(),
+                audit_record: None,
+                reply: Err(problem),
+            },
+        })
     }
 
     /// Applies the writes of a log entry, and publishes the new content. They must be stored before.

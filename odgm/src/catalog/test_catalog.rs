@@ -9,9 +9,8 @@ use oprc_types::catalog::{CatalogView, ClassSettings, Founding, Node, OwnGrid};
 use oprc_types::error::Problem;
 use oprc_types::wire::Deployed;
 
-use super::apply_command::apply_command;
+use super::apply_command::apply_change;
 use super::change_set::{Accepted, CatalogReply};
-use super::class_quota::make_space;
 use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::CatalogState;
 use crate::storage::records::{CatalogChange, CatalogCommand, CatalogItem, DeployRecord};
@@ -83,8 +82,8 @@ impl TestCatalog {
     /// Applies the command of a log entry.
     pub(super) fn run_change(&mut self, change: &CatalogChange) -> Result<CatalogReply, Problem> {
         self.index += 1;
-        let accepted = apply_command(&self.state, change.command.as_ref().unwrap(), self.index)?;
-        let Accepted { writes, reply } = make_space(&self.state, change, accepted)?;
+        let command = change.command.as_ref().unwrap();
+        let Accepted { writes, reply } = apply_change(&self.state, change, command, self.index)?;
         for write in writes {
             if let Some(stored) = &mut self.stored {
                 match &write {

@@ -38,7 +38,7 @@ const HEADER_BYTES: usize = 10;
 /// | 5 | no new kind, but settings of classes that limit which classes they may use |
 /// | 6 | kind 12: catalog commands with a record of the audit log |
 /// | 7 | kind 13: entries of logs that several partitions share |
-/// | 8 | kind 14: catalog commands with limits for each caller; kind 15: changes of indexes; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
+/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
 pub const LOG_VERSION: u32 = 8;
 
 /// Returns the log version that this process reports and accepts: [`LOG_VERSION`].

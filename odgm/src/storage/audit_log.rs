@@ -50,7 +50,7 @@ impl GroupState {
         let mut usage = AuditUsage::default();
         for stored in self.audit_records(1, bounds.last + 1, false) {
             let (size, record) = stored?;
-            usage.add(initiator(&record.entry), size, record.entry.at_ms);
+            usage.add(record.entry.initiator(), size, record.entry.at_ms);
         }
         usage.end_retention(bounds.last_ms);
         Ok(usage)
@@ -72,7 +72,7 @@ impl GroupState {
         let mut bounds = self.audit_log_bounds()?;
         // an earlier leader may have been ahead
         bounds.last_ms = bounds.last_ms.max(record.entry.at_ms);
-        let initiator = initiator(&record.entry);
+        let initiator = record.entry.initiator();
         let entry = AuditEntry {
             at_ms: bounds.last_ms,
             ..record.entry
@@ -212,13 +212,6 @@ fn quota_is_full(initiator: &Initiator) -> Problem {
     Problem::new(Code::Overloaded, detail).hint(
         "an administrator can see these operations with `oprc audit`, and create an API key with another name",
     )
-}
-
-/// The client that has requested an operation; empty if the description is damaged, because `apply` must not fail then.
-fn initiator(entry: &AuditEntry) -> Initiator {
-    AuditedOperation::decode(entry.operation.clone())
-        .unwrap_or_default()
-        .initiator
 }
 
 /// Reads records of the audit log in the order of their numbers, or in reverse order.

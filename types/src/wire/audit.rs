@@ -17,6 +17,9 @@ pub struct Initiator {
     /// Names the quota that the record counts for while the log retains it; empty for an administrator.
     #[prost(string, tag = "4")]
     pub quota: String,
+    /// The public part of the token of an API key in the catalog; absent for the root key and for a JWT.
+    #[prost(fixed64, optional, tag = "5")]
+    pub token_id: Option<u64>,
 }
 
 /// An operation as its initiator has requested it. `crate::audit` describes each operation. Members that do not apply

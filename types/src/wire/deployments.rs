@@ -3,7 +3,31 @@
 use bytes::Bytes;
 
 use super::classes::Deployed;
-use crate::error::Problem;
+use crate::error::{Code, Execution, Problem};
+
+/// When a deployment began. The catalog rejects the deployment if its class has a later change.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DeploymentStart {
+    /// The revision of the host's catalog.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The number of the class in that revision; 0 if it had none.
+    #[prost(uint64, tag = "2")]
+    pub class_id: u64,
+    /// The clock of the host, in milliseconds since the Unix epoch. It orders concurrent deployments.
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+}
+
+impl DeploymentStart {
+    /// The error of a deployment whose class has a later change.
+    pub fn replaced() -> Problem {
+        let detail = "a later change of the class has replaced this deployment";
+        Problem::new(Code::Conflict, detail)
+            .with_execution(Execution::NotRun)
+            .hint("deploy again if this component should be the current version")
+    }
+}
 
 /// Reads the state of a deployment on the host that runs it.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,7 +74,7 @@ pub enum DeploymentState {
     Done = 3,
     /// It has ended with an error.
     Failed = 4,
-    /// Its host has stopped or is unreachable. It may have taken effect.
+    /// Its host has restarted or was removed. It may have taken effect.
     Lost = 5,
 }
 

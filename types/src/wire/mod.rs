@@ -53,7 +53,8 @@ pub use dead_letters::{
     ListDeadLetters,
 };
 pub use deployments::{
-    CodeRead, CodeState, DeploymentState, DeploymentStatus, ReadCode, ReadDeployment,
+    CodeRead, CodeState, DeploymentStart, DeploymentState, DeploymentStatus, ReadCode,
+    ReadDeployment,
 };
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};

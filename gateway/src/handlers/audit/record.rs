@@ -112,10 +112,12 @@ async fn description(
 fn initiator(context: &RequestContext<'_>) -> Initiator {
     let caller = context.caller.name().to_owned();
     let quota = context.caller.audit_quota();
+    let token_id = context.caller.token_id();
     let Some(ends) = context.parts.extensions.get::<ConnectionEnds>() else {
         return Initiator {
             caller,
             quota,
+            token_id,
             ..Initiator::default()
         };
     };
@@ -126,5 +128,6 @@ fn initiator(context: &RequestContext<'_>) -> Initiator {
         address,
         gateway: ends.gateway.to_string(),
         quota,
+        token_id,
     }
 }

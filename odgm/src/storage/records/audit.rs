@@ -4,7 +4,7 @@
 //! the same, even if one of them knows more members.
 
 use bytes::Bytes;
-use oprc_types::wire::AuditedOperation;
+use oprc_types::wire::{AuditedOperation, Initiator};
 use prost::Message as _;
 
 /// What an entry adds to the audit log.
@@ -25,6 +25,13 @@ impl AuditEntry {
             operation: operation.encode_to_vec().into(),
             at_ms: 0,
         }
+    }
+
+    /// The client that has requested the operation; anonymous if the description is damaged.
+    pub(crate) fn initiator(&self) -> Initiator {
+        AuditedOperation::decode(self.operation.clone())
+            .unwrap_or_default()
+            .initiator
     }
 }
 

@@ -3,7 +3,7 @@
 use oprc_types::access::{ChangeKey, ClassPatterns};
 use oprc_types::catalog::{ClassSettings, Founding, Method, Node, NodeState, PartitionInfo};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, Empty};
+use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty};
 
 use super::audit::AuditEntry;
 
@@ -227,6 +227,9 @@ pub(crate) struct DeployRecord {
     /// The classes that the caller can deploy; absent for all.
     #[prost(message, optional, tag = "8")]
     pub(crate) deployable: Option<ClassPatterns>,
+    /// When the deployment began; absent if it may overwrite any change.
+    #[prost(message, optional, tag = "9")]
+    pub(crate) start: Option<DeploymentStart>,
     /// The component handles HTTP requests itself.
     #[prost(bool, tag = "79")]
     pub(crate) serves_http: bool,

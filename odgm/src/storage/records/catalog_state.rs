@@ -68,4 +68,21 @@ pub(crate) struct ClassRecord {
     /// The methods and functions that do not run, sorted.
     #[prost(string, repeated, tag = "7")]
     pub(crate) quarantined: Vec<String>,
+    /// Absent if the class has not changed since log version 8.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) last_changes: Option<LastChanges>,
+}
+
+/// The last changes of a class, which a slow deployment must not overwrite.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct LastChanges {
+    /// The revision of the last deployment.
+    #[prost(uint64, tag = "1")]
+    pub(crate) deployment_revision: u64,
+    /// The latest start of a committed deployment, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub(crate) deployment_start_ms: u64,
+    /// The revision of the last rollback, promotion or removal.
+    #[prost(uint64, tag = "3")]
+    pub(crate) other_revision: u64,
 }

@@ -21,7 +21,9 @@ pub(crate) use self::catalog_commands::{
     NodeStateChange, PartitionAssignment, PromoteRecord, RemoveRecord, RollbackRecord,
     SplitLogCommand,
 };
-pub(crate) use self::catalog_state::{CatalogItem, CatalogRecord, ClassRecord, Counters};
+pub(crate) use self::catalog_state::{
+    CatalogItem, CatalogRecord, ClassRecord, Counters, LastChanges,
+};
 pub(crate) use self::class_purge::{ClassRevisionRecord, PurgeClass, PurgeState};
 pub(crate) use self::commits::{CommitBatch, CommitRecord};
 pub(crate) use self::indexes::{

@@ -39,6 +39,7 @@ pub(crate) fn revision(name: &str, component: &str) -> NewRevision {
         force: false,
         canary: None,
         deployable: None,
+        start: None,
     }
 }
 

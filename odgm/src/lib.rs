@@ -69,7 +69,7 @@ pub use restored_cluster::RestoredCluster;
 pub use startup::OpenedDataDir;
 pub use state_machine::ObjectWrite;
 pub use state_machine::holds::{
-    BeginHold, HeldTurn, HoldChange, HoldTotals, NewInputs, ReplaceTurn,
+    BeginHold, HeldTurn, HoldChange, HoldTotals, NewInputs, PlannedOutcome, ReplaceTurn,
 };
 pub use state_machine::messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,

@@ -297,6 +297,8 @@ pub const CALL_DEPTH: LimitSetting = LimitSetting {
 pub const ATOMIC_OBJECTS_MAX: usize = 256;
 /// Size of the keys, values and messages that an atomic method commits in one partition; more is `write-limit`.
 pub const ATOMIC_WRITE_BYTES_MAX: usize = WRITE_KIB.cap as usize * KIB;
+/// The part of this that the classes of teams can use: the fields and the messages of one turn with default limits.
+pub const TEAM_ATOMIC_WRITE_BYTES_MAX: usize = 2 * WRITE_KIB.default as usize * KIB;
 
 /// How long a turn waits for a nested call, within its own limit; longer is `call-timeout`.
 pub const NESTED_CALL_MS_MAX: u64 = 10_000;

@@ -2,6 +2,7 @@
 
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{ClassSettings, MissingScope};
+use oprc_types::error::Execution;
 use oprc_types::id::ClassName;
 
 use super::caller::Caller;
@@ -12,7 +13,7 @@ impl Caller {
     /// caller can reach.
     ///
     /// # Errors
-    /// `denied`, with the name of the missing scope.
+    /// `denied`, with the name of the missing scope, or of a limit that a team cannot raise.
     pub(crate) fn limit_deployment(
         &self,
         class: &ClassName,
@@ -20,7 +21,9 @@ impl Caller {
     ) -> Result<(), ApiError> {
         settings
             .limit_to(&self.scopes, class)
-            .map_err(|MissingScope(scope)| self.missing_scope(&scope))
+            .map_err(|MissingScope(scope)| self.missing_scope(&scope))?;
+        let checked = settings.check_team_limits(class);
+        Ok(checked.map_err(|problem| problem.with_execution(Execution::NotRun))?)
     }
 
     /// The classes that the caller can deploy; `None` for all.

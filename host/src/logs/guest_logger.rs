@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use oprc_telemetry::trace::{KeyValue, Span};
+use oprc_types::access::Team;
+use oprc_types::catalog::ClassAccess;
 use oprc_types::wire::LogStream;
 
 use super::guest_logs::{GuestLogs, now_us};
@@ -15,6 +17,21 @@ pub(crate) struct GuestLogContext {
     pub(crate) logs: Option<Arc<GuestLogs>>,
     /// The span of the run.
     pub(crate) span: Span,
+}
+
+impl GuestLogContext {
+    /// Whether the log of the process may get a line with `bytes` of text that the code of a class has caused.
+    pub(crate) fn admit_to_process_log(
+        &self,
+        class: &str,
+        access: &ClassAccess,
+        bytes: usize,
+    ) -> bool {
+        let team = access.team_classes().map(Team::of);
+        self.logs
+            .as_ref()
+            .is_none_or(|logs| logs.process_log.admit(class, team, bytes))
+    }
 }
 
 impl std::fmt::Debug for GuestLogContext {

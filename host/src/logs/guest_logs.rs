@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::log_line::{GuestLogLine, LogSource};
+use super::process_log_budget::ProcessLogBudget;
 use super::ring_buffer::LogRing;
 
 /// A waiting reader gets the lines of this period in one page.
@@ -30,6 +31,8 @@ pub(crate) struct GuestLogs {
     classes: Mutex<LoggedClasses>,
     /// Wakes all waiting readers if a class without lines gets one.
     class_added: Notify,
+    /// Limits the lines of classes in the log of the process.
+    pub(crate) process_log: ProcessLogBudget,
 }
 
 struct LoggedClasses {
@@ -55,6 +58,7 @@ impl Default for GuestLogs {
         Self {
             classes: Mutex::new(classes),
             class_added: Notify::new(),
+            process_log: ProcessLogBudget::default(),
         }
     }
 }

@@ -28,8 +28,7 @@ pub(crate) struct LogSource {
 impl LogSource {
     /// Identifies the owner of the class: the patterns of the classes that its deployer can deploy. `None` if these are all.
     pub(super) fn owner(&self) -> Option<&[String]> {
-        let deployable = self.access.reach.as_ref()?.deployable.as_ref()?;
-        Some(&deployable.patterns)
+        Some(&self.access.team_classes()?.patterns)
     }
 }
 

@@ -3,6 +3,7 @@
 mod guest_logger;
 mod guest_logs;
 mod log_line;
+mod process_log_budget;
 mod ring_buffer;
 
 pub(crate) use guest_logger::{GuestLogContext, GuestLogger};

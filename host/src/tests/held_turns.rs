@@ -90,6 +90,7 @@ impl HeldObject {
             message: None,
             turn: turn.encode_to_vec().into(),
             inputs: inputs.encode_to_vec().into(),
+            outcome: None,
         };
         let commit = Commit {
             term: partition.leader_term().unwrap(),

@@ -5,7 +5,7 @@
 //! if the call took effect.
 
 use bytes::Bytes;
-use oprc_odgm::{CommitOutcome, StoredOutcome, StoredResult};
+use oprc_odgm::{CommitOutcome, PlannedOutcome, StoredOutcome, StoredResult};
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::invocation_id::split_invocation_id;
@@ -199,6 +199,20 @@ impl<'a> IdempotencyKey<'a> {
     }
 }
 
+/// The kind of outcome that the turn of a call will store. `None` if the call has no invocation id.
+pub(super) fn planned_outcome(invoke: &Invoke, limits: &ClassLimits) -> Option<PlannedOutcome> {
+    // The ids of gateways are in the same space as those of nested calls.
+    let retention_ms = if invoke.keyed {
+        client_retention_ms(limits)
+    } else {
+        NESTED_CALL_RETENTION_MS
+    };
+    (!invoke.invocation.is_empty()).then_some(PlannedOutcome {
+        retention_ms,
+        is_nested: !invoke.chain.is_empty(),
+    })
+}
+
 /// How long the outcome of a call under a client's key is stored.
 pub(crate) fn client_retention_ms(limits: &ClassLimits) -> u64 {
     let hours = match limits.idempotency_retention_hours {
@@ -380,5 +394,25 @@ mod tests {
             (RETENTION_PAST_DEADLINE_MS..=RETENTION_PAST_DEADLINE_MS + 5_000)
                 .contains(&keep(false))
         );
+    }
+
+    #[test]
+    fn planned_outcome_is_that_of_the_key() {
+        let limits = ClassLimits::default();
+        for (keyed, callers) in [(true, 0), (true, 1), (false, 1)] {
+            let mut invoke = Invoke {
+                invocation: "i".into(),
+                keyed,
+                ..Invoke::default()
+            };
+            invoke.chain.resize_with(callers, Default::default);
+            let key = IdempotencyKey::of_call(&invoke, Instant::now());
+            let stored = key.map(|key| PlannedOutcome {
+                retention_ms: key.retention_ms(&limits),
+                is_nested: key.is_nested,
+            });
+            assert_eq!(planned_outcome(&invoke, &limits), stored);
+        }
+        assert_eq!(planned_outcome(&Invoke::default(), &limits), None);
     }
 }

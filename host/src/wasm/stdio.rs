@@ -1,7 +1,7 @@
 //! The standard output and error of guests, split into lines.
 //!
 //! Each line goes to the log of the process with the name of its turn, and to [`crate::logs`]. The log of the process has a
-//! limit for each turn. [`crate::logs`] accepts every line and stores the newest ones.
+//! limit for each turn, and a budget for each team. [`crate::logs`] accepts every line and stores the newest ones.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -149,7 +149,17 @@ impl LineWriter {
             invocation,
             ..
         } = &*self.logger.source;
-        let span = &self.logger.context.span;
+        let context = &self.logger.context;
+        let is_enabled = if self.stream == LogStream::Stderr {
+            tracing::event_enabled!(target: "guest", tracing::Level::WARN)
+        } else {
+            tracing::event_enabled!(target: "guest", tracing::Level::INFO)
+        };
+        let bytes = line.len() + object.len() + invocation.len();
+        if !is_enabled || !context.admit_to_process_log(class, &self.logger.source.access, bytes) {
+            return;
+        }
+        let span = &context.span;
         // `None` writes no field
         let trace_id = span.trace_id();
         let span_id = span.span_id();

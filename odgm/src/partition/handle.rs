@@ -380,7 +380,7 @@ impl Partition {
     }
 
     /// The team of the class with this number, if it has one.
-    pub(super) fn team_of(&self, class: u64) -> Option<Team> {
+    pub fn team_of(&self, class: u64) -> Option<Team> {
         self.log.catalog.team_of(class)
     }
 

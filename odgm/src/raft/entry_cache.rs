@@ -98,6 +98,14 @@ impl EntryCache {
         self.entries.front().map(CachedEntry::index)
     }
 
+    /// The encoded size of a cached entry.
+    pub(super) fn bytes_of(&self, index: u64) -> Option<usize> {
+        let position = index.checked_sub(self.first()?)?;
+        self.entries
+            .get(position as usize)
+            .map(|cached| cached.bytes)
+    }
+
     /// The cached entries in `range`. Stops before the total exceeds `bytes_max`, but returns at least one
     /// entry if there is one.
     pub(super) fn read(&self, range: Range<u64>, bytes_max: usize) -> Vec<RaftEntry> {

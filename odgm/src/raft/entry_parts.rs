@@ -8,7 +8,9 @@ use bytes::Bytes;
 use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 
-use super::rpc_messages::{Append, AppendParts, Body, EntryPart, Received, UNKNOWN_REQUEST};
+use super::rpc_messages::{
+    Append, AppendParts, Body, DISK_FULL, EntryPart, Received, UNKNOWN_REQUEST,
+};
 
 const PART_BYTES: usize = MIB;
 /// Entries up to this size are sent in one message. This includes all entries with several commits.
@@ -39,6 +41,7 @@ pub(super) async fn send<Reply: Future<Output = Result<Body, String>>>(
             index: append.first,
             offset: range.start as u64,
             data: entry.slice(range.clone()),
+            needs_room: append.needs_room(),
         };
         let received = match exchange(part).await {
             Ok(Body::Received(received)) => usize::try_from(received.bytes).unwrap_or(usize::MAX),
@@ -96,8 +99,17 @@ impl PartBuffer {
     /// Adds a part if it follows the earlier ones. Drops the parts of another entry.
     ///
     /// # Errors
-    /// The reason as text: the entry is too large.
-    pub(super) fn add(&self, leader: u64, part: &EntryPart) -> Result<Received, String> {
+    /// The reason as text: the entry is too large, or it needs room on the disk and `has_room` is false.
+    pub(super) fn add(
+        &self,
+        leader: u64,
+        part: &EntryPart,
+        has_room: bool,
+    ) -> Result<Received, String> {
+        if part.needs_room && !has_room {
+            self.clear();
+            return Err(DISK_FULL.to_owned());
+        }
         let id = EntryId {
             leader,
             term: part.term,
@@ -174,7 +186,7 @@ mod tests {
         let mut parts = 0;
         let exchange = |part| {
             parts += 1;
-            let reply = buffer.add(LEADER, &part).map(Body::Received);
+            let reply = buffer.add(LEADER, &part, true).map(Body::Received);
             ready(if parts < parts_max {
                 reply
             } else {
@@ -242,5 +254,23 @@ mod tests {
         let reason = format!("the request of host 1 is rejected: {UNKNOWN_REQUEST}");
         let request = send(append(LARGE_BYTES), |_| ready(Err(reason.clone()))).await;
         assert!(request == Ok(Body::Append(append(LARGE_BYTES))));
+    }
+
+    #[tokio::test]
+    async fn full_disk_rejects_the_first_part_unless_the_majority_is_full() {
+        for (majority_is_full, expected) in [(false, (Some(DISK_FULL), 1)), (true, (None, 4))] {
+            let buffer = PartBuffer::default();
+            let mut parts = 0;
+            let exchange = |part| {
+                parts += 1;
+                ready(buffer.add(LEADER, &part, false).map(Body::Received))
+            };
+            let append = Append {
+                majority_is_full,
+                ..append(LARGE_BYTES)
+            };
+            let refusal = send(append, exchange).await.err();
+            assert_eq!((refusal.as_deref(), parts), expected);
+        }
     }
 }

@@ -71,7 +71,7 @@ fn damage(mut bytes: Vec<u8>, position: Index, byte: u8) -> Bytes {
 fn convert(body: Body) -> bool {
     match body {
         Body::Append(append) => append_request(append).is_ok(),
-        Body::Part(part) => PartBuffer::default().add(1, &part).is_ok(),
+        Body::Part(part) => PartBuffer::default().add(1, &part, true).is_ok(),
         Body::AppendParts(parts) => PartBuffer::default().take(1, parts).is_ok(),
         Body::Vote(ballot) | Body::PreVote(ballot) => vote_request(&ballot).leadership_transfer,
         Body::Transfer(transfer) => transfer_request(&transfer).last_log_id().is_some(),
@@ -98,7 +98,7 @@ proptest! {
     ) {
         let applied = AppliedRecord { last_applied: last, ..AppliedRecord::default() };
         for body in [
-            Body::Part(EntryPart { term: vote.term, index: append.first, offset: 0, data: "part".into() }),
+            Body::Part(EntryPart { term: vote.term, index: append.first, offset: 0, data: "part".into(), needs_room: true }),
             Body::AppendParts(AppendParts { append: append.clone(), bytes: 4 }),
             Body::Append(append),
             Body::Vote(Ballot { vote, last, transfer: true }),

@@ -120,3 +120,19 @@ async fn log_or_state_with_missing_entries_is_rejected() {
         assert!(error.contains("restore"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn oversized_cached_entry_is_read_alone() {
+    const STORED_BYTES: usize = 10;
+    const CACHED_BYTES: usize = 100;
+    let dir = TestDataDir::new();
+    let log = log(&dir, 0..1, None).await;
+    let mut cached = log.read(0, 1, usize::MAX).unwrap().remove(0);
+    cached.log_id.index = 1;
+    log.memory.lock().last = Some(cached.log_id);
+    log.memory.lock().cache.push(cached, CACHED_BYTES);
+    let count = |start, bytes_max| log.read(start, 2, bytes_max).unwrap().len();
+    assert_eq!(count(0, STORED_BYTES + CACHED_BYTES), 2);
+    assert_eq!(count(0, STORED_BYTES + CACHED_BYTES - 1), 1);
+    assert_eq!(count(1, 1), 1);
+}

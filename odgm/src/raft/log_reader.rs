@@ -54,8 +54,10 @@ impl GroupLog {
                 }
                 match memory.cache.first() {
                     Some(first) if first <= next => {
-                        let cached = memory.cache.read(next..end, left);
-                        self.extend(&mut found, cached)?;
+                        // The cache and the disk return a first entry of any size.
+                        if found.is_empty() || memory.cache.bytes_of(next) <= Some(left) {
+                            self.extend(&mut found, memory.cache.read(next..end, left))?;
+                        }
                         return Ok(found);
                     }
                     Some(first) => first.min(end),
@@ -65,11 +67,11 @@ impl GroupLog {
             // This needs no lock: entries below the cache change only by purges, which openraft does not run
             // during reads.
             let stored = self.db.read(self.group, next, disk_end, left)?;
-            left -= stored
-                .iter()
-                .map(|entry| entry.bytes.len())
-                .sum::<usize>()
-                .min(left);
+            let bytes: usize = stored.iter().map(|entry| entry.bytes.len()).sum();
+            if bytes > left && !found.is_empty() {
+                return Ok(found);
+            }
+            left = left.saturating_sub(bytes);
             let decoded = stored.into_iter().map(|entry| {
                 let decoded = log_codec::decode_entry(entry.index, &entry.bytes.into());
                 decoded.map_err(|error| self.poison.halt(entry.index, &error))

@@ -16,7 +16,8 @@ use super::hibernation::Hibernation;
 use super::host_heartbeats::HostHeartbeats;
 use super::rpc_conversion;
 use super::rpc_messages::{
-    Append, Appended, Ballot, Body, Chunk, DiskState, Nothing, Refused, Transfer, UNKNOWN_REQUEST,
+    Append, Appended, Ballot, Body, Chunk, DISK_FULL, DiskState, Nothing, Refused, Transfer,
+    UNKNOWN_REQUEST,
 };
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::TypeConfig;
@@ -24,9 +25,6 @@ use crate::catalog::CATALOG_GROUP;
 use crate::storage::GroupState;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::LogIdRecord;
-
-/// Why a replica rejects data. The other replicas go on without this one, and it catches up later.
-const DISK_FULL: &str = "the disk of this host is full";
 
 /// One replica, as other hosts see it.
 pub(super) struct RequestHandler {
@@ -75,7 +73,10 @@ impl RequestHandler {
                 }
                 Body::Chunk(_) if !self.has_room() => Err(DISK_FULL.to_owned()),
                 Body::Append(append) => self.append(append).await,
-                Body::Part(part) => self.parts.add(from, &part).map(Body::Received),
+                Body::Part(part) => self
+                    .parts
+                    .add(from, &part, self.has_room())
+                    .map(Body::Received),
                 Body::AppendParts(parts) => match self.parts.take(from, parts) {
                     Ok(append) => self.append(append).await,
                     Err(reason) => Err(reason),
@@ -91,15 +92,6 @@ impl RequestHandler {
         .boxed()
     }
 
-    /// Whether the disk has space for the entries of a request.
-    fn has_room_for(&self, append: &Append) -> bool {
-        // Without a majority, not even deletions could be committed. Entries that are committed have one already.
-        let is_uncommitted = append
-            .committed
-            .is_none_or(|last| append.first > last.index);
-        append.entries.is_empty() || (append.majority_is_full && is_uncommitted) || self.has_room()
-    }
-
     /// Whether the disk has space for data of other leaders. The catalog is small, so it may use the reserve.
     fn has_room(&self) -> bool {
         self.state.space().group == CATALOG_GROUP || self.state.db().disk.has_room_for_replication()
@@ -110,7 +102,7 @@ impl RequestHandler {
             // Parts that remain are of a transfer that its leader has given up.
             self.parts.clear();
         }
-        if !self.has_room_for(&append) {
+        if append.needs_room() && !self.has_room() {
             return Err(DISK_FULL.to_owned());
         }
         let current_as_of = self.current_as_of(&append);

@@ -10,6 +10,9 @@ use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 /// last number there is no further one, so one damaged message could end all elections of a group.
 const TERM_END: u64 = 1 << 62;
 
+/// Why a replica rejects data. The other replicas go on without this one, and it catches up later.
+pub(super) const DISK_FULL: &str = "the disk of this host is full";
+
 /// Why a host rejects a request that its build does not know. Newer builds compare the text, so it never changes.
 pub(super) const UNKNOWN_REQUEST: &str = "this host does not know this kind of request";
 
@@ -181,6 +184,16 @@ pub(super) struct Append {
     pub(super) majority_is_full: bool,
 }
 
+impl Append {
+    /// Whether a replica on a full disk must reject the request.
+    pub(super) fn needs_room(&self) -> bool {
+        // Without a majority, not even deletions could be committed. Entries that are committed have one already.
+        let is_uncommitted = self.committed.is_none_or(|last| self.first > last.index);
+        let may_use_reserve = self.majority_is_full && is_uncommitted;
+        !self.entries.is_empty() && !may_use_reserve
+    }
+}
+
 /// A part of a large entry (see `entry_parts.rs`).
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct EntryPart {
@@ -195,6 +208,9 @@ pub(super) struct EntryPart {
     pub(super) offset: u64,
     #[prost(bytes = "bytes", tag = "4")]
     pub(super) data: Bytes,
+    /// See [`Append::needs_room`].
+    #[prost(bool, tag = "5")]
+    pub(super) needs_room: bool,
 }
 
 /// Reply to [`EntryPart`].

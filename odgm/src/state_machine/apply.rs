@@ -14,7 +14,8 @@
 //!    turn that holds its object is finished by the code that began it.
 //! 6. **Base.** The object has the version that the turn has read, and the timers that it cancels still
 //!    exist.
-//! 7. **Room.** The partition has room for the outcome of another call (see [`super::outcome_retention`]).
+//! 7. **Room.** The partition has room for the outcome of another call (see [`super::outcome_retention`]). For a
+//!    turn that holds its object, this fence applies when the hold begins.
 //!
 //! The order is part of the log's meaning: all versions of this program must reach the same reply.
 //!

@@ -298,6 +298,7 @@ fn any_hold_change() -> impl Strategy<Value = HoldChange> {
         message: None,
         turn: Bytes::new(),
         inputs: inputs.clone(),
+        outcome: None,
     };
     prop_oneof![
         (1..3_u64).prop_map(move |id| HoldChange::Begin(BeginHold {

@@ -64,7 +64,8 @@ impl GroupState {
                     let result = ResultRecord {
                         stored_ms,
                         result: outcome.result.clone(),
-                        team: expiry.record.team,
+                        team: expiry.record.result_team,
+                        is_excess: expiry.record.is_result_excess,
                     };
                     batch.put(result_key(space, share, number), result.encode_to_vec());
                 }
@@ -225,6 +226,7 @@ impl RetainedOutcomes for GroupState {
             stored_ms,
             result,
             team,
+            is_excess,
         } = decode(value, "a stored result")?;
         let bytes = result.map_or(0, |result| result.encoded_len()) as u64 + RESULT_OVERHEAD_BYTES;
         Ok(Some(SeparateResult {
@@ -232,6 +234,7 @@ impl RetainedOutcomes for GroupState {
             stored_ms,
             bytes,
             team,
+            is_excess,
         }))
     }
 }

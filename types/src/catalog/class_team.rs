@@ -5,10 +5,17 @@ use super::settings::ClassSettings;
 use super::view::Class;
 use crate::access::{ClassPatterns, ClassReach, Team};
 
-impl ClassSettings {
+impl ClassAccess {
     /// The classes that the deploying key can deploy. `None` if these are all, or if the cluster has no authentication.
     pub fn team_classes(&self) -> Option<&ClassPatterns> {
-        self.access.as_ref()?.reach.as_ref()?.deployable.as_ref()
+        self.reach.as_ref()?.deployable.as_ref()
+    }
+}
+
+impl ClassSettings {
+    /// See [`ClassAccess::team_classes`].
+    pub fn team_classes(&self) -> Option<&ClassPatterns> {
+        self.access.as_ref()?.team_classes()
     }
 
     /// The team that has deployed the class. `None` if the class has shares of its own.

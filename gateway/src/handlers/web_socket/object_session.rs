@@ -49,7 +49,8 @@ pub(super) async fn serve(
         return; // the object has stored nothing about the connection
     }
     if let Err(error) = call(&connection, ConnectionEvent::Close).await {
-        tracing::warn!(problem = %error.problem(), "an object does not know that a client has left");
+        // No warning: a class could cause one for each connection.
+        tracing::debug!(problem = %error.problem(), "an object does not know that a client has left");
     }
 }
 

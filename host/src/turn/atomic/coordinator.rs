@@ -278,6 +278,7 @@ fn decision(
         message: None,
         turn,
         inputs: bytes::Bytes::new(),
+        outcome: None,
     };
     let record = empty_commit(
         NO_CLASS,

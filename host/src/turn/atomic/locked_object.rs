@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use oprc_odgm::{ObjectWrite, TimerTotals};
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
+use oprc_types::limits::{
+    ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, TEAM_ATOMIC_WRITE_BYTES_MAX,
+};
 use oprc_types::wire::Invoke;
 
 use crate::components::class_registry::LoadedClass;
@@ -93,19 +95,38 @@ pub(super) fn check_size<'a>(
 ) -> Result<(), Problem> {
     let mut written = 0;
     let mut indexed = 0;
+    let mut of_teams = 0;
     for (snapshot, write_set) in objects {
-        written += write_set.bytes();
-        indexed += snapshot.location.partition.index_bytes(ObjectWrite {
+        let partition = &snapshot.location.partition;
+        let index_bytes = partition.index_bytes(ObjectWrite {
             class: snapshot.location.class,
             object: snapshot.object.as_str(),
             base: snapshot.base(),
             change: write_set.change.change,
             writes: &write_set.change.writes,
         })?;
+        written += write_set.bytes();
+        indexed += index_bytes;
         // After each object, because counting reads its fields.
         check_indexed_bytes(written, indexed)?;
+        if partition.team_of(snapshot.location.class).is_some() {
+            of_teams += write_set.bytes() + index_bytes;
+            check_team_bytes(of_teams)?;
+        }
     }
     Ok(())
+}
+
+/// Checks the bytes that an atomic method changes in the classes of teams, with their indexed fields.
+fn check_team_bytes(bytes: usize) -> Result<(), Problem> {
+    if bytes <= TEAM_ATOMIC_WRITE_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "an atomic method changes {bytes} bytes in one partition, with indexed fields; {TEAM_ATOMIC_WRITE_BYTES_MAX} are \
+         allowed for classes of teams"
+    );
+    Err(Problem::new(Code::WriteLimit, detail).hint("write less per call"))
 }
 
 fn check_indexed_bytes(written: usize, indexed: usize) -> Result<(), Problem> {
@@ -189,5 +210,13 @@ mod tests {
         assert_eq!(check(OBJECT_TIMERS_MAX, OBJECT_TIMERS_BYTES_MAX), Ok(()));
         assert_eq!(check(OBJECT_TIMERS_MAX + 1, 0), Err(Code::WriteLimit));
         assert_eq!(check(1, OBJECT_TIMERS_BYTES_MAX + 1), Err(Code::WriteLimit));
+    }
+
+    #[test]
+    fn teams_have_a_lower_limit() {
+        assert!(check_team_bytes(TEAM_ATOMIC_WRITE_BYTES_MAX).is_ok());
+        let problem =
+            check_team_bytes(TEAM_ATOMIC_WRITE_BYTES_MAX + 1).map_err(|problem| problem.kind());
+        assert_eq!(problem, Err(Code::WriteLimit));
     }
 }

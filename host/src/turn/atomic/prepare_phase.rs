@@ -148,6 +148,7 @@ async fn store(
             message: None,
             turn,
             inputs: bytes::Bytes::new(),
+            outcome: None,
         };
         // The timers must exist now, because the change can no longer be rejected later.
         let messages = MessageEffects {

@@ -47,6 +47,18 @@ pub(super) fn request_and_snapshot<'a>(
     Ok((request, snapshot))
 }
 
+/// Whether the log of the process may get a line about the problem of a held turn. The code of a class can cause many.
+pub(super) fn may_log(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    key: &HeldObjectKey,
+    problem: &Problem,
+) -> bool {
+    let bytes = key.object.as_str().len() + problem.detail.len();
+    let budget = &turns.guests.logs.process_log;
+    budget.admit(key.name.as_str(), partition.team_of(key.class), bytes)
+}
+
 /// Ends the hold of an object, and stores `problem` as the outcome of the held call, with a dead letter. Only
 /// the holder of the object's mailbox may call this. It needs no component.
 ///
@@ -93,7 +105,9 @@ pub(super) async fn give_up(
                 ..
             } = key;
             let invocation = &held.invocation;
-            tracing::warn!(group, class = %name, %object, %method, invocation, %problem, "gave up a held turn");
+            if may_log(turns, partition, key, problem) {
+                tracing::warn!(group, class = %name, %object, %method, invocation, %problem, "gave up a held turn");
+            }
             Ok(())
         }
         CommitResult::Rejected(Rejection::HoldEnded) => Ok(()),

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::given_up_turn::{give_up, request_and_snapshot};
+use super::given_up_turn::{give_up, may_log, request_and_snapshot};
 use super::held_call::HeldCall;
 use super::lazy_hold::TurnDurability;
 use super::turn_hold::TurnHold;
@@ -147,11 +147,15 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &Fair
         match ended.unwrap_or_else(RunEnd::Failed) {
             RunEnd::Finished => return,
             RunEnd::Failed(problem) | RunEnd::Slow(problem) => {
-                tracing::info!(group, class = %name, %object, %problem, "a held turn is not finished yet");
+                if may_log(turns, &partition, key, &problem) {
+                    tracing::info!(group, class = %name, %object, %problem, "a held turn is not finished yet");
+                }
                 unfinished.end_run(problem, false);
             }
             RunEnd::Stuck(problem) => {
-                tracing::warn!(group, class = %name, %object, %problem, "a held turn waits for an operator");
+                if may_log(turns, &partition, key, &problem) {
+                    tracing::warn!(group, class = %name, %object, %problem, "a held turn waits for an operator");
+                }
                 unfinished.end_run(problem, true);
                 if !wait_for_operator(&partition, unfinished).await {
                     return;

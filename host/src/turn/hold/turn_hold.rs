@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use oprc_odgm::{
     BeginHold, Commit, CommitReply, HeldTurn, HoldChange, MessageEffects, NewInputs, Partition,
-    ReadyKey, Rejection,
+    PlannedOutcome, ReadyKey, Rejection,
 };
 use oprc_types::catalog::{Class, LINKED_COMMITS_VERSION};
 use oprc_types::error::{Code, Execution, Problem};
@@ -23,6 +23,7 @@ use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
 use crate::turn::follow_commit::{FollowedCommit, PipelinedCommit};
+use crate::turn::idempotency::planned_outcome;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
@@ -51,6 +52,7 @@ pub(crate) struct TurnHold {
     message: Option<ReadyKey>,
     /// How the turn is run again.
     turn: Bytes,
+    outcome: Option<PlannedOutcome>,
     journal: Arc<Journal>,
     /// The newest version of log entries that all hosts read.
     log_version: u32,
@@ -102,6 +104,9 @@ impl TurnHold {
             journal,
         );
         new.seeds_calls = seeds_calls;
+        if !matches!(source, TurnSource::Message { .. }) {
+            new.outcome = planned_outcome(&held_call.invoke, &snapshot.location.limits);
+        }
         new
     }
 
@@ -159,6 +164,7 @@ impl TurnHold {
             invocation,
             message,
             turn,
+            outcome: None,
             journal,
             log_version: location.catalog.log_version(),
             seeds_calls: false,
@@ -356,6 +362,7 @@ impl TurnHold {
             message: self.message,
             turn: self.turn.clone(),
             inputs,
+            outcome: self.outcome,
         }
     }
 
@@ -416,6 +423,9 @@ impl TurnHold {
             }
             Ok(CommitReply::Rejected(Rejection::TooManyHolds)) => {
                 too_many_holds(self.key.name.as_str())
+            }
+            Ok(CommitReply::Rejected(Rejection::TooManyOutcomes)) => {
+                self.partition.refuse_outcome()
             }
             // The call took effect before: the next attempt finds its outcome.
             Ok(CommitReply::Duplicate(_)) => self.reject(Rejection::Base { current: self.base }),

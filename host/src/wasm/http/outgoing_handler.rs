@@ -138,7 +138,11 @@ impl OutgoingRequests {
                 class, invocation, ..
             } = &*self.call;
             let Destination { host, port, .. } = &destination;
-            tracing::warn!(%class, %host, port, invocation, "rejected a request to an origin that the manifest does not allow");
+            let bytes = host.to_string().len() + invocation.len();
+            let log = &self.call.log;
+            if log.admit_to_process_log(class.as_str(), &self.call.access, bytes) {
+                tracing::warn!(%class, %host, port, invocation, "rejected a request to an origin that the manifest does not allow");
+            }
             return Err(Error::HttpRequestDenied);
         }
         self.check_method(request.method())?;

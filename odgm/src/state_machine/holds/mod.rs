@@ -25,4 +25,4 @@ pub(super) use self::fence::check_hold;
 pub(crate) use self::held_turns::HeldTurns;
 pub use self::held_turns::HoldTotals;
 pub(crate) use self::held_turns::ShareChange;
-pub use self::records::{BeginHold, HeldTurn, HoldChange, NewInputs, ReplaceTurn};
+pub use self::records::{BeginHold, HeldTurn, HoldChange, NewInputs, PlannedOutcome, ReplaceTurn};

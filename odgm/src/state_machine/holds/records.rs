@@ -39,6 +39,20 @@ pub struct BeginHold {
     /// The inputs that the turn was given so far, in the host's encoding.
     #[prost(bytes = "bytes", tag = "4")]
     pub inputs: Bytes,
+    /// What the turn stores when it ends. The hold begins only if there is room for it. From log version 8 on.
+    #[prost(message, optional, tag = "5")]
+    pub outcome: Option<PlannedOutcome>,
+}
+
+/// The kind of outcome that a turn will store. Its size is not known yet.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct PlannedOutcome {
+    /// See [`crate::CommitOutcome::retention_ms`].
+    #[prost(uint64, tag = "1")]
+    pub retention_ms: u64,
+    /// See [`crate::CommitOutcome::is_nested`].
+    #[prost(bool, tag = "2")]
+    pub is_nested: bool,
 }
 
 /// Inputs that a held turn was given after the last stored ones.
@@ -117,6 +131,7 @@ impl HeldTurn {
             message,
             turn,
             inputs,
+            ..
         } = begin;
         let bytes = (turn.len() + inputs.len() + invocation.len() + OVERHEAD_BYTES) as u64;
         Self {

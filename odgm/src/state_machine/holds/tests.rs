@@ -37,6 +37,7 @@ fn begin(id: u64) -> HoldChange {
         message: None,
         turn: "turn".into(),
         inputs: "first".into(),
+        outcome: None,
     })
 }
 

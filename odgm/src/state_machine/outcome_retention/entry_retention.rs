@@ -11,6 +11,7 @@ use super::result_place::{ResultPlace, bytes_apart, without_result};
 use super::stored_outcomes::{Expiry, RetainedOutcomes, SeparateResult};
 use crate::commit::CommitOutcome;
 use crate::error::OdgmError;
+use crate::state_machine::holds::{HoldChange, PlannedOutcome};
 use crate::state_machine::state_write::StateWrite;
 use crate::storage::records::{
     ClassShare, ClassUsageRecord, CommitBatch, CommitRecord, ExpiryRecord, OutcomeSpace,
@@ -24,6 +25,8 @@ const BY_CLASS_VERSION: u32 = 1;
 const STORED_TIME_VERSION: u32 = 8;
 /// The log version from which on there is a reserve for the results of nested calls.
 const NESTED_RESERVE_VERSION: u32 = 8;
+/// The log version from which on a hold needs room to begin, and its excess does not count for the partition.
+const HOLD_ROOM_VERSION: u32 = 8;
 /// An entry deletes up to this many outcomes, plus two for each of its commits.
 const DELETED_BASE: usize = 8;
 /// The same while ids use half of their space, so that expired ones do not keep others out.
@@ -36,6 +39,16 @@ const ID_OVERHEAD_BYTES: usize = 96;
 /// Bounds from before outcomes were counted by class: their number and size.
 const EARLY_OUTCOMES_MAX: u64 = 1 << 18;
 const EARLY_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// What an id or a result counts for.
+#[derive(Clone, Copy)]
+struct Account {
+    share: ClassShare,
+    /// 0 for none.
+    team: u64,
+    /// See [`ExpiryRecord::is_id_excess`].
+    is_excess: bool,
+}
 
 /// The stored outcomes of a partition while one entry is applied.
 pub(in crate::state_machine) struct OutcomeRetention<'s, S> {
@@ -81,11 +94,16 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
     }
 
     /// Whether there is room for the outcome of a commit, if it has one. The last commit of a turn that holds its
-    /// object always has: the turn has called others, so it must be finished.
+    /// object always has: the turn has called others, so it must be finished. Its first commit needs the room.
     pub(in crate::state_machine) fn has_room(
         &mut self,
         commit: &CommitRecord,
     ) -> Result<bool, OdgmError> {
+        if let Some(HoldChange::Begin(begin)) = &commit.hold
+            && let Some(planned) = begin.outcome
+        {
+            return self.has_room_to_hold(commit, planned);
+        }
         let is_bounded = self.now.is_by_class && commit.hold.is_none();
         let Some(outcome) = commit.outcome.as_ref().filter(|_| is_bounded) else {
             return Ok(true);
@@ -99,10 +117,8 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             Some(_) => id_usage(commit, &without_result(outcome)),
             None => id_usage(commit, outcome),
         };
-        for share in share.with_team(commit.team) {
-            if !self.fits(id, share)? {
-                return Ok(false);
-            }
+        if !self.fits(id, share, commit.team)? {
+            return Ok(false);
         }
         match result_bytes.filter(|_| outcome.is_nested) {
             Some(bytes) => Ok(self
@@ -110,6 +126,29 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 .is_some()),
             None => Ok(true),
         }
+    }
+
+    /// Whether the class of a turn that begins a hold, and its team, have room for another id and a nested result.
+    fn has_room_to_hold(
+        &mut self,
+        commit: &CommitRecord,
+        planned: PlannedOutcome,
+    ) -> Result<bool, OdgmError> {
+        if self.log_version < HOLD_ROOM_VERSION {
+            return Ok(true);
+        }
+        let class = commit.class;
+        let share = |space| ClassShare { class, space };
+        let ids = share(OutcomeSpace::of_id(planned.retention_ms));
+        if !self.fits(
+            id_usage(commit, &CommitOutcome::default()),
+            ids,
+            commit.team,
+        )? {
+            return Ok(false);
+        }
+        let results = share(OutcomeSpace::NestedResults);
+        Ok(!planned.is_nested || self.room_for_result(1, results, commit.team)?.is_some())
     }
 
     /// Stores the outcome of a commit that takes effect, if it has one. `tag` is the object's version after
@@ -152,7 +191,10 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 class: *class,
                 space,
             };
-            self.add(id, share, commit.team)?;
+            record.is_id_excess = commit.hold.is_some()
+                && self.log_version >= HOLD_ROOM_VERSION
+                && !self.fits(id, share, commit.team)?;
+            self.add(id, Account::of_id(&record, share))?;
         } else {
             record.bytes = id_usage(commit, outcome).bytes;
             self.now.outcomes += 1;
@@ -213,12 +255,18 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 .into_iter()
                 .try_for_each(|result| self.drop_result(result, share))?,
             // It ends a hold (see `has_room`).
-            None if outcome.is_nested => {}
+            None if outcome.is_nested => {
+                record.is_result_excess = self.log_version >= HOLD_ROOM_VERSION;
+            }
             None => return Ok(ResultPlace::Dropped),
         }
         record.result_space = share.space as u32;
         record.result_bytes = bytes;
-        self.add(SpaceUsage { count: 1, bytes }, share, commit.team)?;
+        record.result_team = commit.team;
+        self.add(
+            SpaceUsage { count: 1, bytes },
+            Account::of_result(record, share),
+        )?;
         Ok(ResultPlace::Apart)
     }
 
@@ -250,7 +298,9 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(Some(Vec::new()));
         }
         let others = only_bytes(team_bytes.saturating_sub(class.bytes));
-        if !has_room_for(new, others, total.minus(class), max) {
+        // The class may have more than the total, because of its excess.
+        let without_class = only_bytes(total.bytes.saturating_sub(class.bytes));
+        if !has_room_for(new, others, without_class, max) {
             return Ok(None);
         }
         let mut after = dropped_through;
@@ -268,7 +318,9 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             if !self.deleted_numbers.contains(&oldest.number) {
                 let freed = only_bytes(oldest.bytes);
                 class = class.minus(freed);
-                total = total.minus(freed);
+                if !oldest.is_excess {
+                    total = total.minus(freed);
+                }
                 // The class may have had another team then.
                 if team != 0 && oldest.team == team {
                     team_bytes = team_bytes.saturating_sub(oldest.bytes);
@@ -281,7 +333,12 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
 
     fn drop_result(&mut self, result: SeparateResult, share: ClassShare) -> Result<(), OdgmError> {
         let number = result.number;
-        self.remove(only_bytes(result.bytes), share, result.team)?;
+        let account = Account {
+            share,
+            team: result.team,
+            is_excess: result.is_excess,
+        };
+        self.remove(only_bytes(result.bytes), account)?;
         self.class(share)?.dropped_through = number;
         self.dropped.push(StateWrite::DropResult { share, number });
         Ok(())
@@ -310,7 +367,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 count: 1,
                 bytes: record.bytes,
             };
-            self.remove(id, share, record.team)?;
+            self.remove(id, Account::of_id(record, share))?;
         } else {
             self.now.outcomes = self.now.outcomes.saturating_sub(1);
             self.now.bytes = self.now.bytes.saturating_sub(record.bytes);
@@ -318,7 +375,10 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         if let Some(share) = record.result_share() {
             let is_dropped = *number <= self.class(share)?.dropped_through;
             let bytes = if is_dropped { 0 } else { record.result_bytes };
-            self.remove(SpaceUsage { count: 1, bytes }, share, record.team)?;
+            self.remove(
+                SpaceUsage { count: 1, bytes },
+                Account::of_result(record, share),
+            )?;
         }
         self.deleted_numbers.insert(*number);
         self.deleted.push(expiry);
@@ -344,33 +404,38 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         Ok(())
     }
 
-    fn fits(&mut self, new: SpaceUsage, share: ClassShare) -> Result<bool, OdgmError> {
-        let class = self.class(share)?.usage;
-        let bounds = self.stored.bounds();
-        Ok(has_room_for(
-            new,
-            class,
-            *self.now.spaces.of(share.space),
-            bounds.of(share.space),
-        ))
-    }
-
-    fn add(&mut self, new: SpaceUsage, share: ClassShare, team: u64) -> Result<(), OdgmError> {
-        let total = self.now.spaces.of_mut(share.space);
-        *total = total.plus(new);
+    /// Whether a class and its team stay within their shares with `new`.
+    fn fits(&mut self, new: SpaceUsage, share: ClassShare, team: u64) -> Result<bool, OdgmError> {
+        let total = *self.now.spaces.of(share.space);
+        let max = *self.stored.bounds().of(share.space);
         for share in share.with_team(team) {
-            let usage = &mut self.class(share)?.usage;
-            *usage = usage.plus(new);
+            if !has_room_for(new, self.class(share)?.usage, total, &max) {
+                return Ok(false);
+            }
         }
-        Ok(())
+        Ok(true)
     }
 
-    fn remove(&mut self, old: SpaceUsage, share: ClassShare, team: u64) -> Result<(), OdgmError> {
-        let total = self.now.spaces.of_mut(share.space);
-        *total = total.minus(old);
-        for share in share.with_team(team) {
+    fn add(&mut self, new: SpaceUsage, account: Account) -> Result<(), OdgmError> {
+        self.change(account, |usage| usage.plus(new))
+    }
+
+    fn remove(&mut self, old: SpaceUsage, account: Account) -> Result<(), OdgmError> {
+        self.change(account, |usage| usage.minus(old))
+    }
+
+    fn change(
+        &mut self,
+        account: Account,
+        changed: impl Fn(SpaceUsage) -> SpaceUsage,
+    ) -> Result<(), OdgmError> {
+        if !account.is_excess {
+            let total = self.now.spaces.of_mut(account.share.space);
+            *total = changed(*total);
+        }
+        for share in account.share.with_team(account.team) {
             let usage = &mut self.class(share)?.usage;
-            *usage = usage.minus(old);
+            *usage = changed(*usage);
         }
         Ok(())
     }
@@ -381,6 +446,24 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.stored.class_usage(share)?),
         })
+    }
+}
+
+impl Account {
+    fn of_id(record: &ExpiryRecord, share: ClassShare) -> Self {
+        Self {
+            share,
+            team: record.team,
+            is_excess: record.is_id_excess,
+        }
+    }
+
+    fn of_result(record: &ExpiryRecord, share: ClassShare) -> Self {
+        Self {
+            share,
+            team: record.result_team,
+            is_excess: record.is_result_excess,
+        }
     }
 }
 

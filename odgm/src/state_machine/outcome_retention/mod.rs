@@ -10,6 +10,9 @@
 //!   are dropped. A retry then gets the answer that the call took effect. The result of a
 //!   nested call is kept for half an hour.
 //!
+//! A turn that holds its object must be finished. So it needs room when its hold begins, and stores its outcome in any
+//! case. What does not fit then is **excess**: it counts for the class and its team, but leaves the free space to others.
+//!
 //! [`bounds`] says how many there can be, and why that is enough.
 
 mod bounds;

@@ -32,6 +32,7 @@ pub(in crate::state_machine) struct ModelResult {
     pub(in crate::state_machine) stored_ms: u64,
     pub(in crate::state_machine) result: StoredResult,
     pub(in crate::state_machine) team: u64,
+    pub(in crate::state_machine) is_excess: bool,
 }
 
 /// An outcome, without its result if that is stored apart.
@@ -106,13 +107,14 @@ impl StoredCalls {
                     };
                     let stored_ms = expiry.at_ms - outcome.retention_ms;
                     let result = outcome.result.clone().unwrap();
-                    let team = expiry.record.team;
+                    let team = expiry.record.result_team;
                     self.results.insert(
                         (share, number),
                         ModelResult {
                             stored_ms,
                             result,
                             team,
+                            is_excess: expiry.record.is_result_excess,
                         },
                     );
                 }
@@ -198,6 +200,7 @@ impl RetainedOutcomes for StoredCalls {
             stored_ms: stored.stored_ms,
             bytes: stored.result.encoded_len() as u64 + RESULT_OVERHEAD_BYTES,
             team: stored.team,
+            is_excess: stored.is_excess,
         };
         Ok(next.map(result))
     }

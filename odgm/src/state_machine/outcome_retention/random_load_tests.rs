@@ -120,7 +120,7 @@ fn check_usage(model: &Model) -> Result<(), TestCaseError> {
     for record in calls.expiries.values() {
         add(record.id_share().unwrap(), record.team, 1, record.bytes);
         if let Some(share) = record.result_share() {
-            add(share, record.team, 1, 0);
+            add(share, record.result_team, 1, 0);
         }
     }
     for ((share, _), stored) in &calls.results {

@@ -22,6 +22,7 @@ pub(crate) fn has_room(
     let bounds = stored.bounds();
     let max = bounds.of(space);
     // The commit itself would delete expired outcomes, and an idle partition has no other occasion.
+    // A turn that passes without room has no effect: `apply` rejects its commit, or the begin of its hold.
     if !retention.is_by_class || !is_half_full(total, max) || stored.earliest_expiry_ms() <= now_ms
     {
         return Ok(true);

@@ -30,9 +30,12 @@ pub(crate) struct ResultRecord {
     pub(crate) stored_ms: u64,
     #[prost(oneof = "StoredResult", tags = "3, 4, 5, 6, 7")]
     pub(crate) result: Option<StoredResult>,
-    /// See [`ExpiryRecord::team`].
+    /// See [`ExpiryRecord::result_team`].
     #[prost(fixed64, tag = "8")]
     pub(crate) team: u64,
+    /// See [`ExpiryRecord::is_result_excess`].
+    #[prost(bool, tag = "9")]
+    pub(crate) is_excess: bool,
 }
 
 /// Names a stored outcome under the time at which it expires.
@@ -56,9 +59,18 @@ pub(crate) struct ExpiryRecord {
     /// The size of a result that is stored apart.
     #[prost(uint64, tag = "7")]
     pub(crate) result_bytes: u64,
-    /// The number of the team that the id and the result also count for; 0 for none.
+    /// The number of the team that the id also counts for; 0 for none.
     #[prost(fixed64, tag = "8")]
     pub(crate) team: u64,
+    /// The same for the result. Older builds counted only the id for the team.
+    #[prost(fixed64, tag = "9")]
+    pub(crate) result_team: u64,
+    /// A held turn has stored the id beyond a share. It counts for its class and team, but not for the partition.
+    #[prost(bool, tag = "10")]
+    pub(crate) is_id_excess: bool,
+    /// The same for the result.
+    #[prost(bool, tag = "11")]
+    pub(crate) is_result_excess: bool,
 }
 
 /// The space that all stored outcomes of a partition use, and the clock by which they expire.
@@ -76,7 +88,7 @@ pub(crate) struct RetentionRecord {
     /// Whether outcomes are counted by class. Once set, it remains.
     #[prost(bool, tag = "4")]
     pub(crate) is_by_class: bool,
-    /// What the outcomes use that are counted by class.
+    /// What the outcomes use that are counted by class, without [excess](ExpiryRecord::is_id_excess).
     #[prost(message, required, tag = "5")]
     pub(crate) spaces: OutcomeSpaces,
 }

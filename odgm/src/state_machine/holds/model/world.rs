@@ -283,6 +283,7 @@ impl World {
                 message: None,
                 turn: run.stored_turn(),
                 inputs,
+                outcome: None,
             }),
         };
         let record = Partition::record(key.term, run.revision, run.base, &run.call);

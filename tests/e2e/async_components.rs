@@ -6,6 +6,7 @@ use oprc_types::limits::HTTP_REQUESTS_PER_TURN_MAX;
 use serde_json::{Value, json};
 
 use crate::incoming_http::at;
+use crate::incoming_http_uploads::echoes_an_upload;
 use crate::nested_call_crashes::dies_at;
 
 /// Limits on time that no call of a test reaches, unless it tries to.
@@ -29,7 +30,7 @@ fn component_for_wasi_0_3_runs_with_the_same_rules() {
         let _logs_on_panic = server.show_logs_on_panic();
         let origin = HttpOrigin::new().await;
         let manifest = format!(
-            "readonly = [\"peek\"]\n{AMPLE_TIME}\n[class.config]\nUNIT = \"kg\"\n[class.allow]\nhttp = {:?}",
+            "readonly = [\"peek\"]\n{AMPLE_TIME}\nupload_mib = 1\n[class.config]\nUNIT = \"kg\"\n[class.allow]\nhttp = {:?}",
             [origin.url()]
         );
         let class = deploy(&server, &manifest).await;
@@ -38,6 +39,7 @@ fn component_for_wasi_0_3_runs_with_the_same_rules() {
         tasks_and_errors_are_bounded(&class).await;
         limits_on_time_end_every_wait(&server).await;
         handler_serves_requests(&class, &origin).await;
+        echoes_an_upload(&class, "/echo").await;
         failures_of_the_handler_are_problems(&class).await;
         requests_obey_the_manifest(&class, &origin).await;
         rerun_gets_the_same_inputs_in_the_same_order(&server, &class, &origin).await;

@@ -1,8 +1,10 @@
 //! `wasi:keyvalue` reads and writes the fields of the object, with their rules and limits. A guest gets its mistakes as
 //! errors.
 
-use oprc_tests::{Class, Object, Server, both, guests};
-use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX, PAGE_ITEMS_MAX};
+use oprc_tests::{Class, Kind, Object, Server, both, guests, run_on};
+use oprc_types::limits::{
+    FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX, OBJECT_ID_BYTES_MAX, PAGE_ITEMS_MAX,
+};
 use serde_json::{Value, json};
 
 both!(
@@ -15,6 +17,21 @@ both!(
     older_version_works,
 );
 
+#[test]
+fn function_that_a_method_waits_for_only_reads() {
+    run_on(Kind::Embedded, |server| async move {
+        let class = Class::deploy(&server, "Keyvalue", guests::keeper(), "").await;
+        let caller = Class::deploy(&server, "Call", guests::caller(), "").await;
+        let payload = json!(["", [{ "set": ["a", "1"] }, { "exists": "a" }]]).to_string();
+        let call = json!({ "class": class.name, "function": "run", "payload": payload });
+        let reply = caller.object("o").invoke("ask-function", call).await;
+        let result = reply.expect(200).json();
+        let lines: Vec<String> = serde_json::from_str(result.as_str().unwrap()).unwrap();
+        assert!(lines[0].contains("a method waits for it"), "{lines:?}");
+        assert_eq!(lines[1], "false");
+    });
+}
+
 /// What each of the steps gives.
 async fn run(object: &Object, steps: Value) -> Vec<String> {
     let lines = object
@@ -25,11 +42,19 @@ async fn run(object: &Object, steps: Value) -> Vec<String> {
     serde_json::from_value(lines).unwrap()
 }
 
+/// What each of the steps gives in a function.
+async fn run_function(class: &Class, name: &str, store: &str, steps: &Value) -> Vec<String> {
+    let call = class.function(name).json(&json!([store, steps]));
+    serde_json::from_value(call.send().await.expect(200).json()).unwrap()
+}
+
 async fn keys_are_fields(server: Server) {
-    let object = Class::deploy(&server, "Keyvalue", guests::keeper(), "")
-        .await
-        .object("o");
-    object.put(&json!({ "a": 1, "n": 40 })).send().await.ok();
+    let class = Class::deploy(&server, "Keyvalue", guests::keeper(), "").await;
+    let object = class.object("o");
+    let bucket = class.object("bucket");
+    for object in [&object, &bucket] {
+        object.put(&json!({ "a": 1, "n": 40 })).send().await.ok();
+    }
     for (step, line) in [
         (json!({ "get": "a" }), "some 1"),
         (json!({ "set": ["b", "2"] }), "ok"),
@@ -46,14 +71,16 @@ async fn keys_are_fields(server: Server) {
         (json!({ "list-keys": "b" }), "d,n"),
     ] {
         assert_eq!(run(&object, json!([step])).await, [line], "{step}");
+        let lines = run_function(&class, "run", "bucket", &json!([step])).await;
+        assert_eq!(lines, [line], "{step} in a function");
     }
+    assert_eq!(bucket.fields().await, object.fields().await);
     assert_eq!(object.fields().await, json!({ "b": 2, "d": 4, "n": 42 }));
 }
 
 async fn swap_fails_if_the_value_has_changed(server: Server) {
-    let object = Class::deploy(&server, "Keyvalue", guests::keeper(), "")
-        .await
-        .object("o");
+    let class = Class::deploy(&server, "Keyvalue", guests::keeper(), "").await;
+    let object = class.object("o");
     let steps = json!([
         { "swap": ["k", null, "1"] },
         { "swap": ["k", null, "2"] },
@@ -66,7 +93,12 @@ async fn swap_fails_if_the_value_has_changed(server: Server) {
         "changed to 3, swapped",
         "changed to 5, swapped",
     ];
+    assert_eq!(run_function(&class, "run", "", &steps).await, lines);
     assert_eq!(run(&object, steps).await, lines);
+    assert_eq!(
+        class.object("default").fields().await,
+        object.fields().await
+    );
     assert_eq!(object.fields().await, json!({ "k": 4, "other": 6 }));
 }
 
@@ -87,16 +119,14 @@ async fn unusable_store_is_an_error(server: Server) {
             .json();
         assert_eq!(lines, json!([line]), "{store:?}");
     }
-    let lines = class
-        .function("run")
-        .json(&json!(["default", steps]))
-        .send()
-        .await
-        .expect(200)
-        .json();
-    let reason = "the function used store.open, but no object is bound: it was called as a function; \
-                  call it as a method of an object";
-    assert_eq!(lines, json!([reason]));
+    assert_eq!(
+        run_function(&class, "run", &"x".repeat(OBJECT_ID_BYTES_MAX), &steps).await,
+        ["ok"]
+    );
+    assert_eq!(
+        run_function(&class, "run", &"x".repeat(OBJECT_ID_BYTES_MAX + 1), &steps).await,
+        ["no-such-store"]
+    );
 }
 
 async fn read_only_method_cannot_write(server: Server) {
@@ -130,6 +160,14 @@ async fn read_only_method_cannot_write(server: Server) {
             .all(|line| line.as_str().unwrap().contains("in a read-only method")),
         "{lines:?}"
     );
+    let lines = run_function(&class, "peek", "o", &writes).await;
+    assert_eq!(lines.len(), writes.as_array().unwrap().len());
+    assert!(
+        lines
+            .iter()
+            .all(|line| line.contains("but it is read-only")),
+        "{lines:?}"
+    );
     let reads = object
         .invoke("peek", json!(["", [{ "get": "n" }, { "list-keys": null }]]))
         .await;
@@ -139,9 +177,8 @@ async fn read_only_method_cannot_write(server: Server) {
 
 async fn limits_of_fields_apply(server: Server) {
     let manifest = "[class.limits]\nwrite_keys = 3\nmemory_mib = 128";
-    let object = Class::deploy(&server, "Keyvalue", guests::keeper(), manifest)
-        .await
-        .object("o");
+    let class = Class::deploy(&server, "Keyvalue", guests::keeper(), manifest).await;
+    let object = class.object("o");
     let key = |bytes: usize| "k".repeat(bytes);
     let keys = |count: usize| (0..count).map(|n| format!("k{n}")).collect::<Vec<_>>();
     for (at_limit, beyond, reason) in [
@@ -161,7 +198,7 @@ async fn limits_of_fields_apply(server: Server) {
             "1001 keys; allowed are 1000",
         ),
         (
-            json!({ "delete-many": keys(PAGE_ITEMS_MAX) }),
+            json!({ "delete-many": vec!["k"; PAGE_ITEMS_MAX] }),
             json!({ "delete-many": keys(PAGE_ITEMS_MAX + 1) }),
             "1001 keys; allowed are 1000",
         ),
@@ -180,7 +217,15 @@ async fn limits_of_fields_apply(server: Server) {
         assert!(!lines[0].contains(reason), "{lines:?}");
         let lines = run(&object, json!([beyond])).await;
         assert!(lines[0].contains(reason), "{lines:?} instead of {reason}");
+        let lines = run_function(&class, "run", "", &json!([at_limit, beyond])).await;
+        let is_rejected = |line: &str| line.contains(' ') && !line.starts_with("k0 ");
+        assert!(
+            !is_rejected(&lines[0]) && is_rejected(&lines[1]),
+            "{reason} in a function: {lines:?}"
+        );
     }
+    let lines = run_function(&class, "run", "", &json!([{ "exists": "d" }])).await;
+    assert_eq!(lines, ["false"]);
     assert_eq!(
         object.field("GET", "v").send().await.expect(200).body.len(),
         FIELD_VALUE_BYTES_MAX

@@ -46,7 +46,11 @@ pub(crate) fn check_fields(fields: &[FieldWrite]) -> Result<(), Problem> {
     Ok(())
 }
 
-fn check_size(writes: &[FieldWrite], limits: &ClassLimits) -> Result<(), Problem> {
+/// Checks the size of a whole write.
+///
+/// # Errors
+/// `write-limit`
+pub(super) fn check_size(writes: &[FieldWrite], limits: &ClassLimits) -> Result<(), Problem> {
     let bytes: usize = writes
         .iter()
         .map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len))

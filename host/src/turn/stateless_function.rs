@@ -31,7 +31,7 @@ pub(crate) async fn run_function(
         .objects
         .catalog()
         .check_method(&class.name, call.method)?;
-    let access = FunctionAccess::new(guests.objects.clone());
+    let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     let (result, access) = guests.call(class, call_context(class, call), access).await;
     let result = checked(call.invoke, access.effects(), result);
     let output = match call.source.delivery() {
@@ -70,7 +70,7 @@ pub(crate) async fn run_http_handler(
     context: CallContext,
     request: HttpRequest,
 ) -> Result<(), Problem> {
-    let access = FunctionAccess::new(guests.objects.clone());
+    let access = FunctionAccess::new(guests.objects.clone(), false);
     let (result, access) = guests.serve_http(class, context, access, request).await;
     result.map_err(|problem| final_failure(access.effects(), problem))
 }

@@ -19,13 +19,20 @@ pub(super) mod config {
 
 /// The package `wasi:keyvalue@0.2.0-draft2`.
 pub(super) mod keyvalue {
-    use oprc_types::id::Digest;
+    use oprc_types::id::{Digest, ObjectId};
 
-    /// An open store. There is one, so this has no data.
-    pub struct Bucket;
+    /// An open store.
+    #[derive(Clone)]
+    pub enum Bucket {
+        /// The object that the method runs on.
+        Bound,
+        /// An object of the class, for a run without an object.
+        Named(ObjectId),
+    }
 
     /// A compare-and-swap operation.
     pub struct Cas {
+        pub bucket: Bucket,
         pub key: String,
         /// The value that the guest expects. `None` if there is none.
         pub expected: Option<Digest>,
@@ -34,7 +41,7 @@ pub(super) mod keyvalue {
     wasmtime::component::bindgen!({
         path: "wit/keyvalue",
         world: "wasi:keyvalue/imports",
-        imports: { default: trappable },
+        imports: { default: async | trappable },
         with: {
             "wasi:keyvalue/store.bucket": Bucket,
             "wasi:keyvalue/atomics.cas": Cas,
@@ -46,6 +53,7 @@ pub(super) mod keyvalue {
 pub(super) mod keyvalue_draft {
     /// An open store.
     pub struct Bucket {
+        pub store: super::keyvalue::Bucket,
         /// The last page of keys that the guest listed and that others follow.
         pub last_page: Option<KeyPage>,
     }
@@ -60,8 +68,20 @@ pub(super) mod keyvalue_draft {
     wasmtime::component::bindgen!({
         path: "wit/keyvalue-draft",
         world: "wasi:keyvalue/imports",
-        imports: { default: trappable },
+        imports: { default: async | trappable },
         with: { "wasi:keyvalue/store.bucket": Bucket },
+    });
+}
+
+/// The interface `fermyon:spin/key-value@2.0.0`.
+pub(super) mod spin_key_value {
+    pub use super::keyvalue::Bucket;
+
+    wasmtime::component::bindgen!({
+        path: "wit/spin-key-value",
+        world: "fermyon:spin/imports",
+        imports: { default: async | trappable },
+        with: { "fermyon:spin/key-value.store": Bucket },
     });
 }
 

@@ -81,6 +81,25 @@ pub(crate) trait ObjectAccess: Any + Send {
         Err(no_object())
     }
 
+    /// Reads committed fields of an object of the class of `call`, for a function. `None` if the object does not exist.
+    fn read_bucket(
+        &self,
+        _call: &CallContext,
+        _read: BucketRead,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, TurnError>> {
+        Box::pin(std::future::ready(Err(no_object())))
+    }
+    /// Commits fields of an object of the class of `call`, for a function. Returns `false` if the precondition fails.
+    fn write_bucket(
+        &mut self,
+        _call: &CallContext,
+        _write: BucketWrite,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<bool, TurnError>> {
+        Box::pin(std::future::ready(Err(no_object())))
+    }
+
     /// Makes the next nested call of the run of `call`. It ends by `deadline`. An error ends the run.
     fn call(
         &mut self,
@@ -159,6 +178,21 @@ pub(crate) struct OutgoingContext {
     pub(crate) requests_sent: Arc<AtomicU64>,
     /// Every request passes this before it leaves.
     pub(crate) gate: OutputGateCheck,
+}
+
+/// A read of up to `limit` fields whose keys begin with `prefix` and are greater than `after`.
+pub(crate) struct BucketRead {
+    pub(crate) object: ObjectId,
+    pub(crate) prefix: String,
+    pub(crate) after: String,
+    pub(crate) limit: usize,
+}
+
+/// An atomic write of fields. The object's other fields remain.
+pub(crate) struct BucketWrite {
+    pub(crate) object: ObjectId,
+    pub(crate) fields: Vec<wire::FieldWrite>,
+    pub(crate) precondition: Option<wire::Precondition>,
 }
 
 /// A message that a guest sends, with checked names.

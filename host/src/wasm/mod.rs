@@ -64,8 +64,8 @@ pub(crate) use component::LoadedComponent;
 pub(crate) use component_store::ComponentStore;
 pub use component_store::restore_component;
 pub(crate) use grid_access::{
-    CallOutcome, Callee, EffectPermission, GuestMessage, ObjectAccess, OutgoingContext,
-    OutputGateCheck, RemoteObjects, RequestEffect,
+    BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, ObjectAccess,
+    OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub(crate) use runtime::{Runtime, RuntimeConfig};

@@ -70,20 +70,16 @@ impl ObjectFields<'_> {
 
     /// The values of several fields, in the order of `names`. At most 1,000 names and 16 MiB of values.
     pub(super) fn get_many(&mut self, names: &[String]) -> Result<Vec<Option<Vec<u8>>>, Problem> {
-        self.check_count(names)?;
-        let mut left = VALUES_BYTES_MAX;
+        check_count(names, self.operation)?;
+        let mut bytes = 0;
         let mut values = Vec::with_capacity(names.len());
         for name in names {
             let value = self.get(name)?;
-            left = left.checked_sub(value.as_ref().map_or(0, Bytes::len)).ok_or_else(|| {
-                let operation = self.operation;
-                let detail =
-                    format!("{operation} would return more than {VALUES_BYTES_MAX} bytes to the function");
-                Problem::new(Code::PayloadTooLarge, detail).hint("request fewer keys at once")
-            })?;
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            check_values_bytes(bytes, self.operation)?;
             values.push(value.map(Vec::from));
         }
-        self.count_result(VALUES_BYTES_MAX - left)?;
+        self.count_result(bytes)?;
         Ok(values)
     }
 
@@ -123,7 +119,7 @@ impl ObjectFields<'_> {
 
     /// Deletes up to 1,000 fields.
     pub(super) fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
-        self.check_count(names)?;
+        check_count(names, self.operation)?;
         names
             .iter()
             .try_for_each(|name| self.delete(name).map(|_| ()))
@@ -146,18 +142,7 @@ impl ObjectFields<'_> {
     pub(super) fn increment(&mut self, name: &str, delta: i64) -> Result<i64, Problem> {
         let operation = self.operation;
         let key = field_key(name, operation)?;
-        let current = match self.access.get(&key)? {
-            None => 0,
-            Some(value) => {
-                decimal(&value).ok_or_else(|| misuse(operation, &not_a_number(&key, &value)))?
-            }
-        };
-        let sum = current.checked_add(delta).ok_or_else(|| {
-            misuse(
-                operation,
-                &format!("field {key:?} holds {current}; adding {delta} leaves the range of s64"),
-            )
-        })?;
+        let sum = add(&key, self.access.get(&key)?.as_deref(), delta, operation)?;
         self.access.set(key, sum.to_string().into())?;
         Ok(sum)
     }
@@ -166,17 +151,48 @@ impl ObjectFields<'_> {
     fn count_result(&mut self, bytes: usize) -> Result<(), Problem> {
         self.buffers.reserve(self.access.buffered_bytes() + bytes)
     }
+}
 
-    /// Nothing interrupts the host during a call, so a call has a limited number of reads.
-    fn check_count(&self, names: &[String]) -> Result<(), Problem> {
-        if names.len() <= PAGE_ITEMS_MAX {
-            return Ok(());
-        }
-        Err(misuse(
-            self.operation,
-            &format!("{} keys; allowed are {PAGE_ITEMS_MAX}", names.len()),
-        ))
+/// Nothing interrupts the host during a call, so a call has a limited number of reads.
+pub(super) fn check_count(names: &[String], operation: &str) -> Result<(), Problem> {
+    if names.len() <= PAGE_ITEMS_MAX {
+        return Ok(());
     }
+    Err(misuse(
+        operation,
+        &format!("{} keys; allowed are {PAGE_ITEMS_MAX}", names.len()),
+    ))
+}
+
+/// Checks the size of all values that `operation` returns.
+pub(super) fn check_values_bytes(bytes: usize, operation: &str) -> Result<(), Problem> {
+    if bytes <= VALUES_BYTES_MAX {
+        return Ok(());
+    }
+    let detail =
+        format!("{operation} would return more than {VALUES_BYTES_MAX} bytes to the function");
+    Err(Problem::new(Code::PayloadTooLarge, detail).hint("request fewer keys at once"))
+}
+
+/// Returns the sum of `delta` and the number in a field. A missing field counts as 0.
+pub(super) fn add(
+    key: &FieldKey,
+    value: Option<&[u8]>,
+    delta: i64,
+    operation: &str,
+) -> Result<i64, Problem> {
+    let current = match value {
+        None => 0,
+        Some(value) => {
+            decimal(value).ok_or_else(|| misuse(operation, &not_a_number(key, value)))?
+        }
+    };
+    current.checked_add(delta).ok_or_else(|| {
+        misuse(
+            operation,
+            &format!("field {key:?} holds {current}; adding {delta} leaves the range of s64"),
+        )
+    })
 }
 
 /// Parses the key of a field that the guest gave to `operation`.

@@ -1,7 +1,8 @@
 //! Links the interfaces of Spin, another host for components.
 //!
-//! Spin's variables are the configuration of the class. Its databases and other services do not exist here. A component may still
-//! import them, because toolchains such as componentize-py import a whole world. Only a call fails.
+//! Spin's variables are the configuration of the class. [`super::keyvalue`] has its key-value store. Its databases and other
+//! services do not exist here. A component may still import them, because toolchains such as componentize-py import a whole
+//! world. Only a call fails.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,6 +19,9 @@ use super::store_data::StoreData;
 pub(super) const SPIN_ITEMS_MAX: usize = 1_000;
 /// The interfaces for variables, without their versions.
 const VARIABLES: [&str; 2] = ["fermyon:spin/variables@", "spin:variables/variables@"];
+
+/// The interface that every linker has.
+const KEY_VALUE: &str = "fermyon:spin/key-value@2.0.0";
 
 /// The type `error` of Spin's variables.
 #[derive(ComponentType, Lower)]
@@ -55,7 +59,7 @@ pub(super) fn with_spin_imports<'l>(
         let ComponentItem::ComponentInstance(interface) = import.ty else {
             continue;
         };
-        if !is_spin_interface(name) {
+        if !is_spin_interface(name) || name == KEY_VALUE {
             continue;
         }
         items += interface.exports(engine).len();

@@ -31,7 +31,7 @@ use crate::wasm::{
 
 /// The way of one run to everything outside its own object.
 pub(crate) struct ExternalAccess {
-    client: Arc<ObjectClient>,
+    pub(super) client: Arc<ObjectClient>,
     permission: EffectPermission,
     calls: u64,
     requests: Arc<AtomicU64>,

@@ -5,7 +5,7 @@
 pub(crate) struct ExternalEffects {
     /// Nested calls. If the run is repeated, stored outcomes answer them.
     pub(crate) calls: u64,
-    /// HTTP requests. If the run is repeated, those whose responses are not stored are sent again.
+    /// HTTP requests, and writes of a function to buckets. If the run is repeated, those whose responses are not stored are sent again.
     pub(crate) requests: u64,
 }
 

@@ -5,6 +5,7 @@
 //! the commit, passes [`external_access`].
 
 mod atomic_calls;
+mod buckets;
 pub(crate) mod buffered_changes;
 mod durable_calls;
 pub(crate) mod emitted_events;

@@ -2,7 +2,8 @@
 
 use wasmtime::component::Resource;
 
-use super::{ImportResult, RejectedOperation, is_object_store, list_keys};
+use super::open_bucket::OpenBucket;
+use super::{ImportResult, RejectedOperation, for_guest};
 use crate::wasm::bindings::keyvalue_draft::wasi::keyvalue::{atomics, batch, store};
 use crate::wasm::bindings::keyvalue_draft::{Bucket, KeyPage};
 use crate::wasm::store_data::StoreData;
@@ -30,46 +31,69 @@ impl Bucket {
     }
 }
 
+impl StoreData {
+    fn draft_bucket(
+        &mut self,
+        handle: &Resource<Bucket>,
+        operation: &'static str,
+    ) -> wasmtime::Result<OpenBucket<'_>> {
+        let bucket = self.table.get(handle)?.store.clone();
+        Ok(self.bucket(bucket, operation))
+    }
+}
+
 impl store::Host for StoreData {
-    fn open(&mut self, identifier: String) -> ImportResult<Resource<Bucket>, store::Error> {
-        if !is_object_store(&identifier) {
+    async fn open(&mut self, identifier: String) -> ImportResult<Resource<Bucket>, store::Error> {
+        let Some(store) = self.find_bucket(&identifier) else {
             return Ok(Err(store::Error::NoSuchStore));
-        }
-        match self.on_fields("store.open", |_| Ok(()))? {
-            Ok(()) => Ok(Ok(self.table.push(Bucket { last_page: None })?)),
-            Err(error) => Ok(Err(error)),
-        }
+        };
+        Ok(Ok(self.table.push(Bucket {
+            store,
+            last_page: None,
+        })?))
     }
 }
 
 impl store::HostBucket for StoreData {
-    fn get(
+    async fn get(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
     ) -> ImportResult<Option<Vec<u8>>, store::Error> {
-        self.on_fields("bucket.get", |fields| Ok(fields.get(&key)?.map(Vec::from)))
+        let value = self.draft_bucket(&bucket, "bucket.get")?.get(&key).await;
+        for_guest(value.map(|value| value.map(Vec::from)))
     }
 
-    fn set(
+    async fn set(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
         value: Vec<u8>,
     ) -> ImportResult<(), store::Error> {
-        self.on_fields("bucket.set", |fields| fields.set(&key, value))
+        let mut bucket = self.draft_bucket(&bucket, "bucket.set")?;
+        for_guest(bucket.set(vec![(key, value)]).await)
     }
 
-    fn delete(&mut self, _: Resource<Bucket>, key: String) -> ImportResult<(), store::Error> {
-        self.on_fields("bucket.delete", |fields| fields.delete(&key).map(|_| ()))
+    async fn delete(
+        &mut self,
+        bucket: Resource<Bucket>,
+        key: String,
+    ) -> ImportResult<(), store::Error> {
+        let mut bucket = self.draft_bucket(&bucket, "bucket.delete")?;
+        for_guest(bucket.delete(vec![key]).await)
     }
 
-    fn exists(&mut self, _: Resource<Bucket>, key: String) -> ImportResult<bool, store::Error> {
-        self.on_fields("bucket.exists", |fields| Ok(fields.get(&key)?.is_some()))
+    async fn exists(
+        &mut self,
+        bucket: Resource<Bucket>,
+        key: String,
+    ) -> ImportResult<bool, store::Error> {
+        let value = self.draft_bucket(&bucket, "bucket.exists")?.get(&key).await;
+        for_guest(value.map(|value| value.is_some()))
     }
 
     /// A cursor is a number here, and cannot contain a key. So the bucket stores where its last page ended.
-    fn list_keys(
+    async fn list_keys(
         &mut self,
         bucket: Resource<Bucket>,
         cursor: Option<u64>,
@@ -78,8 +102,11 @@ impl store::HostBucket for StoreData {
             let reason = "bucket.list-keys accepts only the cursor that its last call on the same bucket returned";
             return Ok(Err(store::Error::Other(reason.to_owned())));
         };
-        let listed = self.on_fields("bucket.list-keys", |fields| list_keys(fields, &after))?;
-        let (keys, more) = match listed {
+        let listed = self
+            .draft_bucket(&bucket, "bucket.list-keys")?
+            .list_keys(&after)
+            .await;
+        let (keys, more) = match for_guest(listed)? {
             Ok(page) => page,
             Err(error) => return Ok(Err(error)),
         };
@@ -92,7 +119,7 @@ impl store::HostBucket for StoreData {
         Ok(Ok(store::KeyResponse { keys, cursor }))
     }
 
-    fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
+    async fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
         self.table.delete(bucket)?;
         Ok(())
     }
@@ -100,48 +127,56 @@ impl store::HostBucket for StoreData {
 
 impl atomics::Host for StoreData {
     /// Numbers have no sign here, but fields have numbers with a sign. The bits are the same, so a guest can also subtract.
-    fn increment(
+    async fn increment(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
         delta: u64,
     ) -> ImportResult<u64, store::Error> {
-        self.on_fields("atomics.increment", |fields| {
-            Ok(fields.increment(&key, delta.cast_signed())?.cast_unsigned())
-        })
+        let mut bucket = self.draft_bucket(&bucket, "atomics.increment")?;
+        let sum = bucket.increment(&key, delta.cast_signed()).await;
+        for_guest(sum.map(i64::cast_unsigned))
     }
 }
 
 impl batch::Host for StoreData {
-    fn get_many(
+    async fn get_many(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         keys: Vec<String>,
     ) -> ImportResult<Vec<Option<Entry>>, store::Error> {
-        self.on_fields("batch.get-many", |fields| {
-            let values = fields.get_many(&keys)?;
-            Ok(keys
-                .into_iter()
-                .zip(values)
-                .map(|(key, value)| Some((key, value?)))
-                .collect())
-        })
+        let values = self
+            .draft_bucket(&bucket, "batch.get-many")?
+            .get_many(&keys)
+            .await;
+        for_guest(values.map(|values| {
+            let items = keys.into_iter().zip(values);
+            items.map(|(key, value)| Some((key, value?))).collect()
+        }))
     }
 
-    fn set_many(
+    async fn set_many(
         &mut self,
-        _: Resource<Bucket>,
-        items: Vec<Entry>,
+        bucket: Resource<Bucket>,
+        items: Vec<(String, Vec<u8>)>,
     ) -> ImportResult<(), store::Error> {
-        self.on_fields("batch.set-many", |fields| fields.set_many(items))
+        for_guest(
+            self.draft_bucket(&bucket, "batch.set-many")?
+                .set(items)
+                .await,
+        )
     }
 
-    fn delete_many(
+    async fn delete_many(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         keys: Vec<String>,
     ) -> ImportResult<(), store::Error> {
-        self.on_fields("batch.delete-many", |fields| fields.delete_many(&keys))
+        for_guest(
+            self.draft_bucket(&bucket, "batch.delete-many")?
+                .delete(keys)
+                .await,
+        )
     }
 }
 
@@ -151,7 +186,10 @@ mod tests {
 
     #[test]
     fn only_the_cursor_of_the_last_page_is_accepted() {
-        let mut bucket = Bucket { last_page: None };
+        let mut bucket = Bucket {
+            store: crate::wasm::bindings::keyvalue::Bucket::Bound,
+            last_page: None,
+        };
         assert_eq!(
             [None, Some(0), Some(1)].map(|cursor| bucket.last_key(cursor)),
             [Some(""), None, None]

@@ -1,13 +1,12 @@
 //! Implements `wasi:keyvalue@0.2.0-draft2`.
 
-use oprc_types::error::Problem;
 use oprc_types::id::Digest;
 use wasmtime::component::Resource;
 
-use super::{ImportResult, RejectedOperation, is_object_store, list_keys};
+use super::open_bucket::Swap;
+use super::{ImportResult, RejectedOperation, for_guest};
 use crate::wasm::bindings::keyvalue::wasi::keyvalue::{atomics, batch, store};
 use crate::wasm::bindings::keyvalue::{Bucket, Cas};
-use crate::wasm::object_fields::ObjectFields;
 use crate::wasm::store_data::StoreData;
 
 impl From<RejectedOperation> for store::Error {
@@ -17,96 +16,95 @@ impl From<RejectedOperation> for store::Error {
 }
 
 impl store::Host for StoreData {
-    fn open(&mut self, identifier: String) -> ImportResult<Resource<Bucket>, store::Error> {
-        if !is_object_store(&identifier) {
-            return Ok(Err(store::Error::NoSuchStore));
-        }
-        match self.on_fields("store.open", |_| Ok(()))? {
-            Ok(()) => Ok(Ok(self.table.push(Bucket)?)),
-            Err(error) => Ok(Err(error)),
+    async fn open(&mut self, identifier: String) -> ImportResult<Resource<Bucket>, store::Error> {
+        match self.find_bucket(&identifier) {
+            Some(bucket) => Ok(Ok(self.table.push(bucket)?)),
+            None => Ok(Err(store::Error::NoSuchStore)),
         }
     }
 }
 
 impl store::HostBucket for StoreData {
-    fn get(
+    async fn get(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
     ) -> ImportResult<Option<Vec<u8>>, store::Error> {
-        self.on_fields("bucket.get", |fields| Ok(fields.get(&key)?.map(Vec::from)))
+        let value = self.bucket_of(&bucket, "bucket.get")?.get(&key).await;
+        for_guest(value.map(|value| value.map(Vec::from)))
     }
 
-    fn set(
+    async fn set(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
         value: Vec<u8>,
     ) -> ImportResult<(), store::Error> {
-        self.on_fields("bucket.set", |fields| fields.set(&key, value))
+        let mut bucket = self.bucket_of(&bucket, "bucket.set")?;
+        for_guest(bucket.set(vec![(key, value)]).await)
     }
 
-    fn delete(&mut self, _: Resource<Bucket>, key: String) -> ImportResult<(), store::Error> {
-        self.on_fields("bucket.delete", |fields| fields.delete(&key).map(|_| ()))
+    async fn delete(
+        &mut self,
+        bucket: Resource<Bucket>,
+        key: String,
+    ) -> ImportResult<(), store::Error> {
+        let mut bucket = self.bucket_of(&bucket, "bucket.delete")?;
+        for_guest(bucket.delete(vec![key]).await)
     }
 
-    fn exists(&mut self, _: Resource<Bucket>, key: String) -> ImportResult<bool, store::Error> {
-        self.on_fields("bucket.exists", |fields| Ok(fields.get(&key)?.is_some()))
+    async fn exists(
+        &mut self,
+        bucket: Resource<Bucket>,
+        key: String,
+    ) -> ImportResult<bool, store::Error> {
+        let value = self.bucket_of(&bucket, "bucket.exists")?.get(&key).await;
+        for_guest(value.map(|value| value.is_some()))
     }
 
     /// The cursor is the last key of the page before.
-    fn list_keys(
+    async fn list_keys(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         cursor: Option<String>,
     ) -> ImportResult<store::KeyResponse, store::Error> {
-        self.on_fields("bucket.list-keys", |fields| {
-            let (keys, more) = list_keys(fields, &cursor.unwrap_or_default())?;
+        let mut bucket = self.bucket_of(&bucket, "bucket.list-keys")?;
+        let page = bucket.list_keys(&cursor.unwrap_or_default()).await;
+        for_guest(page.map(|(keys, more)| {
             let cursor = keys.last().filter(|_| more).cloned();
-            Ok(store::KeyResponse { keys, cursor })
-        })
+            store::KeyResponse { keys, cursor }
+        }))
     }
 
-    fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
+    async fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
         self.table.delete(bucket)?;
         Ok(())
     }
 }
 
-/// The digest of a field's value. It takes little memory, however large the value is.
-fn digest(fields: &mut ObjectFields<'_>, key: &str) -> Result<Option<Digest>, Problem> {
-    Ok(fields.get(key)?.as_deref().map(Digest::of))
-}
-
-/// No other turn runs on the object meanwhile. So a swap fails only if the guest itself has written the key since.
 impl atomics::Host for StoreData {
-    fn increment(
+    async fn increment(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
         delta: i64,
     ) -> ImportResult<i64, store::Error> {
-        self.on_fields("atomics.increment", |fields| fields.increment(&key, delta))
+        let mut bucket = self.bucket_of(&bucket, "atomics.increment")?;
+        for_guest(bucket.increment(&key, delta).await)
     }
 
-    fn swap(&mut self, cas: Resource<Cas>, value: Vec<u8>) -> ImportResult<(), atomics::CasError> {
-        let Cas { key, expected } = self.table.delete(cas)?;
-        let mut current = None;
-        let swapped = self.on_fields("atomics.swap", |fields| {
-            current = digest(fields, &key)?;
-            if current != expected {
-                return Ok(false);
-            }
-            fields.set(&key, value)?;
-            Ok(true)
-        })?;
-        Ok(match swapped {
-            Ok(true) => Ok(()),
-            Ok(false) => {
-                let cas = self.table.push(Cas {
-                    key,
-                    expected: current,
-                })?;
+    async fn swap(
+        &mut self,
+        cas: Resource<Cas>,
+        value: Vec<u8>,
+    ) -> ImportResult<(), atomics::CasError> {
+        let cas = self.table.delete(cas)?;
+        let mut bucket = self.bucket(cas.bucket.clone(), "atomics.swap");
+        let swap = bucket.swap(&cas.key, cas.expected, value).await;
+        Ok(match for_guest(swap)? {
+            Ok(Swap::Done) => Ok(()),
+            Ok(Swap::Changed(expected)) => {
+                let cas = self.table.push(Cas { expected, ..cas })?;
                 Err(atomics::CasError::CasFailed(cas))
             }
             Err(error) => Err(atomics::CasError::StoreError(error)),
@@ -115,53 +113,74 @@ impl atomics::Host for StoreData {
 }
 
 impl atomics::HostCas for StoreData {
-    fn new(
+    /// The handle has the digest of the value. It takes little memory, however large the value is.
+    async fn new(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         key: String,
     ) -> ImportResult<Resource<Cas>, store::Error> {
-        match self.on_fields("cas.new", |fields| digest(fields, &key))? {
-            Ok(expected) => Ok(Ok(self.table.push(Cas { key, expected })?)),
-            Err(error) => Ok(Err(error)),
+        let bucket = self.table.get(&bucket)?.clone();
+        let value = self.bucket(bucket.clone(), "cas.new").get(&key).await;
+        let expected = match for_guest(value)? {
+            Ok(value) => value.as_deref().map(Digest::of),
+            Err(error) => return Ok(Err(error)),
+        };
+        Ok(Ok(self.table.push(Cas {
+            bucket,
+            key,
+            expected,
+        })?))
+    }
+
+    async fn current(&mut self, cas: Resource<Cas>) -> ImportResult<Option<Vec<u8>>, store::Error> {
+        let handle = self.table.get(&cas)?;
+        let bucket = handle.bucket.clone();
+        let key = handle.key.clone();
+        let is_named = matches!(bucket, Bucket::Named(_));
+        let value = self.bucket(bucket, "cas.current").get(&key).await;
+        // The guest computes from this value. Others may change it, and restore the one that `new` has read.
+        if is_named && let Ok(value) = &value {
+            self.table.get_mut(&cas)?.expected = value.as_deref().map(Digest::of);
         }
+        for_guest(value.map(|value| value.map(Vec::from)))
     }
 
-    fn current(&mut self, cas: Resource<Cas>) -> ImportResult<Option<Vec<u8>>, store::Error> {
-        let key = self.table.get(&cas)?.key.clone();
-        self.on_fields("cas.current", |fields| Ok(fields.get(&key)?.map(Vec::from)))
-    }
-
-    fn drop(&mut self, cas: Resource<Cas>) -> wasmtime::Result<()> {
+    async fn drop(&mut self, cas: Resource<Cas>) -> wasmtime::Result<()> {
         self.table.delete(cas)?;
         Ok(())
     }
 }
 
 impl batch::Host for StoreData {
-    fn get_many(
+    async fn get_many(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         keys: Vec<String>,
     ) -> ImportResult<Vec<(String, Option<Vec<u8>>)>, store::Error> {
-        self.on_fields("batch.get-many", |fields| {
-            let values = fields.get_many(&keys)?;
-            Ok(keys.into_iter().zip(values).collect())
-        })
+        let values = self
+            .bucket_of(&bucket, "batch.get-many")?
+            .get_many(&keys)
+            .await;
+        for_guest(values.map(|values| keys.into_iter().zip(values).collect()))
     }
 
-    fn set_many(
+    async fn set_many(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         items: Vec<(String, Vec<u8>)>,
     ) -> ImportResult<(), store::Error> {
-        self.on_fields("batch.set-many", |fields| fields.set_many(items))
+        for_guest(self.bucket_of(&bucket, "batch.set-many")?.set(items).await)
     }
 
-    fn delete_many(
+    async fn delete_many(
         &mut self,
-        _: Resource<Bucket>,
+        bucket: Resource<Bucket>,
         keys: Vec<String>,
     ) -> ImportResult<(), store::Error> {
-        self.on_fields("batch.delete-many", |fields| fields.delete_many(&keys))
+        for_guest(
+            self.bucket_of(&bucket, "batch.delete-many")?
+                .delete(keys)
+                .await,
+        )
     }
 }

@@ -1,18 +1,19 @@
-//! Implements `wasi:keyvalue` on the fields of the object that a method runs on: each key is the key of a field.
+//! Implements `wasi:keyvalue` and Spin's key-value store. A bucket is an object, and each key is the key of a field.
 //!
-//! The package has two versions with different types, and components use both. A version has only the conversion of its types;
-//! [`crate::wasm::object_fields`] does the work.
+//! The package has two versions with different types, and components use both. An interface has only the conversion of its types;
+//! [`open_bucket`] does the work.
 
 mod draft;
 mod draft2;
+mod open_bucket;
+mod spin;
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::PAGE_ITEMS_MAX;
 use wasmtime::component::{HasSelf, Linker};
 
 use super::bindings::keyvalue::wasi::keyvalue as draft2_imports;
 use super::bindings::keyvalue_draft::wasi::keyvalue as draft_imports;
-use super::object_fields::ObjectFields;
+use super::bindings::spin_key_value::fermyon::spin::key_value as spin_imports;
 use super::store_data::StoreData;
 
 /// The result of an import. The outer one fails if the call ends the turn.
@@ -21,8 +22,9 @@ type ImportResult<T, E> = wasmtime::Result<Result<T, E>>;
 /// Why the host rejected an operation. The guest gets it as the error type of its version.
 struct RejectedOperation(String);
 
-/// Adds the interfaces of both versions.
+/// Adds the interfaces of both versions, and Spin's.
 pub(super) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
+    spin_imports::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     draft_imports::store::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     draft_imports::atomics::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     draft_imports::batch::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
@@ -31,25 +33,11 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
     draft2_imports::batch::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)
 }
 
-/// Returns whether this is the store with the object's fields. There is no other.
-fn is_object_store(identifier: &str) -> bool {
-    matches!(identifier, "" | "default")
-}
-
-impl StoreData {
-    /// Runs an operation on the object's fields. The guest can handle the errors that it has caused; others end the turn.
-    fn on_fields<T, E: From<RejectedOperation>>(
-        &mut self,
-        operation: &'static str,
-        run: impl FnOnce(&mut ObjectFields<'_>) -> Result<T, Problem>,
-    ) -> ImportResult<T, E> {
-        match self
-            .object_fields(operation)
-            .and_then(|mut fields| run(&mut fields))
-        {
-            Ok(value) => Ok(Ok(value)),
-            Err(problem) => Ok(Err(RejectedOperation::of(problem)?.into())),
-        }
+/// Converts the result of an operation. The guest can handle the errors that it has caused; others end the turn.
+fn for_guest<T, E: From<RejectedOperation>>(result: Result<T, Problem>) -> ImportResult<T, E> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(problem) => Ok(Err(RejectedOperation::of(problem)?.into())),
     }
 }
 
@@ -61,7 +49,11 @@ impl RejectedOperation {
     fn of(problem: Problem) -> Result<Self, Problem> {
         if !matches!(
             problem.kind(),
-            Code::Invalid | Code::PayloadTooLarge | Code::WriteLimit
+            Code::Invalid
+                | Code::PayloadTooLarge
+                | Code::WriteLimit
+                | Code::Suspended
+                | Code::DiskFull
         ) {
             return Err(problem);
         }
@@ -72,12 +64,6 @@ impl RejectedOperation {
             format!("{detail}; {hint}")
         }))
     }
-}
-
-/// Returns the keys after `after`, and whether more follow.
-fn list_keys(fields: &mut ObjectFields<'_>, after: &str) -> Result<(Vec<String>, bool), Problem> {
-    let (items, more) = fields.list("", after, PAGE_ITEMS_MAX)?;
-    Ok((items.into_iter().map(|field| field.key).collect(), more))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! An HTTP handler that knows only the published SDK of Spin.
 
 use spin_sdk::http::{Params, Request, Response, Router};
-use spin_sdk::{http_component, key_value, variables};
+use spin_sdk::{http_component, key_value, sqlite, variables};
 
 #[http_component]
 fn handle(request: Request) -> Response {
@@ -9,7 +9,8 @@ fn handle(request: Request) -> Response {
     let mut router = Router::suffix();
     router.get("/url", url);
     router.get("/variables/:name", variable);
-    router.get("/store", store);
+    router.get("/database", database);
+    router.any("/store/:key", store);
     router.handle(request)
 }
 
@@ -26,6 +27,26 @@ fn variable(_: Request, params: Params) -> Response {
     }
 }
 
-fn store(_: Request, _: Params) -> Response {
-    Response::new(200, key_value::Store::open_default().is_ok().to_string())
+fn database(_: Request, _: Params) -> Response {
+    Response::new(200, sqlite::Connection::open_default().is_ok().to_string())
+}
+
+/// Sets the key to the body, or deletes it if there is none. Returns its value before, whether it exists then, and all keys.
+fn store(request: Request, params: Params) -> Response {
+    let key = params.get("key").unwrap_or_default();
+    let run = || {
+        let store = key_value::Store::open_default()?;
+        let before = store.get(key)?.unwrap_or_default();
+        match request.body() {
+            [] => store.delete(key)?,
+            value => store.set(key, value)?,
+        }
+        let before = String::from_utf8_lossy(&before);
+        let keys = store.get_keys()?.join(",");
+        Ok::<_, key_value::Error>(format!("{before};{};{keys}", store.exists(key)?))
+    };
+    match run() {
+        Ok(report) => Response::new(200, report),
+        Err(error) => Response::new(500, error.to_string()),
+    }
 }

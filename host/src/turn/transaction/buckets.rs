@@ -1,0 +1,102 @@
+//! Reads and writes of a function on the objects of its class, which it opens as buckets. They take the path of a client's requests.
+
+use std::sync::Arc;
+
+use oprc_mesh::cluster_client::Target;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::nested_calls::{OVERLOADED_PAUSE, failure, request};
+use super::remote_objects::{ObjectClient, no_class, unexpected_answer};
+use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
+
+/// Reads a page of fields. `None` if the object does not exist.
+///
+/// # Errors
+/// `not-found` for the class; `call-timeout` if the object's partition gives no answer.
+pub(super) async fn read(
+    client: Arc<ObjectClient>,
+    class: ClassName,
+    read: BucketRead,
+    until: Instant,
+) -> Result<Option<FieldPage>, Problem> {
+    let list = Op::ListFields(ListFields {
+        class: class.as_str().to_owned(),
+        object: read.object.as_str().to_owned(),
+        prefix: read.prefix,
+        after: read.after,
+        limit: read.limit as u32,
+        consistency: Consistency::Lease as i32,
+        revision: revision(&client, &class)?,
+    });
+    let target = Target::Object(&class, &read.object);
+    match client.remote_read(target, list, until).await {
+        Ok(Answer::Fields(page)) => Ok(Some(page)),
+        Ok(_) => Err(unexpected_answer()),
+        Err(problem) if problem.kind() == Code::NotFound => Ok(None),
+        Err(problem) => Err(problem),
+    }
+}
+
+/// Commits a write. All its attempts have one id, so it takes effect once. Returns `false` if the precondition fails.
+///
+/// # Errors
+/// Why the write was rejected; `call-timeout` if its outcome is unknown.
+pub(super) async fn write(
+    client: Arc<ObjectClient>,
+    class: ClassName,
+    write: BucketWrite,
+    until: Instant,
+) -> Result<bool, Problem> {
+    let BucketWrite {
+        object,
+        fields,
+        precondition,
+    } = write;
+    let subject = format!("the write to {class}/{object}");
+    let only_deletes = fields.iter().all(|field| field.value.is_none());
+    let op = Op::WriteObject(WriteObject {
+        class: class.as_str().to_owned(),
+        object: object.as_str().to_owned(),
+        precondition,
+        mode: WriteMode::Merge as i32,
+        fields,
+        revision: revision(&client, &class)?,
+        invocation: Uuid::now_v7().to_string(),
+        keyed: false,
+        consistency: Consistency::Lease as i32,
+    });
+    let send = async move {
+        loop {
+            match client
+                .send_to_leader(&class, &object, op.clone(), until)
+                .await
+            {
+                Err(problem)
+                    if problem.kind() == Code::Overloaded
+                        && Instant::now() + OVERLOADED_PAUSE < until => {}
+                answer => return answer,
+            }
+            sleep(OVERLOADED_PAUSE).await;
+        }
+    };
+    match request(send, until).await {
+        Ok(Answer::Written(_)) => Ok(true),
+        Ok(_) => Err(unexpected_answer()),
+        Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
+        Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),
+        Err(problem) => match failure(&subject, problem)? {
+            CallOutcome::Failed(rejection) => Err(rejection),
+            CallOutcome::Returned(_) => Err(unexpected_answer()),
+        },
+    }
+}
+
+fn revision(client: &ObjectClient, class: &ClassName) -> Result<u64, Problem> {
+    let catalog = client.catalog();
+    let known = catalog.class(class.as_str());
+    Ok(known.ok_or_else(|| no_class(class))?.revision)
+}

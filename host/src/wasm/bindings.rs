@@ -53,7 +53,7 @@ pub(super) mod keyvalue {
 pub(super) mod keyvalue_draft {
     /// An open store.
     pub struct Bucket {
-        pub store: super::keyvalue::Bucket,
+        pub store: crate::wasm::bindings::keyvalue::Bucket,
         /// The last page of keys that the guest listed and that others follow.
         pub last_page: Option<KeyPage>,
     }
@@ -75,7 +75,7 @@ pub(super) mod keyvalue_draft {
 
 /// The interface `fermyon:spin/key-value@2.0.0`.
 pub(super) mod spin_key_value {
-    pub use super::keyvalue::Bucket;
+    pub use crate::wasm::bindings::keyvalue::Bucket;
 
     wasmtime::component::bindgen!({
         path: "wit/spin-key-value",

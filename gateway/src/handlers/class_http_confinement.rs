@@ -15,6 +15,7 @@ use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
 use super::class_http_redirects::{RedirectError, check_repetition, check_target, refresh_target};
+use super::proxy_tokens::is_proxy_token;
 use crate::http::api_error::{ApiError, INVOCATION_ID};
 use crate::http::request_context::RequestContext;
 use crate::http::response::ApiResponse;
@@ -39,27 +40,10 @@ const ORIGIN_HEADERS: [&str; 11] = [
 ];
 /// The beginning of the headers of CORS, about which the operator decides.
 const CORS_PREFIX: &str = "access-control-";
-/// The beginnings of the headers in which well-known login proxies pass on the credentials of their user.
-const PROXY_TOKEN_PREFIXES: [&str; 18] = [
-    "cf-access-client-secret",
-    "cf-access-jwt-assertion",
-    "cf-access-token",
-    "teleport-jwt-assertion",
-    "x-amzn-oidc-accesstoken",
-    "x-amzn-oidc-data",
-    "x-auth-request-access-token",
-    "x-auth-request-id-token",
-    "x-authentik-jwt",
-    "x-forwarded-access-token",
-    "x-forwarded-authorization",
-    "x-forwarded-id-token",
-    "x-goog-iap-jwt-assertion",
-    "x-ms-token-",
-    "x-original-authorization",
-    "x-pomerium-jwt-assertion",
-    "x-serverless-authorization",
-    "x-vouch-idp-",
-];
+/// Browsers accept a cookie whose name begins like this only from a secure origin.
+const SECURE_PREFIX: &str = "__Secure-";
+/// The same, and only with the path `/`, which no class gets.
+const HOST_PREFIX: &str = "__Host-";
 
 /// Returns the headers of the request that a class may see. For a class whose pages the operator trusts, these are all.
 pub(crate) fn request_headers<'c>(
@@ -114,20 +98,32 @@ fn is_trusted(context: &RequestContext<'_>, class: &ClassName) -> bool {
         .any(|classes| classes.matches(class.as_str()))
 }
 
-/// Begins the names of the cookies that a class has set, as clients store them. No name of a class contains `~`.
-fn cookie_prefix(class: &ClassName) -> String {
-    format!("oprc~{class}~")
+/// What clients store before the name of this cookie of a class. No name of a class contains `~`. If only secure origins may
+/// set the cookie, this also holds with the prefix.
+fn cookie_prefix(class: &ClassName, cookie: &[u8]) -> String {
+    let is_secure = [SECURE_PREFIX, HOST_PREFIX].iter().any(|prefix| {
+        let start = cookie.trim_ascii_start().get(..prefix.len());
+        start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+    });
+    let secure = if is_secure { SECURE_PREFIX } else { "" };
+    format!("{secure}oprc~{class}~")
+}
+
+/// A stored cookie without its prefix; `None` if the class cannot have set it.
+fn own_cookie<'c>(class: &ClassName, stored: &'c [u8]) -> Option<&'c [u8]> {
+    let cookie = stored.splitn(3, |byte| *byte == b'~').nth(2)?;
+    let prefix = &stored[..stored.len() - cookie.len()];
+    (prefix == cookie_prefix(class, cookie).as_bytes()).then_some(cookie)
 }
 
 fn confined_request_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
     let mut confined = HeaderMap::new();
     for (name, value) in headers {
-        let is_token = |prefix: &&str| name.as_str().starts_with(prefix);
         if name == COOKIE {
             if let Some(cookies) = own_cookies(class, value) {
                 confined.append(name, cookies);
             }
-        } else if !PROXY_TOKEN_PREFIXES.iter().any(is_token) {
+        } else if !is_proxy_token(name.as_str()) {
             confined.append(name, value.clone());
         }
     }
@@ -136,11 +132,10 @@ fn confined_request_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap
 
 /// The cookies that the class has set, with the names that it has given them; `None` if there are none.
 fn own_cookies(class: &ClassName, cookies: &HeaderValue) -> Option<HeaderValue> {
-    let prefix = cookie_prefix(class);
     let own: Vec<&[u8]> = cookies
         .as_bytes()
         .split(|byte| *byte == b';')
-        .filter_map(|cookie| cookie.trim_ascii().strip_prefix(prefix.as_bytes()))
+        .filter_map(|cookie| own_cookie(class, cookie.trim_ascii()))
         .collect();
     let own = HeaderValue::from_bytes(&own.join(&b"; "[..])).ok();
     own.filter(|own| !own.is_empty())
@@ -199,7 +194,8 @@ fn confined_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
 fn confined_cookie(class: &ClassName, cookie: &HeaderValue) -> Option<HeaderValue> {
     let own = own_path(class);
     let mut parts = cookie.as_bytes().split(|byte| *byte == b';');
-    let pair = [cookie_prefix(class).as_bytes(), parts.next()?.trim_ascii()].concat();
+    let pair = parts.next()?.trim_ascii();
+    let pair = [cookie_prefix(class, pair).as_bytes(), pair].concat();
     let mut kept = vec![&pair[..]];
     let mut path: &[u8] = b"";
     for attribute in parts {
@@ -298,6 +294,21 @@ mod tests {
         assert_eq!(confined_request_headers(&web(), &given), expected);
         let foreign = headers(&[("cookie", "session=s")]);
         assert!(confined_request_headers(&web(), &foreign).is_empty());
+    }
+
+    #[test]
+    fn secure_cookie_cannot_be_set_by_an_insecure_origin() {
+        for cookie in ["__Secure-a=b", "__host-a=b"] {
+            let confined = confined_headers(&web(), &headers(&[("set-cookie", cookie)]));
+            let stored = format!("__Secure-oprc~Web~{cookie}");
+            assert!(confined[SET_COOKIE].to_str().unwrap().starts_with(&stored));
+            assert_eq!(
+                own_cookie(&web(), stored.as_bytes()),
+                Some(cookie.as_bytes())
+            );
+            let planted = format!("oprc~Web~{cookie}");
+            assert_eq!(own_cookie(&web(), planted.as_bytes()), None);
+        }
     }
 
     #[test]

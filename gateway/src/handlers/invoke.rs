@@ -18,6 +18,7 @@ use crate::auth::Permission;
 use crate::handlers::async_invocations;
 use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
 use crate::handlers::logs;
+use crate::handlers::proxy_tokens::is_proxy_token;
 use crate::http::api_error::ApiError;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::TIMEOUT_HEADER;
@@ -234,6 +235,7 @@ pub(crate) fn guest_headers(headers: &HeaderMap) -> Result<Vec<Header>, ApiError
         let name = name.as_str();
         let is_visible = TRACE_HEADERS.contains(&name)
             || (name.starts_with("x-")
+                && !is_proxy_token(name)
                 && !WITHHELD_PREFIXES
                     .iter()
                     .any(|prefix| name.starts_with(prefix)));
@@ -262,6 +264,7 @@ pub(crate) fn guest_headers(headers: &HeaderMap) -> Result<Vec<Header>, ApiError
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::handlers::proxy_tokens::PROXY_TOKEN_PREFIXES;
     use crate::testing::headers;
 
     #[test]
@@ -296,6 +299,12 @@ mod tests {
                 ("x-tenant", "two")
             ]
         );
+    }
+
+    #[test]
+    fn guest_receives_no_token_of_a_proxy() {
+        let given = headers(&PROXY_TOKEN_PREFIXES.map(|name| (name, "s")));
+        assert_eq!(guest_headers(&given).unwrap(), []);
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub(crate) mod object_query;
 pub(crate) mod objects;
 pub(crate) mod openapi;
 pub(crate) mod page_json;
+mod proxy_tokens;
 pub(crate) mod readonly_call;
 pub(crate) mod replica_verification;
 pub(crate) mod rollback;

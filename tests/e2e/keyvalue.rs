@@ -22,7 +22,7 @@ fn function_that_a_method_waits_for_only_reads() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Keyvalue", guests::keeper(), "").await;
         let caller = Class::deploy(&server, "Call", guests::caller(), "").await;
-        let payload = json!(["", [{ "set": ["a", "1"] }, { "exists": "a" }]]).to_string();
+        let payload = json!(["bucket", [{ "set": ["a", "1"] }, { "exists": "a" }]]).to_string();
         let call = json!({ "class": class.name, "function": "run", "payload": payload });
         let reply = caller.object("o").invoke("ask-function", call).await;
         let result = reply.expect(200).json();
@@ -93,12 +93,9 @@ async fn swap_fails_if_the_value_has_changed(server: Server) {
         "changed to 3, swapped",
         "changed to 5, swapped",
     ];
-    assert_eq!(run_function(&class, "run", "", &steps).await, lines);
+    assert_eq!(run_function(&class, "run", "bucket", &steps).await, lines);
     assert_eq!(run(&object, steps).await, lines);
-    assert_eq!(
-        class.object("default").fields().await,
-        object.fields().await
-    );
+    assert_eq!(class.object("bucket").fields().await, object.fields().await);
     assert_eq!(object.fields().await, json!({ "k": 4, "other": 6 }));
 }
 
@@ -118,6 +115,10 @@ async fn unusable_store_is_an_error(server: Server) {
             .expect(200)
             .json();
         assert_eq!(lines, json!([line]), "{store:?}");
+    }
+    for store in ["", "default"] {
+        let lines = run_function(&class, "run", store, &steps).await;
+        assert_eq!(lines, ["no-such-store"], "a method needs its transaction");
     }
     assert_eq!(
         run_function(&class, "run", &"x".repeat(OBJECT_ID_BYTES_MAX), &steps).await,
@@ -217,14 +218,14 @@ async fn limits_of_fields_apply(server: Server) {
         assert!(!lines[0].contains(reason), "{lines:?}");
         let lines = run(&object, json!([beyond])).await;
         assert!(lines[0].contains(reason), "{lines:?} instead of {reason}");
-        let lines = run_function(&class, "run", "", &json!([at_limit, beyond])).await;
+        let lines = run_function(&class, "run", "bucket", &json!([at_limit, beyond])).await;
         let is_rejected = |line: &str| line.contains(' ') && !line.starts_with("k0 ");
         assert!(
             !is_rejected(&lines[0]) && is_rejected(&lines[1]),
             "{reason} in a function: {lines:?}"
         );
     }
-    let lines = run_function(&class, "run", "", &json!([{ "exists": "d" }])).await;
+    let lines = run_function(&class, "run", "bucket", &json!([{ "exists": "d" }])).await;
     assert_eq!(lines, ["false"]);
     assert_eq!(
         object.field("GET", "v").send().await.expect(200).body.len(),

@@ -62,6 +62,8 @@ pub(super) struct StoreData {
     missed_ticks: u32,
     /// The names and values of the configuration. `None` until the guest reads it.
     pub(super) config: Option<Vec<(String, String)>>,
+    /// The turn runs the HTTP handler.
+    pub(super) serves_http: bool,
     /// The turn answers an HTTP request with the method HEAD.
     pub(super) answers_head: bool,
     /// `None` unless the turn runs an `async func` and may run again.
@@ -114,6 +116,7 @@ pub(super) fn new_store(
         last_tick: current_tick(),
         missed_ticks: 0,
         config: None,
+        serves_http: false,
         answers_head: false,
         event_order: None,
         wasi: None,

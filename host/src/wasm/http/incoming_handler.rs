@@ -178,6 +178,7 @@ impl LoadedComponent {
         request: HttpRequest,
         bytes_max: usize,
     ) -> wasmtime::Result<()> {
+        store.data_mut().serves_http = true;
         let instance = self.instantiate(store).await?;
         let HttpRequest {
             request,

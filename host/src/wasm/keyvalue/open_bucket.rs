@@ -36,11 +36,16 @@ pub(super) enum Swap {
 }
 
 impl StoreData {
-    /// Returns the bucket with this name. A method has only its object; other runs have every object of their class.
+    /// Returns the bucket with this name. A method has only its object; other runs have the objects of their class.
+    ///
+    /// A function has no default bucket: a client can call any method as a function, which would run it without its transaction.
     pub(super) fn find_bucket(&self, name: &str) -> Option<Bucket> {
         let name = if name.is_empty() { DEFAULT } else { name };
         if self.access.object().is_some() {
             return (name == DEFAULT).then_some(Bucket::Bound);
+        }
+        if name == DEFAULT && !self.serves_http {
+            return None;
         }
         ObjectId::parse(name).ok().map(Bucket::Named)
     }

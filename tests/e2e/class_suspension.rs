@@ -15,6 +15,7 @@ both!(
     calls_of_others_get_the_refusal,
     messages_to_a_read_only_class_wait,
     quarantined_method_does_not_run,
+    quarantined_http_handler_does_not_run,
 );
 
 async fn suspend(server: &Server, class: &Class, state: &str) {
@@ -195,6 +196,16 @@ async fn quarantined_method_does_not_run(server: Server) {
     receiver.get().await.problem(Code::NotFound);
     quarantine("note", "off").await.ok();
     arrives(&receiver).await;
+}
+
+async fn quarantined_http_handler_does_not_run(server: Server) {
+    let class = Class::deploy(&server, "Web", guests::web(), "").await;
+    let quarantine = format!("{}/quarantine/http", class.path());
+    let request = || class.http.get(format!("{}/http/echo", class.path())).send();
+    class.http.put(&quarantine).send().await.expect(204);
+    request().await.problem(Code::Suspended);
+    class.http.delete(&quarantine).send().await.expect(204);
+    request().await.expect(200);
 }
 
 async fn read_only_class_keeps_its_timers(server: Server) {

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 
 use oprc_types::canary::CallTarget;
+use oprc_types::catalog::HTTP_HANDLER_METHOD;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::{HandleHttp, HttpResponse, PayloadForm};
@@ -18,9 +19,6 @@ use crate::requests::uploads::Uploads;
 use crate::turn::TurnExecutor;
 use crate::turn::stateless_function::run_http_handler;
 use crate::wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
-
-/// The handler's method name in `context`, logs and problems.
-const METHOD: &str = "http";
 
 /// Serves a request. If its response is slow and the gateway can read it piece by piece, returns its beginning.
 ///
@@ -102,7 +100,7 @@ async fn run_measured(
     turns.metrics.record_call(
         &turns.locator.catalog(),
         name.as_str(),
-        METHOD,
+        HTTP_HANDLER_METHOD,
         CallSource::Call,
         failed,
         begun.elapsed(),
@@ -142,7 +140,7 @@ fn context(
     Ok(CallContext {
         class: class.name.clone(),
         team: class.team,
-        method: MethodName::parse(METHOD)?,
+        method: MethodName::parse(HTTP_HANDLER_METHOD)?,
         payload: bytes::Bytes::new(),
         form: PayloadForm::Raw,
         accept: PayloadForm::Raw,

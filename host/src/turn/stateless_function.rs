@@ -63,13 +63,17 @@ pub(crate) async fn run_function_in_transaction(
 /// Runs a class's HTTP handler.
 ///
 /// # Errors
-/// What the handler fails with.
+/// `suspended`, and what the handler fails with.
 pub(crate) async fn run_http_handler(
     guests: &GuestRunner,
     class: &LoadedClass,
     context: CallContext,
     request: HttpRequest,
 ) -> Result<(), Problem> {
+    guests
+        .objects
+        .catalog()
+        .check_method(&class.name, &context.method)?;
     let access = FunctionAccess::new(guests.objects.clone(), false);
     let (result, access) = guests.serve_http(class, context, access, request).await;
     result.map_err(|problem| final_failure(access.effects(), problem))

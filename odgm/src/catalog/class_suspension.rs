@@ -1,7 +1,7 @@
 //! The command that makes a class read-only, or quarantines one of its methods. This belongs to the class, not to its versions:
 //! a deployment or rollback keeps it.
 
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{Class, HTTP_HANDLER_METHOD};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::QUARANTINED_METHODS_MAX;
 use oprc_types::wire::ChangeSuspension;
@@ -38,7 +38,9 @@ pub(super) fn change(state: &CatalogState, change: &ChangeSuspension, index: u64
 /// Checks that a method exists, and can be quarantined in addition to `quarantined` others.
 fn check_quarantine(class: &Class, method: &str, quarantined: usize) -> Result<(), Problem> {
     let has_method = |class: &Class| {
-        class.generic || class.methods.iter().any(|exported| exported.name == method)
+        class.generic
+            || (class.serves_http && method == HTTP_HANDLER_METHOD)
+            || class.methods.iter().any(|exported| exported.name == method)
     };
     if !class.variants().any(has_method) {
         let detail = format!("class {} has no method {method}", class.name);

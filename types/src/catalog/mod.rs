@@ -31,6 +31,7 @@ pub use supported_settings::{
     LINKED_COMMITS_VERSION, OBJECT_EXPIRY_VERSION, SCHEDULES_VERSION, SOCKETS_VERSION,
     SUSPENSIONS_VERSION,
 };
+pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
     AUDIT_LOG_VERSION, CATALOG_GROUP, Canary, CatalogView, Class, Founding, Grid, HostStart,
     Method, Node, NodeState, Param, PartitionInfo, Suspension,

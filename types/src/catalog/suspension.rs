@@ -4,6 +4,9 @@ use super::view::{CatalogView, Suspension};
 use crate::error::{Code, Execution, Problem};
 use crate::id::{ClassName, MethodName};
 
+/// The name of a class's HTTP handler as a method: in `context`, logs, problems and quarantines.
+pub const HTTP_HANDLER_METHOD: &str = "http";
+
 impl CatalogView {
     /// What is suspended of a class; `None` if nothing is.
     pub fn suspension(&self, class: &str) -> Option<&Suspension> {

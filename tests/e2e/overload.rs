@@ -71,6 +71,32 @@ pub(crate) async fn asleep(server: &Server, class: &Class) -> tokio::task::JoinH
     nap
 }
 
+/// Fills all slots of the gateway with calls that wait for the sleeping object. The returned task ends with the last of them.
+pub(crate) async fn fill_gateway(server: &Server, class: &Class) -> tokio::task::JoinHandle<()> {
+    let flooded = tokio::spawn({
+        let class = class.clone();
+        let http = server.http();
+        async move { flood(&[http], &class, "add", GATEWAY_CALLS_MAX + 50).await }
+    });
+    let refills = std::sync::Mutex::new(JoinSet::new());
+    eventually("the gateway is full", || async {
+        let reply = class.object("other").invoke("value", json!({})).await;
+        if reply.status == 429 {
+            return Some(());
+        }
+        // this call may have had the last slot while the gateway rejected the rest of the flood
+        let call = class.object("o").method("add").json(&json!({ "by": 1 }));
+        let call = call.header("x-request-timeout-ms", 60_000);
+        refills.lock().unwrap().spawn(call.send());
+        None
+    })
+    .await;
+    tokio::spawn(async move {
+        flooded.await.unwrap();
+        refills.into_inner().unwrap().join_all().await;
+    })
+}
+
 /// One call runs, and waiting calls fill the gateway's remaining slots. Further calls are rejected.
 #[test]
 fn gateway_concurrency_is_limited() {
@@ -100,28 +126,10 @@ fn health_checks_work_under_overload() {
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Flood", guests::prober(), SLEEPY).await;
         let nap = asleep(&server, &class).await;
-        let flooded = tokio::spawn({
-            let class = class.clone();
-            let http = server.http();
-            async move { flood(&[http], &class, "add", GATEWAY_CALLS_MAX + 50).await }
-        });
-        let refills = std::sync::Mutex::new(JoinSet::new());
-        eventually("the gateway is full", || async {
-            let reply = class.object("other").invoke("value", json!({})).await;
-            if reply.status == 429 {
-                return Some(());
-            }
-            // this call may have had the last slot while the gateway rejected the rest of the flood
-            let call = class.object("o").method("add").json(&json!({ "by": 1 }));
-            let call = call.header("x-request-timeout-ms", 60_000);
-            refills.lock().unwrap().spawn(call.send());
-            None
-        })
-        .await;
+        let flooded = fill_gateway(&server, &class).await;
         server.http().get("/healthz").send().await.expect(200);
         nap.await.unwrap();
         flooded.await.unwrap();
-        refills.into_inner().unwrap().join_all().await;
         class
             .object("other")
             .invoke("value", json!({}))

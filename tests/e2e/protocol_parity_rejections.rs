@@ -107,16 +107,7 @@ fn overloaded_gateway_rejects_alike() {
         let class = Class::deploy(&server, "Full", guests::prober(), crate::overload::SLEEPY).await;
         let protocols = Protocols::of(&server, None).await;
         let nap = crate::overload::asleep(&server, &class).await;
-        let flooded = tokio::spawn({
-            let class = class.clone();
-            let http = server.http();
-            async move { crate::overload::flood(&[http], &class, "add", 1_100).await }
-        });
-        eventually("the gateway is full", || async {
-            let reply = class.object("other").invoke("value", json!({})).await;
-            (reply.status == 429).then_some(())
-        })
-        .await;
+        let flooded = crate::overload::fill_gateway(&server, &class).await;
         let problem = common_problem(
             &protocols,
             &plain(&class.name, Some(("add", json!({ "by": 1 })))),

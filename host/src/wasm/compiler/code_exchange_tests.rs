@@ -86,7 +86,7 @@ impl Host {
     }
 }
 
-/// Two keys, of which hosts ask for the first.
+/// Two keys for secrets. Hosts request code that is signed with the first key.
 fn keys() -> SecretKeys {
     SecretKeys::parse(&format!("{}\n{}", "a".repeat(64), "b".repeat(64))).unwrap()
 }

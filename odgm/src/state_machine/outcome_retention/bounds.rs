@@ -37,8 +37,8 @@ use crate::storage::records::{OutcomeSpaces, SpaceUsage};
 /// A class may use up to this many times the space that is free.
 const CLASS_SHARE: u64 = 4;
 
-/// The space for nested results divided by this is reserved for each team or class: 32 MiB. So many busy
-/// teams cannot keep another one from nested calls.
+/// Each team or class has a reserve of 1/64 of the space for nested results: 32 MiB. It can still make nested calls
+/// when other teams have filled that space.
 pub(super) const NESTED_RESERVE_DIVISOR: u64 = 64;
 
 /// How long the result of a nested call is kept at least. As long as the turn that made the call may run again.

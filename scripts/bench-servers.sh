@@ -27,22 +27,34 @@ launch() {
   pids+=($!)
 }
 
-# Starts oprc with new data and sets `server` to its URL. $1 is the number of hosts; the gateway is a process of its own. With 0, one
-# process is both.
+# Prints the ids of the programs that were launched after the first $1, as `oprc bench --pids` expects them.
+pids_after() {
+  local launched=${pids[*]:$1}
+  echo "${launched// /,}"
+}
+
+# Starts host number $1 of those whose addresses are in `mesh`.
+start_host() {
+  local joins=() other
+  for other in "${mesh[@]}"; do [[ $other == "${mesh[$1]}" ]] || joins+=(--join "$other"); done
+  launch "host$1" "$oprc" host --data-dir "$place/host$1" --mesh-listen "${mesh[$1]}" "${joins[@]}" --bootstrap-expect "${#mesh[@]}"
+}
+
+# Starts oprc with new data. Sets `server` to its URL and `server_pids` to its processes. $1 is the number of hosts; the gateway is a
+# process of its own. With 0, one process is both.
 start_oprc() {
-  local hosts=$1 listen mesh=() joins host other
+  local hosts=$1 earlier=${#pids[@]} name=oprc listen host
   listen=127.0.0.1:$(free_port)
   if [[ $hosts -eq 0 ]]; then
-    launch oprc "$oprc" up --listen "$listen" --data-dir "$place/oprc"
+    launch "$name" "$oprc" up --listen "$listen" --data-dir "$place/oprc"
   else
+    mesh=()
     for ((host = 0; host < hosts; host++)); do mesh+=("tcp/127.0.0.1:$(free_port)"); done
-    for host in "${!mesh[@]}"; do
-      joins=()
-      for other in "${mesh[@]}"; do [[ $other == "${mesh[host]}" ]] || joins+=(--join "$other"); done
-      launch "host$host" "$oprc" host --data-dir "$place/host$host" --mesh-listen "${mesh[host]}" "${joins[@]}" --bootstrap-expect "$hosts"
-    done
-    launch oprc "$oprc" gateway --listen "$listen" "${mesh[@]/#/--join=}"
+    for host in "${!mesh[@]}"; do start_host "$host"; done
+    name=gateway
+    launch "$name" "$oprc" gateway --listen "$listen" "${mesh[@]/#/--join=}"
   fi
-  await_ready "$listen" "${pids[-1]}" "$place/oprc.log"
+  await_ready "$listen" "${pids[-1]}" "$place/$name.log"
   server=http://$listen
+  server_pids=$(pids_after "$earlier")
 }

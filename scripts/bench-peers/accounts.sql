@@ -15,7 +15,8 @@ BEGIN
   IF target < source THEN
     UPDATE account SET balance = balance + amount, transfers = transfers + 1 WHERE id = target;
   END IF;
-  UPDATE account SET balance = balance - amount, transfers = transfers + 1 WHERE id = source RETURNING balance INTO remaining;
+  -- STRICT fails if the table has fewer accounts than the measurement uses. Otherwise such transfers would write nothing.
+  UPDATE account SET balance = balance - amount, transfers = transfers + 1 WHERE id = source RETURNING balance INTO STRICT remaining;
   IF target > source THEN
     UPDATE account SET balance = balance + amount, transfers = transfers + 1 WHERE id = target;
   END IF;

@@ -1,5 +1,6 @@
-# Functions that start other systems for scripts/bench-compare, and that measure them. The systems have their default settings, with which
-# a commit is durable before it is acknowledged. Source this file after bench-servers.sh.
+# Functions that start other systems for scripts/bench-compare. Each sets the variable with the name of its system to the address for
+# `oprc bench --compare`. The systems have their default settings, with which a commit is durable before it is acknowledged. Source this
+# file after bench-servers.sh.
 
 # Debian installs PostgreSQL's programs in a directory of their own, which is not in PATH.
 command -v initdb >/dev/null || PATH+=:$(printf '%s\n' /usr/lib/postgresql/*/bin | sort --version-sort | tail -n 1)
@@ -49,9 +50,6 @@ find_etcd_leader() {
   return 1
 }
 
-# A key is base64.
-etcd_puts() { load --server "$etcd" --post '/v3/kv/put {"key": "$1$1$1$1", "value": "MTIzNA=="}'; }
-
 start_workerd() {
   local listen
   listen=127.0.0.1:$(free_port)
@@ -60,8 +58,6 @@ start_workerd() {
   launch workerd workerd serve "$root/scripts/bench-peers/wrangler.json" --socket-addr "http=$listen" --data-dir "$place/workerd"
   await workerd post "$workerd/0" '{"by": 1}'
 }
-
-workerd_increments() { load --server "$workerd" --post '/$1 {"by": 1}'; }
 
 start_restate() {
   local ingress admin service modules
@@ -81,8 +77,6 @@ start_restate() {
   await virtual-object post "$restate/Counter/0/increment" '{"by": 1}'
 }
 
-restate_increments() { load --server "$restate" --post '/Counter/$1/increment {"by": 1}'; }
-
 # Starts PostgreSQL and runs the file $1 of this folder. The other arguments are options of psql.
 start_postgres() {
   local data=$place/postgres/data user as_postgres=()
@@ -96,6 +90,7 @@ start_postgres() {
   fi
   PGPORT=$(free_port)
   export PGHOST=127.0.0.1 PGPORT PGUSER=postgres PGDATABASE=postgres
+  postgres="host=$PGHOST port=$PGPORT user=$PGUSER"
   "${as_postgres[@]}" initdb --pgdata="$data" --username=postgres --auth=trust --encoding=UTF8 --locale=C >"$place/initdb.log" 2>&1 ||
     die_with_log "$place/initdb.log" "initdb failed"
   launch postgres "${as_postgres[@]}" postgres -D "$data" -c listen_addresses=127.0.0.1 -c port="$PGPORT" -c unix_socket_directories=
@@ -103,26 +98,13 @@ start_postgres() {
   psql --no-psqlrc --quiet --set=ON_ERROR_STOP=1 "${@:2}" --file="$root/scripts/bench-peers/$1"
 }
 
-# The load of PostgreSQL. The standard input is a script of pgbench.
+# Measures queries of PostgreSQL, which `oprc bench` has no workload for. The standard input is a script of pgbench.
 postgres_load() {
   local output
   cat >"$place/load.pgbench"
   output=$(pgbench --no-vacuum --protocol=prepared --client="$clients" --jobs=2 --time="$seconds" --file="$place/load.pgbench" 2>&1) ||
     die "pgbench failed" "$output"
-  printf '%s\t0\n' "$(sed -n 's/^tps = \([0-9.]*\).*/\1/p' <<<"$output")"
-}
-
-postgres_transfers() {
-  local choose="random(1, $accounts)"
-  [[ $zipf == 0 ]] || choose="random_zipfian(1, $accounts, $zipf)"
-  postgres_load <<END
-\\set source $choose
-\\set target $choose
-\\if :source = :target
-\\set target :source % $accounts + 1
-\\endif
-SELECT transfer(:source, :target, 1);
-END
+  printf '%s\t0\t-\n' "$(sed -n 's/^tps = \([0-9.]*\).*/\1/p' <<<"$output")"
 }
 
 postgres_reads() {

@@ -1,12 +1,13 @@
 //! The figures of `oprc bench` are consistent, and the increments that it reports are stored.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, HttpOrigin, Server, both, guests};
 use serde_json::{Value, json};
 
 both!(
     figures,
     calls_of_random_objects,
     requests_to_any_path,
+    peers_get_the_matching_requests,
     invalid_targets_are_reported
 );
 
@@ -224,6 +225,34 @@ async fn requests_to_any_path(server: Server) {
     );
 }
 
+async fn peers_get_the_matching_requests(server: Server) {
+    let class = Class::deploy(&server, "Bench", guests::counter(), "").await;
+    let origin = HttpOrigin::new().await;
+    let command = format!(
+        "bench increment --counter-class {} --objects 2 --clients 1 --rounds 3 --requests 12 --seconds 60 --output json \
+         --compare etcd={url}/echo/a --compare workerd={url}/echo/b --compare restate={url}/echo/c",
+        class.name,
+        url = origin.url(),
+    );
+    let args: Vec<_> = command.split(' ').collect();
+    let document = server.cli(&args).await.json();
+    let peers = &document["results"][0]["peers"];
+    // 12 requests and a round of 4 to warm up, for two objects
+    let expected = [
+        ("etcd", "/echo/a/v3/kv/put", 16),
+        ("workerd", "/echo/b/1", 8),
+        ("restate", "/echo/c/Counter/1/increment", 8),
+    ];
+    for (index, (name, path, requests)) in expected.into_iter().enumerate() {
+        let peer = &peers[index];
+        assert_eq!(peer["system"], name, "{document}");
+        assert_eq!(peer["succeeded"], 12, "{document}");
+        assert_eq!(peer["rounds_per_s"]["each"].as_array().unwrap().len(), 3);
+        assert_eq!(origin.received(path).len(), requests, "{path}");
+    }
+    assert_eq!(class.object("bench-1").fields().await["count"], 8);
+}
+
 async fn invalid_targets_are_reported(server: Server) {
     let complaint = server
         .cli(&[
@@ -241,6 +270,8 @@ async fn invalid_targets_are_reported(server: Server) {
         ["--clients", "0"],
         ["--seconds", "0"],
         ["--objects", "0"],
+        ["--compare", "redis=http://127.0.0.1:1"],
+        ["--compare", "etcd=http://127.0.0.1:1"], // it has no echo
         ["--server", "https://127.0.0.1:1"],
     ] {
         server

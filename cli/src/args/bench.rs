@@ -1,13 +1,15 @@
 //! `oprc bench`.
 
 use std::fmt;
+use std::num::ParseIntError;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use oprc_types::id::ClassName;
+use reqwest::Url;
 use serde_json::Value;
 
-use super::client::ClientArgs;
+use super::client::{ClientArgs, server_url};
 use crate::call_template::{CallTemplate, RequestTemplate, fill};
 
 /// Each client has a connection of its own.
@@ -16,25 +18,28 @@ const OBJECTS: u32 = 100;
 const ACCOUNTS: u32 = 100_000;
 const OBJECTS_MAX: i64 = 1_000_000;
 const PAYLOAD_BYTES_MAX: i64 = 1_000_000;
+const ROUNDS_MAX: i64 = 1_000;
 const SECONDS_MAX: f64 = 3_600.0;
 const ZIPF_MAX: f64 = 10.0;
 
 /// `oprc bench`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  oprc bench --guests target/guests\n  oprc bench --objects 1000 --create '{\"balance\": 500}' \
-    --call 'Account/$1 transfer {\"to\": \"$2\", \"amount\": 1}'"
-)]
+#[command(after_help = "Examples:\n  oprc bench --guests target/guests\n  \
+    oprc bench increment --guests target/guests --compare etcd=http://127.0.0.1:2379\n  oprc bench --objects 1000 --create '{\"balance\": 500}' \
+    --call 'Account/$1 transfer {\"to\": \"$2\", \"amount\": 1}'")]
 pub(crate) struct BenchArgs {
-    /// Workloads to measure [default: all]
+    /// Workloads to measure [default: all; with --compare, those of the peers]
     #[arg(value_name = "WORKLOAD")]
     pub(crate) workloads: Vec<Workload>,
     /// Numbers of concurrent clients; each number is measured on its own
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,16,64", value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX))]
     pub(crate) clients: Vec<u32>,
-    /// Duration of each measurement; the bare handler is measured for the same time
+    /// Duration of each measurement; the bare handler and each peer are measured for the same time
     #[arg(long, value_name = "N", default_value = "5", value_parser = seconds)]
     pub(crate) seconds: f64,
+    /// Number of rounds into which a measurement is divided; the systems take turns in each
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=ROUNDS_MAX))]
+    pub(crate) rounds: u32,
     /// End each measurement after this number of requests, if that is earlier
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) requests: Option<u64>,
@@ -76,6 +81,17 @@ pub(crate) struct BenchArgs {
     /// Create the objects of the first --call with these fields before the measurement; $1 is the number of each
     #[arg(long, value_name = "JSON", requires = "calls", value_parser = fields)]
     pub(crate) create: Option<String>,
+    /// Measure a running peer instead of the bare handler: etcd=URL, workerd=URL, restate=URL or postgres=CONNINFO; can be repeated
+    ///
+    /// The first three have the workloads `increment` and `hot`. `postgres` has the transfers; it needs pgbench, which runs for
+    /// whole seconds and ignores --requests. The measurement overwrites data of the peer. docs/benchmarks.md says how to start each.
+    #[arg(long = "compare", value_name = "PEER=ADDRESS", conflicts_with_all = ["calls", "post", "get"], value_parser = peer)]
+    pub(crate) peers: Vec<Peer>,
+    /// Report the processor time that these processes and their descendants use for each request (Linux)
+    ///
+    /// The first --pids names the processes of the server. Further ones name those of the peers, in the order of --compare.
+    #[arg(long, value_name = "PID,...", value_parser = pids)]
+    pub(crate) pids: Vec<Pids>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -84,6 +100,12 @@ impl BenchArgs {
     /// The request of `--post` or `--get`.
     pub(crate) fn request(&self) -> Option<&RequestTemplate> {
         self.post.as_ref().or(self.get.as_ref())
+    }
+
+    /// The processes of the server (0) or of a peer (from 1); none if `--pids` does not name them.
+    pub(crate) fn pids_of(&self, system: usize) -> Vec<u32> {
+        let pids = self.pids.get(system);
+        pids.map(|pids| pids.0.clone()).unwrap_or_default()
     }
 
     /// Number of objects of all measurements except for transfers.
@@ -115,6 +137,54 @@ fn fields(text: &str) -> Result<String, String> {
         .filter(Value::is_object);
     let fields = example.map(|_| text.to_owned());
     fields.ok_or_else(|| "expected a JSON object, such as {\"balance\": 10}".to_owned())
+}
+
+/// The processes of one measured system.
+#[derive(Debug, Clone)]
+pub(crate) struct Pids(Vec<u32>);
+
+fn pids(text: &str) -> Result<Pids, ParseIntError> {
+    let pids: Result<_, _> = text.split(',').map(str::parse).collect();
+    pids.map(Pids)
+}
+
+/// Another system that the server is compared with.
+#[derive(Debug, Clone)]
+pub(crate) enum Peer {
+    Etcd(Url),
+    Workerd(Url),
+    Restate(Url),
+    /// With a connection string of libpq.
+    Postgres(String),
+}
+
+impl Peer {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Etcd(_) => "etcd",
+            Self::Workerd(_) => "workerd",
+            Self::Restate(_) => "restate",
+            Self::Postgres(_) => "postgres",
+        }
+    }
+
+    /// Whether the peer has an equivalent of the workload.
+    pub(crate) fn has(&self, kind: Workload) -> bool {
+        match self {
+            Self::Postgres(_) => matches!(kind, Workload::Transfer | Workload::TransferZipf),
+            _ => matches!(kind, Workload::Increment | Workload::Hot),
+        }
+    }
+}
+
+fn peer(text: &str) -> Result<Peer, String> {
+    match text.split_once('=') {
+        Some(("etcd", url)) => server_url(url).map(Peer::Etcd),
+        Some(("workerd", url)) => server_url(url).map(Peer::Workerd),
+        Some(("restate", url)) => server_url(url).map(Peer::Restate),
+        Some(("postgres", connection)) => Ok(Peer::Postgres(connection.to_owned())),
+        _ => Err("expected etcd=URL, workerd=URL, restate=URL or postgres=CONNINFO".to_owned()),
+    }
 }
 
 /// What `oprc bench` measures.

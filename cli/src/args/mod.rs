@@ -47,7 +47,7 @@ pub(crate) use backup::{
     ArchiveArgs, BackupAction, BackupArgs, BackupDirArgs, CreateBackupArgs, PruneArchiveArgs,
     RestoreArgs, RestoreObjectsArgs,
 };
-pub(crate) use bench::{BenchArgs, Workload};
+pub(crate) use bench::{BenchArgs, Peer, Workload};
 pub(crate) use call_listings::{CallsArgs, CallsListing};
 pub(crate) use class_config::{ConfigAction, ConfigArgs, SecretArgs};
 pub(crate) use class_suspension::{SuspensionAction, SuspensionArgs, SuspensionState};

@@ -60,6 +60,11 @@ impl BareHandler {
         Target::new(self.address, vec![request])
     }
 
+    /// The id of its process.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+
     /// Stops the handler.
     pub(super) async fn stop(mut self) {
         drop(self.child.stdin.take());

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use reqwest::Url;
 
 use crate::args::ClientArgs;
 use crate::client::credentials;
@@ -33,7 +34,17 @@ impl Endpoint {
     /// # Errors
     /// Its URL is not for plain HTTP, its name has no address, or the credentials are not valid.
     pub(super) async fn resolve(client: &ClientArgs) -> Result<Self, Failure> {
-        let server = &client.server;
+        let endpoint = Self::at(&client.server).await?;
+        let credentials = credentials(client)?;
+        let authorization = credentials.and_then(|value| value.to_str().map(str::to_owned).ok());
+        Ok(Self {
+            authorization,
+            ..endpoint
+        })
+    }
+
+    /// The server at a URL. It gets no credentials.
+    pub(super) async fn at(server: &Url) -> Result<Self, Failure> {
         if server.scheme() != "http" {
             let reason = format!(
                 "cannot measure {server}: `oprc bench` needs a server with a URL that begins with http://"
@@ -54,12 +65,10 @@ impl Endpoint {
         let address = *found
             .first()
             .ok_or_else(|| Failure::Bench(format!("{name} has no address")))?;
-        let credentials = credentials(client)?;
-        let authorization = credentials.and_then(|value| value.to_str().map(str::to_owned).ok());
         Ok(Self {
             address,
             host: format!("{name}:{port}"),
-            authorization,
+            authorization: None,
         })
     }
 

@@ -44,14 +44,14 @@ impl Target {
 
 /// The end of a run: a time or a number of requests, whichever is reached first. Requests that have begun are
 /// completed and counted.
-pub(super) struct RunLimit {
+struct RunLimit {
     end: Instant,
     /// Requests that can still begin.
     requests: AtomicU64,
 }
 
 impl RunLimit {
-    pub(super) fn new(time: Duration, requests: u64) -> Self {
+    fn new(time: Duration, requests: u64) -> Self {
         Self {
             end: Instant::now() + time,
             requests: AtomicU64::new(requests),
@@ -140,10 +140,12 @@ impl Sample {
     }
 }
 
-/// Clients with open connections to one server.
+/// The clients of one server. They connect anew for each run, because a server may close idle connections while other
+/// systems are measured.
 pub(super) struct Clients {
     target: Target,
-    clients: Vec<LoadClient>,
+    /// For each client, the index of its next request.
+    positions: Vec<usize>,
 }
 
 struct LoadClient {
@@ -153,29 +155,25 @@ struct LoadClient {
 }
 
 impl Clients {
-    pub(super) async fn connect(target: &Target, clients: u32) -> Result<Self, Failure> {
-        let open = |_| Connection::open(target.address);
-        let connections = try_join_all((0..clients).map(open))
-            .await
-            .map_err(|error| {
-                Failure::Bench(format!("cannot connect to {}: {error}", target.address))
-            })?;
+    pub(super) fn new(target: &Target, clients: u32) -> Self {
         let sequences = target.requests.len() / target.sequence;
-        let client = |(number, connection)| {
-            let next = number * sequences / clients as usize * target.sequence;
-            LoadClient { connection, next }
-        };
-        Ok(Self {
+        let first = |number| number * sequences / clients as usize * target.sequence;
+        Self {
             target: target.clone(),
-            clients: connections.into_iter().enumerate().map(client).collect(),
-        })
+            positions: (0..clients as usize).map(first).collect(),
+        }
     }
 
-    /// Sends requests from all clients until the limit.
-    pub(super) async fn run(&mut self, limit: RunLimit) -> Result<Sample, Failure> {
-        let limit = Arc::new(limit);
-        let clients = std::mem::take(&mut self.clients);
-        let tasks = clients.into_iter().map(|mut client| {
+    /// Connects, and then sends requests from all clients until one of the limits is reached.
+    pub(super) async fn run(&mut self, time: Duration, requests: u64) -> Result<Sample, Failure> {
+        let address = self.target.address;
+        let connections = try_join_all(self.positions.iter().map(|_| Connection::open(address)))
+            .await
+            .map_err(|error| Failure::Bench(format!("cannot connect to {address}: {error}")))?;
+        let limit = Arc::new(RunLimit::new(time, requests));
+        let clients = connections.into_iter().zip(&self.positions);
+        let tasks = clients.map(|(connection, &next)| {
+            let mut client = LoadClient { connection, next };
             let requests = self.target.requests.clone();
             let limit = limit.clone();
             tokio::spawn(async move {
@@ -183,12 +181,13 @@ impl Clients {
                 sample.map(|sample| (sample, client))
             })
         });
+        let finished = join_all(tasks).await;
         let mut all = Sample::new()?;
-        for done in join_all(tasks).await {
+        for (done, position) in finished.into_iter().zip(&mut self.positions) {
             let done = done.map_err(|error| Failure::Bench(format!("a client failed: {error}")))?;
             let (sample, client) = done?;
             all.add_parallel(sample);
-            self.clients.push(client);
+            *position = client.next;
         }
         Ok(all)
     }

@@ -1,14 +1,17 @@
-//! `oprc bench`: measures a running server and a bare HTTP handler with the same requests.
+//! `oprc bench`: measures a running server with the same load as a bare HTTP handler, or as the peers of `--compare`.
 //!
-//! The two are measured alternately, so that other load on the machine affects both. Their ratio can be
-//! compared between machines; the rates cannot. A server on another machine is measured alone, and so are the
-//! requests of `--call` and `--post`.
+//! The systems take turns, so that other load on the machine affects all. Their ratios can be compared between
+//! machines; the rates cannot. The bare handler is left out for a server on another machine, and for the requests of
+//! `--call` and `--post`.
 
 mod bare_handler;
 mod connection;
 mod endpoint;
 mod load;
 mod measure;
+mod peers;
+mod pgbench;
+mod processor_time;
 mod random_requests;
 mod report;
 mod run;

@@ -7,7 +7,7 @@ use super::endpoint::Endpoint;
 use super::load::{Target, send_once};
 use super::random_requests::{self, create_objects, object_path};
 use crate::args::{BenchArgs, Workload};
-use crate::call_template::RequestTemplate;
+use crate::call_template::{RequestTemplate, fill};
 use crate::client::{Client, JSON, OCTETS, api_url};
 use crate::commands::deploy::{self, DeployOptions};
 use crate::commands::input_file;
@@ -18,16 +18,17 @@ const ACCOUNT_MANIFEST: &str = "[class]\natomic = [\"transfer\"]\n";
 
 /// Balance of a new account, which no measurement uses up.
 const BALANCE: u64 = 1_000_000;
+pub(super) const INCREMENT: &str = r#"{"by":1}"#;
 const TRANSFER: &str = r#"{"to":"$2","amount":1}"#;
 /// Exponent of Zipf's law for [`Workload::TransferZipf`].
-const ZIPF: f64 = 1.5;
+pub(super) const ZIPF: f64 = 1.5;
 
 /// The body of each request. The bare handler receives the same.
 pub(super) fn body(args: &BenchArgs, kind: Workload) -> Vec<u8> {
     match kind {
         Workload::Echo => vec![b'x'; args.payload_bytes as usize],
         Workload::Read => b"{}".to_vec(),
-        Workload::Increment | Workload::Hot => br#"{"by":1}"#.to_vec(),
+        Workload::Increment | Workload::Hot => INCREMENT.into(),
         Workload::Transfer | Workload::TransferZipf => TRANSFER.into(),
     }
 }
@@ -91,36 +92,44 @@ pub(super) async fn target(
         }
         Workload::Read => {
             // Reads of missing objects are faster.
-            let increments =
-                counter_calls(args, endpoint, Workload::Increment, args.object_count());
+            let increments = counter_calls(args, endpoint, Workload::Increment);
             send_once(&increments, &args.clients).await?;
-            counter_calls(args, endpoint, kind, args.object_count())
+            counter_calls(args, endpoint, kind)
         }
-        Workload::Increment => counter_calls(args, endpoint, kind, args.object_count()),
-        Workload::Hot => counter_calls(args, endpoint, kind, 1),
+        Workload::Increment | Workload::Hot => counter_calls(args, endpoint, kind),
         Workload::Transfer => transfers(args, endpoint, 0.0),
         Workload::TransferZipf => transfers(args, endpoint, ZIPF),
     })
 }
 
 /// A call of each counter.
-fn counter_calls(args: &BenchArgs, endpoint: &Endpoint, kind: Workload, objects: u32) -> Target {
-    let method = if kind == Workload::Read {
-        "value"
-    } else {
-        "increment"
+fn counter_calls(args: &BenchArgs, endpoint: &Endpoint, kind: Workload) -> Target {
+    let (method, body) = match kind {
+        Workload::Read => ("value", "{}"),
+        _ => ("increment", INCREMENT),
     };
-    let body = body(args, kind);
-    let call = |object| {
-        let path = object_path(
-            args,
-            &args.counter_class,
-            &format!("bench-{object}"),
-            &["invoke", method],
-        );
-        endpoint.request("POST", &path, JSON, &body)
+    let path = object_path(args, &args.counter_class, "bench-$1", &["invoke", method]);
+    let call = RequestTemplate::post(path, body.to_owned());
+    each_counter(args, endpoint, kind, &call)
+}
+
+/// The request for each counter of the workload; `$1` is its number.
+pub(super) fn each_counter(
+    args: &BenchArgs,
+    endpoint: &Endpoint,
+    kind: Workload,
+    template: &RequestTemplate,
+) -> Target {
+    let counters = match kind {
+        Workload::Hot => 1,
+        _ => args.object_count(),
     };
-    Target::new(endpoint.address, (0..objects).map(call).collect())
+    let request = |number| {
+        let path = fill(&template.path, [number; 2]);
+        let body = fill(&template.body, [number; 2]);
+        endpoint.request(template.method, &path, JSON, body.as_bytes())
+    };
+    Target::new(endpoint.address, (0..counters).map(request).collect())
 }
 
 /// Transfers between two random accounts.

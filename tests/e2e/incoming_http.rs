@@ -445,6 +445,10 @@ async fn keys_are_required_and_hidden_from_the_class(kind: Kind) {
             .starts_with(format!("Some({:?}) None http ", format!("key:{name}")).as_bytes()),
         "{who:?}"
     );
+    // the other site could send the client back to any route, with its key
+    let to_site = "/redirect?https://example.com/a";
+    get(&invoker, to_site).await.expect(307);
+    get(&root, to_site).await.problem_with(Code::Denied, 502);
 }
 
 both_kinds!(keys_are_required_and_hidden_from_the_class);

@@ -123,6 +123,8 @@ async fn client_cannot_use_the_connection_of_another(server: Server) {
             .send()
             .await
             .problem(Code::Denied);
+        let function = class.function(method).json(arguments);
+        function.send().await.problem(Code::Denied);
         let call = json!({ "class": class.name, "object": object.id, "function": method, "payload": arguments });
         class
             .http

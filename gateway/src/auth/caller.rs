@@ -105,6 +105,11 @@ impl Caller {
         self.scopes.allow_any_action(class)
     }
 
+    /// See [`Scopes::only_use`].
+    pub(crate) fn only_uses(&self, class: &ClassName) -> bool {
+        self.scopes.only_use(class)
+    }
+
     /// Checks that the caller has a permission.
     ///
     /// # Errors

@@ -6,15 +6,17 @@
 
 use std::borrow::Cow;
 
+use hyper::StatusCode;
 use hyper::header::{
     CONTENT_SECURITY_POLICY, COOKIE, HeaderMap, HeaderName, HeaderValue, LOCATION, REFRESH,
     SET_COOKIE,
 };
-use hyper::{Method, StatusCode};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
-use super::class_http_redirects::{RedirectError, check_repetition, check_target, refresh_target};
+use super::class_http_redirects::{
+    Credentials, RedirectError, check_repetition, check_target, refresh_target,
+};
 use super::proxy_tokens::is_proxy_token;
 use crate::http::api_error::{ApiError, INVOCATION_ID};
 use crate::http::request_context::RequestContext;
@@ -40,9 +42,9 @@ const ORIGIN_HEADERS: [&str; 11] = [
 ];
 /// The beginning of the headers of CORS, about which the operator decides.
 const CORS_PREFIX: &str = "access-control-";
-/// Browsers accept a cookie whose name begins like this only from a secure origin.
-const SECURE_PREFIX: &str = "__Secure-";
-/// The same, and only with the path `/`, which no class gets.
+/// Browsers accept a cookie whose name begins like this only from a secure origin; the second kind also not from scripts.
+const SECURE_PREFIXES: [&str; 2] = ["__Secure-", "__Http-"];
+/// Browsers accept such a cookie only from its own host, and only with the path `/`, which no class gets.
 const HOST_PREFIX: &str = "__Host-";
 
 /// Returns the headers of the request that a class may see. For a class whose pages the operator trusts, these are all.
@@ -68,19 +70,24 @@ pub(crate) fn confine(
     mut response: ApiResponse,
 ) -> Result<ApiResponse, ApiError> {
     let path = context.parts.uri.path();
-    let method = Some(&context.parts.method).filter(|_| context.caller.is_authenticated());
-    if let Err(error) = check_redirects(class, path, method, response.status(), response.headers())
-    {
+    let credentials = credentials(context, class);
+    let status = response.status();
+    if let Err(error) = check_redirects(class, path, credentials, status, response.headers()) {
         let id = response
             .headers()
             .get(INVOCATION_ID)
             .and_then(|id| id.to_str().ok());
         let detail = format!("the gateway does not forward the redirect of class {class}: {error}");
-        return Err(ApiError::new(Code::Denied, detail)
-            .hint(format!(
+        let hint = if error == RedirectError::PowerfulKey {
+            format!("use a key with only the scope call:{class}, or redirect without a host")
+        } else {
+            format!(
                 "redirect to a plain path below {}, or to a path that the gateway does not serve",
                 own_path(class)
-            ))
+            )
+        };
+        return Err(ApiError::new(Code::Denied, detail)
+            .hint(hint)
             .status(StatusCode::BAD_GATEWAY)
             .execution(Execution::Unknown) // the handler has run
             .invocation(id.unwrap_or_default()));
@@ -91,6 +98,16 @@ pub(crate) fn confine(
     Ok(response)
 }
 
+fn credentials<'c>(context: &'c RequestContext<'_>, class: &ClassName) -> Credentials<'c> {
+    if !context.caller.is_authenticated() {
+        Credentials::None
+    } else if context.caller.only_uses(class) || is_trusted(context, class) {
+        Credentials::Limited(&context.parts.method)
+    } else {
+        Credentials::Powerful
+    }
+}
+
 fn is_trusted(context: &RequestContext<'_>, class: &ClassName) -> bool {
     let trusted = &context.state.config.trusted_pages;
     trusted
@@ -99,21 +116,26 @@ fn is_trusted(context: &RequestContext<'_>, class: &ClassName) -> bool {
 }
 
 /// What clients store before the name of this cookie of a class. No name of a class contains `~`. If only secure origins may
-/// set the cookie, this also holds with the prefix.
-fn cookie_prefix(class: &ClassName, cookie: &[u8]) -> String {
-    let is_secure = [SECURE_PREFIX, HOST_PREFIX].iter().any(|prefix| {
+/// set the cookie, this also holds with the prefix. `None` if no prefix keeps the guarantees of the cookie's name.
+fn cookie_prefix(class: &ClassName, cookie: &[u8]) -> Option<String> {
+    let begins_with = |prefix: &str| {
         let start = cookie.trim_ascii_start().get(..prefix.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
-    });
-    let secure = if is_secure { SECURE_PREFIX } else { "" };
-    format!("{secure}oprc~{class}~")
+    };
+    if begins_with(HOST_PREFIX) {
+        return None;
+    }
+    let secure = SECURE_PREFIXES
+        .into_iter()
+        .find(|prefix| begins_with(prefix));
+    Some(format!("{}oprc~{class}~", secure.unwrap_or_default()))
 }
 
 /// A stored cookie without its prefix; `None` if the class cannot have set it.
 fn own_cookie<'c>(class: &ClassName, stored: &'c [u8]) -> Option<&'c [u8]> {
     let cookie = stored.splitn(3, |byte| *byte == b'~').nth(2)?;
     let prefix = &stored[..stored.len() - cookie.len()];
-    (prefix == cookie_prefix(class, cookie).as_bytes()).then_some(cookie)
+    (prefix == cookie_prefix(class, cookie)?.as_bytes()).then_some(cookie)
 }
 
 fn confined_request_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
@@ -145,11 +167,10 @@ fn own_path(class: &ClassName) -> String {
     format!("/api/v1/classes/{class}/http")
 }
 
-/// `method` is that of a request with credentials.
 fn check_redirects(
     class: &ClassName,
     path: &str,
-    method: Option<&Method>,
+    credentials: Credentials<'_>,
     status: StatusCode,
     headers: &HeaderMap,
 ) -> Result<(), RedirectError> {
@@ -165,7 +186,7 @@ fn check_redirects(
         && let Some(target) = single(LOCATION)?
     {
         check_target(class, path, &target)?;
-        method.map_or(Ok(()), |method| check_repetition(method, status, &target))?;
+        check_repetition(credentials, status, &target)?;
     }
     single(REFRESH)?.map_or(Ok(()), |value| {
         check_target(class, path, refresh_target(&value))
@@ -195,7 +216,7 @@ fn confined_cookie(class: &ClassName, cookie: &HeaderValue) -> Option<HeaderValu
     let own = own_path(class);
     let mut parts = cookie.as_bytes().split(|byte| *byte == b';');
     let pair = parts.next()?.trim_ascii();
-    let pair = [cookie_prefix(class, pair).as_bytes(), pair].concat();
+    let pair = [cookie_prefix(class, pair)?.as_bytes(), pair].concat();
     let mut kept = vec![&pair[..]];
     let mut path: &[u8] = b"";
     for attribute in parts {
@@ -222,6 +243,8 @@ fn confined_cookie(class: &ClassName, cookie: &HeaderValue) -> Option<HeaderValu
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use hyper::Method;
+
     use super::*;
     use crate::testing::headers;
 
@@ -232,7 +255,13 @@ mod tests {
     #[test]
     fn location_of_a_redirect_and_refresh_are_checked() {
         let check = |status, given: &[(&'static str, &str)]| {
-            check_redirects(&web(), &own_path(&web()), None, status, &headers(given))
+            check_redirects(
+                &web(),
+                &own_path(&web()),
+                Credentials::None,
+                status,
+                &headers(given),
+            )
         };
         let keys = [("location", "/api/v1/keys")];
         assert_eq!(
@@ -255,10 +284,11 @@ mod tests {
 
     #[test]
     fn change_with_a_key_is_not_redirected_to_another_site() {
-        let check = |method, status, target| {
+        let check = |method: Option<&Method>, status, target| {
+            let credentials = method.map_or(Credentials::None, Credentials::Limited);
             let status = StatusCode::from_u16(status).unwrap();
             let given = headers(&[("location", target)]);
-            check_redirects(&web(), &own_path(&web()), method, status, &given)
+            check_redirects(&web(), &own_path(&web()), credentials, status, &given)
         };
         let site = "https://example.com/a";
         for (method, status, target) in [
@@ -280,6 +310,15 @@ mod tests {
     }
 
     #[test]
+    fn powerful_key_is_redirected_only_without_a_host() {
+        let check = |target| check_repetition(Credentials::Powerful, StatusCode::SEE_OTHER, target);
+        for site in ["https://example.com/a", "//example.com/a"] {
+            assert_eq!(check(site), Err(RedirectError::PowerfulKey));
+        }
+        assert_eq!(check("/a?to=https://example.com"), Ok(()));
+    }
+
+    #[test]
     fn class_gets_only_its_own_cookies_and_no_tokens_of_a_proxy() {
         let given = headers(&[
             (
@@ -298,15 +337,24 @@ mod tests {
 
     #[test]
     fn secure_cookie_cannot_be_set_by_an_insecure_origin() {
-        for cookie in ["__Secure-a=b", "__host-a=b"] {
+        for (prefix, cookie) in [("__Secure-", "__secure-a=b"), ("__Http-", "__Http-a=b")] {
             let confined = confined_headers(&web(), &headers(&[("set-cookie", cookie)]));
-            let stored = format!("__Secure-oprc~Web~{cookie}");
+            let stored = format!("{prefix}oprc~Web~{cookie}");
             assert!(confined[SET_COOKIE].to_str().unwrap().starts_with(&stored));
             assert_eq!(
                 own_cookie(&web(), stored.as_bytes()),
                 Some(cookie.as_bytes())
             );
             let planted = format!("oprc~Web~{cookie}");
+            assert_eq!(own_cookie(&web(), planted.as_bytes()), None);
+        }
+    }
+
+    #[test]
+    fn class_neither_sets_nor_gets_a_host_cookie() {
+        let given = headers(&[("set-cookie", "__Host-a=b; Secure; Path=/")]);
+        assert!(!confined_headers(&web(), &given).contains_key(SET_COOKIE));
+        for planted in ["__Secure-oprc~Web~__Host-a=b", "oprc~Web~ __host-a=b"] {
             assert_eq!(own_cookie(&web(), planted.as_bytes()), None);
         }
     }

@@ -26,6 +26,21 @@ pub(crate) enum RedirectError {
         "it names a host, which could send the request with its key and method back to the gateway"
     )]
     OtherSite,
+    #[error(
+        "it names a host, which could send the request back to the gateway, and the key can do more than use this class"
+    )]
+    PowerfulKey,
+}
+
+/// What a client could repeat if another site redirects it back to the gateway.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Credentials<'r> {
+    /// The request has no key.
+    None,
+    /// The key gives the class no further rights, or the operator trusts the class. The request has this method.
+    Limited(&'r Method),
+    /// Any other key.
+    Powerful,
 }
 
 /// Checks the target of a redirect in the response to a request for the path `base`. The target is resolved as browsers do
@@ -58,24 +73,31 @@ pub(crate) fn check_target(
     Ok(())
 }
 
-/// Checks a redirect for a request with a key. Another site could redirect it back to any route, where some clients send
-/// their key again. `target` must have passed [`check_target`].
+/// Checks a redirect whose target names a host. That site could redirect the request back to any route, where some clients
+/// send their key again. `target` must have passed [`check_target`].
 ///
 /// # Errors
-/// [`RedirectError::OtherSite`] if the target names a host, and clients repeat a method that can change something.
+/// [`RedirectError::PowerfulKey`]; [`RedirectError::OtherSite`] if clients repeat a method that can change something.
 pub(crate) fn check_repetition(
-    method: &Method,
+    credentials: Credentials<'_>,
     status: StatusCode,
     target: &str,
 ) -> Result<(), RedirectError> {
+    let names_host = target.trim_start().starts_with("//") || Url::parse(target).is_ok();
+    let method = match credentials {
+        // No status helps: `curl -X` keeps its method after each. GET would run the handlers of other classes, or pass off
+        // their data as the response of this class.
+        Credentials::Powerful if names_host => return Err(RedirectError::PowerfulKey),
+        Credentials::Limited(method) if names_host => method,
+        _ => return Ok(()),
+    };
     // RFC 9110, 15.4
     let becomes_get = match status {
         StatusCode::SEE_OTHER => true,
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => false,
         _ => *method == Method::POST,
     };
-    let names_host = target.trim_start().starts_with("//") || Url::parse(target).is_ok();
-    if names_host && !method.is_safe() && !becomes_get {
+    if !method.is_safe() && !becomes_get {
         return Err(RedirectError::OtherSite);
     }
     Ok(())

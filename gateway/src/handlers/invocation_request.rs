@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, SocketMethods};
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Answer, Consistency, Header, Invoke, Invoked, Op, PayloadForm};
@@ -50,22 +50,22 @@ impl MethodAddress<'_> {
     /// # Errors
     /// `denied`.
     pub(crate) fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<(), ApiError> {
-        let class = catalog.class(self.class.as_str()).zip(self.object);
-        let settings =
-            class.map(|(class, object)| &class.serving(CallTarget::Object(object)).settings);
-        let Some(SocketMethods {
-            connect,
-            message,
-            close,
-        }) = settings.and_then(|settings| settings.socket.as_ref())
-        else {
-            return Ok(());
+        let is_for_sockets = |version: &Class| {
+            version.settings.socket.as_ref().is_some_and(|socket| {
+                [&socket.connect, &socket.message, &socket.close]
+                    .into_iter()
+                    .flatten()
+                    .any(|name| name == self.method.as_str())
+            })
         };
-        if [connect, message, close]
-            .into_iter()
-            .flatten()
-            .all(|name| name != self.method.as_str())
-        {
+        let is_denied = catalog
+            .class(self.class.as_str())
+            .is_some_and(|class| match self.object {
+                Some(object) => is_for_sockets(class.serving(CallTarget::Object(object))),
+                // each method can run as a function, and the client's idempotency key chooses the version
+                None => class.variants().any(is_for_sockets),
+            });
+        if !is_denied {
             return Ok(());
         }
         let detail = format!("method {} serves the WebSockets of objects", self.method);

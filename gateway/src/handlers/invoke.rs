@@ -18,10 +18,9 @@ use crate::auth::Permission;
 use crate::handlers::async_invocations;
 use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
 use crate::handlers::logs;
-use crate::handlers::proxy_tokens::is_proxy_token;
+use crate::handlers::proxy_tokens::is_withheld_from_methods;
 use crate::http::api_error::ApiError;
 use crate::http::request::body::RequestBody;
-use crate::http::request::deadline::TIMEOUT_HEADER;
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::media_type::{accepted_form, body_form, json_text};
 use crate::http::request::query_params::{CONSISTENCY, Query};
@@ -36,15 +35,6 @@ const CLASS_VERSION: HeaderName = HeaderName::from_static("oprc-class-version");
 
 /// Headers that guests receive in addition to those that begin with `x-`.
 const TRACE_HEADERS: [&str; 3] = ["traceparent", "tracestate", "baggage"];
-/// Prefixes of `x-` headers that guests do not receive: credentials, headers of proxies, and options for the
-/// gateway.
-const WITHHELD_PREFIXES: [&str; 5] = [
-    "x-api-key",
-    "x-auth",
-    "x-forwarded-",
-    "x-real-ip",
-    TIMEOUT_HEADER,
-];
 /// Maximum number of headers for the guest. Requests with more are rejected with 431.
 const GUEST_HEADERS_MAX: usize = 64;
 /// Maximum size of their names and values together.
@@ -234,11 +224,7 @@ pub(crate) fn guest_headers(headers: &HeaderMap) -> Result<Vec<Header>, ApiError
     for (name, value) in headers {
         let name = name.as_str();
         let is_visible = TRACE_HEADERS.contains(&name)
-            || (name.starts_with("x-")
-                && !is_proxy_token(name)
-                && !WITHHELD_PREFIXES
-                    .iter()
-                    .any(|prefix| name.starts_with(prefix)));
+            || (name.starts_with("x-") && !is_withheld_from_methods(name));
         if !is_visible {
             continue;
         }
@@ -265,6 +251,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::handlers::proxy_tokens::PROXY_TOKEN_PREFIXES;
+    use crate::http::request::deadline::TIMEOUT_HEADER;
     use crate::testing::headers;
 
     #[test]

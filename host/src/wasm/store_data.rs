@@ -8,6 +8,7 @@ use chacha20::ChaCha20Rng;
 use chacha20::rand_core::SeedableRng as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use hyper::Method;
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
@@ -62,10 +63,8 @@ pub(super) struct StoreData {
     missed_ticks: u32,
     /// The names and values of the configuration. `None` until the guest reads it.
     pub(super) config: Option<Vec<(String, String)>>,
-    /// The turn runs the HTTP handler.
-    pub(super) serves_http: bool,
-    /// The turn answers an HTTP request with the method HEAD.
-    pub(super) answers_head: bool,
+    /// The method of the request that the turn answers. `None` unless it runs the HTTP handler.
+    pub(super) http_method: Option<Method>,
     /// `None` unless the turn runs an `async func` and may run again.
     pub(super) event_order: Option<Arc<EventOrder>>,
     /// Created at its first use, because seeding the random generators costs more than a small turn.
@@ -116,8 +115,7 @@ pub(super) fn new_store(
         last_tick: current_tick(),
         missed_ticks: 0,
         config: None,
-        serves_http: false,
-        answers_head: false,
+        http_method: None,
         event_order: None,
         wasi: None,
         http: None,

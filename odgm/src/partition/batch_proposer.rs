@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::pending_entries::{CommitCaller, EntryCallers, PendingEntries, fail_all};
 use super::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
-use super::work_shares::{QueuedWork, WorkShare};
+use super::work_shares::{QueuedWork, TeamPermit, WorkShare};
 use crate::catalog::SharedCatalog;
 use crate::commit::ENTRY_COMMITS_MAX;
 use crate::raft::{Command, Group, LOG_VERSION, ProposalError, Reply};
@@ -199,6 +199,7 @@ impl Proposer {
         entry.sort_by_key(|queued| queued.partition);
         let mut callers = Vec::with_capacity(entry.len());
         let mut shares = Vec::new();
+        let mut large_commits = Vec::new();
         let mut partitions: Vec<PartitionCommits> = Vec::new();
         for QueuedCommit {
             partition,
@@ -222,7 +223,8 @@ impl Proposer {
                 commit.set_teams(&|class| teams.of(class).map_or(0, Team::number));
             }
             callers.push(caller);
-            drop((work.permit, work.team_permit));
+            drop(work.permit);
+            large_commits.extend(work.team_permit.and_then(TeamPermit::proposed));
             shares.extend(work.shares);
             if let Some(last) = partitions
                 .last_mut()
@@ -245,7 +247,7 @@ impl Proposer {
             let batch = partitions.pop().map(|only| only.batch).unwrap_or_default();
             Command::Commits(Arc::new(batch))
         };
-        let callers = Arc::new(EntryCallers::new(callers));
+        let callers = Arc::new(EntryCallers::new(callers, large_commits));
         self.pending.add(&callers);
         let guard = ReplyGuard {
             callers,

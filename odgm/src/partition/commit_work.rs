@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use oprc_types::access::Team;
 
-use super::work_shares::{QueuedWork, TEAM_QUEUED_BYTES_MAX, WorkShare, WorkShares};
+use super::work_shares::{QueuedWork, WorkShare, WorkShares};
 use crate::commit::Change;
 use crate::error::OdgmError;
 use crate::state_machine::holds::{HeldTurns as _, HoldChange};
@@ -45,10 +46,9 @@ impl CommitWork<'_> {
         {
             // Before the share of the class: closing that must not wait for the other classes of the team.
             let share = self.shares.of_team(team);
-            let permits = load.min(TEAM_QUEUED_BYTES_MAX) as u32;
-            work.team_permit = share.clone().try_acquire_many_owned(permits).ok();
+            work.team_permit = share.clone().acquire(load).now_or_never().flatten();
             if work.team_permit.is_none() {
-                work.team_permit = share.acquire_many_owned(permits).await.ok(); // It is never closed.
+                work.team_permit = share.acquire(load).await;
                 bytes = self.bytes(commit, &mut work.shares)?; // The indexes may have changed.
             }
         }
@@ -145,11 +145,11 @@ impl CommitWork<'_> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use futures::FutureExt as _;
     use oprc_types::catalog::ClassSettings;
     use oprc_types::wire::{FieldWrite, Tag};
 
     use super::*;
+    use crate::partition::work_shares::TEAM_QUEUED_BYTES_MAX;
     use crate::raft::LOG_VERSION;
     use crate::state_machine::messaging::{OutgoingMessage, send};
     use crate::testing::{TestDataDir, commit, message_entry};

@@ -5,26 +5,30 @@
 //! proposer's queue, and its further commits wait outside. Commits without such work use no share.
 //!
 //! A team has a share too, which its commits need before that of their class. It also counts their size and their messages,
-//! because no gateway limits the turns of messages.
+//! because no gateway limits the turns of messages. A commit that exceeds this share is a [`LargeCommit`].
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use oprc_types::access::Team;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until};
 
 /// Bytes that replicas read for the queued commits of one class, besides the commits. A single commit may cause more.
 const CLASS_WORK_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of the queued commits of one team, with their work. A single commit may have more.
 pub(super) const TEAM_QUEUED_BYTES_MAX: usize = 1024 * 1024;
+/// The longest pause after a [`LargeCommit`]. An entry can also be slow because the log has a fault.
+const TEAM_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The shares of the classes and teams of one log.
 #[derive(Default)]
 pub(super) struct WorkShares {
     classes: Mutex<HashMap<u64, Weak<WorkShare>>>,
-    teams: Mutex<HashMap<Team, Weak<Semaphore>>>,
+    teams: Mutex<HashMap<Team, Arc<TeamShare>>>,
     /// Number of [`ClosedShare`]s.
     closed: AtomicUsize,
 }
@@ -38,13 +42,33 @@ pub(super) struct WorkShare {
     closings: AtomicUsize,
 }
 
+/// The share of one team. It exists while commits of the team use it, or while it is paused.
+pub(super) struct TeamShare {
+    bytes: Arc<Semaphore>,
+    paused_until: Mutex<Instant>,
+}
+
+/// What a commit has of the share of its team.
+pub(super) struct TeamPermit {
+    share: Arc<TeamShare>,
+    is_large: bool,
+    _bytes: OwnedSemaphorePermit,
+}
+
+/// A proposed commit that exceeds the share of its team. It keeps the whole share until it is dropped, and then pauses the
+/// share for as long again. So such commits of one team use about half of the log's time at most.
+pub(super) struct LargeCommit {
+    permit: TeamPermit,
+    proposed: Instant,
+}
+
 /// What a queued commit has of the shares.
 #[derive(Default)]
 pub(super) struct QueuedWork {
     /// Kept until the commit leaves the queue.
     pub(super) permit: Option<OwnedSemaphorePermit>,
-    /// The same for the share of its team.
-    pub(super) team_permit: Option<OwnedSemaphorePermit>,
+    /// The same for the share of its team, except for a [`LargeCommit`].
+    pub(super) team_permit: Option<TeamPermit>,
     /// The shares of the commit's classes. Kept until it is applied, because of [`WorkShare::largest_write`].
     pub(super) shares: Vec<Arc<WorkShare>>,
 }
@@ -74,15 +98,18 @@ impl WorkShares {
         share
     }
 
-    /// The share of a team, with a permit for each byte.
-    pub(super) fn of_team(&self, team: Team) -> Arc<Semaphore> {
+    /// The share of a team.
+    pub(super) fn of_team(&self, team: Team) -> Arc<TeamShare> {
         let mut teams = self.teams.lock();
-        if let Some(share) = teams.get(&team).and_then(Weak::upgrade) {
-            return share;
+        if let Some(share) = teams.get(&team) {
+            return share.clone();
         }
-        teams.retain(|_, share| share.strong_count() > 0);
-        let share = Arc::new(Semaphore::new(TEAM_QUEUED_BYTES_MAX));
-        teams.insert(team, Arc::downgrade(&share));
+        teams.retain(|_, share| Arc::strong_count(share) > 1 || share.pause_end().is_some());
+        let share = Arc::new(TeamShare {
+            bytes: Arc::new(Semaphore::new(TEAM_QUEUED_BYTES_MAX)),
+            paused_until: Mutex::new(Instant::now()),
+        });
+        teams.insert(team, share.clone());
         share
     }
 
@@ -126,6 +153,44 @@ impl WorkShare {
     }
 }
 
+impl TeamShare {
+    /// Waits until the share has room for a commit of this size, and is not paused. Commits get it in the order of their calls.
+    pub(super) async fn acquire(self: Arc<Self>, bytes: usize) -> Option<TeamPermit> {
+        let permits = bytes.min(TEAM_QUEUED_BYTES_MAX) as u32;
+        let permit = self.bytes.clone().acquire_many_owned(permits).await.ok()?; // The semaphore is never closed.
+        if let Some(end) = self.pause_end() {
+            Box::pin(sleep_until(end)).await; // Boxed, because it would make the future of each commit larger.
+        }
+        Some(TeamPermit {
+            share: self,
+            is_large: bytes > TEAM_QUEUED_BYTES_MAX,
+            _bytes: permit,
+        })
+    }
+
+    /// The end of the current pause, if there is one.
+    fn pause_end(&self) -> Option<Instant> {
+        Some(*self.paused_until.lock()).filter(|end| *end > Instant::now())
+    }
+}
+
+impl TeamPermit {
+    /// Frees the share because the commit is proposed, unless it is a large one.
+    pub(super) fn proposed(self) -> Option<LargeCommit> {
+        self.is_large.then(|| LargeCommit {
+            permit: self,
+            proposed: Instant::now(),
+        })
+    }
+}
+
+impl Drop for LargeCommit {
+    fn drop(&mut self) {
+        let pause = self.proposed.elapsed().min(TEAM_PAUSE_MAX);
+        *self.permit.share.paused_until.lock() = Instant::now() + pause;
+    }
+}
+
 impl Drop for ClosedShare<'_> {
     fn drop(&mut self) {
         self.share.closings.fetch_add(1, Ordering::SeqCst);
@@ -138,6 +203,7 @@ impl Drop for ClosedShare<'_> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use futures::FutureExt as _;
+    use oprc_types::catalog::ClassSettings;
 
     use super::*;
 
@@ -158,6 +224,42 @@ mod tests {
             try_acquire(&share, CLASS_WORK_BYTES_MAX + 1).is_some(),
             "a single commit may cause more"
         );
+    }
+
+    fn team_share(shares: &WorkShares, team: &str) -> Arc<TeamShare> {
+        shares.of_team(ClassSettings::of_team(team).team().unwrap())
+    }
+
+    #[test]
+    fn large_commit_keeps_the_share_and_then_pauses_it_as_long() {
+        for took in [TEAM_PAUSE_MAX / 2, TEAM_PAUSE_MAX * 2] {
+            let share = team_share(&WorkShares::default(), "Red*");
+            let acquire = |bytes| share.clone().acquire(bytes).now_or_never().flatten();
+            let propose = |bytes| acquire(bytes).unwrap().proposed();
+            assert!(propose(TEAM_QUEUED_BYTES_MAX).is_none());
+            let mut large = propose(TEAM_QUEUED_BYTES_MAX + 1).unwrap();
+            assert!(acquire(1).is_none());
+            let start = Instant::now();
+            large.proposed = start - took;
+            drop(large);
+            let pause = *share.paused_until.lock() - start;
+            let expected = took.min(TEAM_PAUSE_MAX);
+            assert!((expected..=expected + 2 * start.elapsed()).contains(&pause));
+        }
+    }
+
+    #[tokio::test]
+    async fn pause_keeps_out_only_its_own_team() {
+        let shares = WorkShares::default();
+        let admits = |team| {
+            let permit = team_share(&shares, team).acquire(1).now_or_never();
+            permit.is_some()
+        };
+        let pause_until = |end| *team_share(&shares, "Red*").paused_until.lock() = end;
+        pause_until(Instant::now() + Duration::from_secs(1_000));
+        assert!(admits("Blue*") && !admits("Red*"));
+        pause_until(Instant::now());
+        assert!(admits("Red*"));
     }
 
     #[test]

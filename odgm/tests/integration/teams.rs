@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{open, operation, revision};
+use crate::common::{open, operation, revision, write};
 
 async fn deploy(host: &Odgm, name: &str, settings: ClassSettings) -> Class {
     let revision = NewRevision {
@@ -60,6 +60,29 @@ async fn team_cannot_fill_an_outbox() {
     assert_eq!(problem.kind(), Code::Overloaded, "{problem}");
     let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
     send(&partition, &blue, "blue", one()).await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_has_one_large_commit_in_the_log_at_a_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    let large = |object| Commit {
+        class: red.id,
+        revision: red.revision,
+        writes: vec![write("large", Some(&"1".repeat(1 << 20)))],
+        ..with(&partition, object, sending(Vec::new()))
+    };
+    let (first, second) = (large("a"), large("b"));
+    let object = first.object.clone();
+    let _first = partition.submit(first).await.unwrap();
+    let second = partition.submit(second).await.unwrap();
+    let head = partition.reader().head(red.id, &object).unwrap();
+    assert!(head.is_some(), "the first commit is applied");
+    let reply = second.reply().await.unwrap();
+    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

@@ -166,6 +166,17 @@ impl Scopes {
             .any(|action| self.allow(action, Some(class)))
     }
 
+    /// Whether the holder can only use `class`: it has no right in another class, and deploys nothing.
+    pub fn only_use(&self, class: &ClassName) -> bool {
+        self.0.iter().all(|scope| match scope {
+            Scope::Classes(Action::Read | Action::Call | Action::Invoke, classes) => {
+                classes.as_str() == class.as_str()
+            }
+            Scope::Classes(Action::Deploy | Action::Admin, _) => false,
+            Scope::Http(_) => true, // it has no effect without `deploy`
+        })
+    }
+
     /// What the code of a class may reach that the holder deploys. `None` if the holder can deploy any class, and so reach
     /// everything.
     pub fn class_reach(&self) -> Option<ClassReach> {
@@ -281,6 +292,15 @@ mod tests {
         let reach = scopes.class_reach().unwrap();
         assert_eq!(reach.callable.patterns, ["Account", "Shop"]);
         assert_eq!(reach.readable.patterns, ["Shop"]);
+    }
+
+    #[test]
+    fn user_of_one_class_has_no_other_scope() {
+        let only_uses_web = |other| Scopes::from_words(["call:Web", other]).only_use(&class("Web"));
+        assert!(only_uses_web("read:Web") && only_uses_web("invoke:Web"));
+        for other in ["admin", "deploy:Web", "call:Web*", "read:Other", "call"] {
+            assert!(!only_uses_web(other), "{other}");
+        }
     }
 
     #[test]

@@ -146,9 +146,10 @@ impl CallingRun<'_> {
             .access
             .has_same_owner(self.call.class.as_str(), callee.class.as_str());
         // A client's headers can contain credentials, which it has entrusted only to the owner of the class that it called.
+        let gets_headers = has_same_owner && !self.is_of_another_team(class);
         let mut headers = self.call.headers.clone();
         headers.retain(|header| {
-            has_same_owner || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
+            gets_headers || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
         });
         let invoke = Invoke {
             class: callee.class.as_str().to_owned(),
@@ -179,6 +180,16 @@ impl CallingRun<'_> {
             invoke,
             has_same_owner,
         }
+    }
+
+    /// Whether a version of another class was deployed with a limited key, and not by the team of the calling class.
+    fn is_of_another_team(&self, class: &Class) -> bool {
+        let own_team = self.call.access.team_classes();
+        class.name != self.call.class.as_str()
+            && class
+                .variants()
+                .filter_map(|version| version.settings.access.as_ref()?.reach.as_ref())
+                .any(|reach| own_team.is_none() || reach.deployable.as_ref() != own_team)
     }
 
     /// The call's id. It is the same if the run is repeated.

@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 use oprc_types::access::{ClassPattern, ClassPatterns, ClassReach};
-use oprc_types::catalog::ClassAccess;
+use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
+use oprc_types::wire::Header;
 
 use super::*;
 use crate::turn::run_result::is_undecided;
@@ -158,6 +159,51 @@ fn atomic_method_calls_another_owner_only_with_consent() {
         (Code::Denied, Execution::NotRun)
     );
     assert!(matches!(plan(false), CallPlan::Send(outgoing) if !outgoing.has_same_owner));
+}
+
+#[test]
+fn headers_of_the_client_reach_no_class_of_another_team() {
+    let of = |team: Option<&str>| Class {
+        name: "C".into(),
+        settings: team.map(ClassSettings::of_team).unwrap_or_default(),
+        ..Class::default()
+    };
+    let forwarded = |team, class: &Class| {
+        let header = |name: &str| Header {
+            name: name.into(),
+            value: "v".into(),
+        };
+        let call = CallContext {
+            access: Arc::new(of(team).settings.access.unwrap_or_default()),
+            headers: vec![header(TRACEPARENT), header("x-session")],
+            ..sample("Caller", "m").unwrap()
+        };
+        let from = CallingRun {
+            call: &call,
+            object: None,
+            reads_only: false,
+            is_atomic: false,
+            number: 0,
+        };
+        let outgoing = from.outgoing(callee(None, "f"), class, false);
+        outgoing.invoke.headers.len()
+    };
+    for (from, to, expected) in [
+        (None, None, 2),
+        (None, Some("C*"), 1),
+        (Some("C*"), None, 2),
+        (Some("C*"), Some("C*"), 2),
+        (Some("C*"), Some("C"), 1),
+        (Some("Caller"), None, 1),
+    ] {
+        assert_eq!(forwarded(from, &of(to)), expected, "{from:?} to {to:?}");
+    }
+    let mut with_canary = of(None);
+    with_canary.canary = Some(Box::new(Canary {
+        percent: 1,
+        class: of(Some("C*")),
+    }));
+    assert_eq!(forwarded(None, &with_canary), 1);
 }
 
 #[test]

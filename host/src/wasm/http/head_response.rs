@@ -2,6 +2,7 @@
 //!
 //! The implementation of `wasmtime_wasi_http` rejects a body that is not as long as `Content-Length` says.
 
+use hyper::Method;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, Resource};
 use wasmtime_wasi_http::p2::bindings::http::types::HostOutgoingResponse as _;
@@ -31,7 +32,7 @@ fn body(
     mut store: StoreContextMut<'_, StoreData>,
     (response,): (Resource<HostOutgoingResponse>,),
 ) -> wasmtime::Result<(BodyResult,)> {
-    let answers_head = store.data().answers_head;
+    let answers_head = store.data().http_method == Some(Method::HEAD);
     let mut http = store.data_mut().http();
     let body = if answers_head {
         unchecked_body(&mut http, &response)?

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::{Either, select};
 use http_body_util::{BodyExt as _, Full};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
-use hyper::{Method, Request, Response, Uri};
+use hyper::{Request, Response, Uri};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, MIB};
 use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
@@ -178,7 +178,7 @@ impl LoadedComponent {
         request: HttpRequest,
         bytes_max: usize,
     ) -> wasmtime::Result<()> {
-        store.data_mut().serves_http = true;
+        store.data_mut().http_method = Some(request.request.method().clone());
         let instance = self.instantiate(store).await?;
         let HttpRequest {
             request,
@@ -196,7 +196,6 @@ impl LoadedComponent {
         }
         let (sender, receiver) = oneshot::channel();
         let func = instance.get_typed_func::<HandlerParams, ()>(&mut *store, &handler.index)?;
-        store.data_mut().answers_head = request.method() == Method::HEAD;
         let request = store
             .data_mut()
             .http()

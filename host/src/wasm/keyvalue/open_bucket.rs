@@ -44,7 +44,7 @@ impl StoreData {
         if self.access.object().is_some() {
             return (name == DEFAULT).then_some(Bucket::Bound);
         }
-        if name == DEFAULT && !self.serves_http {
+        if name == DEFAULT && self.http_method.is_none() {
             return None;
         }
         ObjectId::parse(name).ok().map(Bucket::Named)

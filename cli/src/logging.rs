@@ -2,7 +2,11 @@
 //!
 //! A thread writes the lines, so that a slow reader of standard error does not block the server. When the
 //! queue is full, lines are dropped; the next line that is written says how many.
+//!
+//! Fields can contain text of clients and components. Their control characters are escaped, so that they can neither forge
+//! lines nor control a terminal.
 
+use std::fmt::{self, Write as _};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +14,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use oprc_types::printable::is_printable;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -37,6 +44,35 @@ pub(crate) struct Logging {
     thread: Option<JoinHandle<()>>,
 }
 
+/// Formats the fields of events and spans, including the message. The default escapes nothing in `%` fields.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        DefaultFields::new().format_fields(Writer::new(&mut Escaper(writer)), fields)
+    }
+}
+
+/// Writes line breaks and characters that are not printable as the escape sequences of JSON.
+struct Escaper<W>(W);
+
+impl<W: fmt::Write> fmt::Write for Escaper<W> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|c| match c {
+            '\n' => self.0.write_str("\\n"),
+            c if is_printable(c) => self.0.write_char(c),
+            c => write!(self.0, "\\u{:04x}", u32::from(c)),
+        })
+    }
+}
+
+/// Escapes what JSON permits in its strings, but a terminal would execute. The values stay the same.
+fn escape_json(line: &[u8]) -> Vec<u8> {
+    let mut escaped = Escaper(String::with_capacity(line.len()));
+    let _ = escaped.write_str(String::from_utf8_lossy(line).trim_end()); // writing to a String cannot fail
+    (escaped.0 + "\n").into_bytes()
+}
+
 /// Puts each line into the queue, or drops it if the queue is full.
 #[derive(Clone)]
 struct LineWriter {
@@ -59,11 +95,12 @@ impl io::Write for LineWriter {
 
 /// Writes lines until the queue is closed or an empty line arrives. Errors are ignored: standard error is the
 /// place to report them.
-fn write_lines(lines: &Receiver<Vec<u8>>, dropped: &AtomicU64) {
+fn write_lines(lines: &Receiver<Vec<u8>>, dropped: &AtomicU64, is_json: bool) {
     while let Ok(line) = lines.recv() {
         if line.is_empty() {
             return;
         }
+        let line = if is_json { escape_json(&line) } else { line };
         let mut stderr = io::stderr().lock();
         let missing = dropped.swap(0, Ordering::Relaxed);
         if missing > 0 {
@@ -121,16 +158,20 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
         lines: lines.clone(),
         dropped: dropped.clone(),
     };
+    let is_json = matches!(common.log_format, LogFormat::Json);
     let thread = std::thread::Builder::new()
         .name("oprc-log".into())
-        .spawn(move || write_lines(&queue, &dropped))
+        .spawn(move || write_lines(&queue, &dropped, is_json))
         .map_err(|error| Failure::operation("starting the log thread", error))?;
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(move || writer.clone());
     match common.log_format {
         LogFormat::Human => {
-            let subscriber = subscriber.with_ansi(is_terminal).finish();
+            let subscriber = subscriber
+                .with_ansi(is_terminal)
+                .fmt_fields(EscapedFields)
+                .finish();
             subscriber.with(HarmlessEventFilter).init();
         }
         LogFormat::Json => {
@@ -142,4 +183,42 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
         lines: Some(lines),
         thread: Some(thread),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const HARMFUL: &str = "a\u{1b}[2J\r\nERROR forged\u{9b}\u{202e}ü";
+
+    #[test]
+    fn fields_cannot_forge_lines_or_control_a_terminal() {
+        let (lines, queue) = sync_channel(1);
+        let writer = LineWriter {
+            lines,
+            dropped: Arc::default(),
+        };
+        let subscriber = tracing_subscriber::fmt()
+            .with_writer(move || writer.clone())
+            .with_ansi(false)
+            .fmt_fields(EscapedFields);
+        tracing::subscriber::with_default(subscriber.finish(), || {
+            let _span = tracing::info_span!("call", class = %HARMFUL).entered();
+            tracing::info!(problem = %HARMFUL, "{HARMFUL}");
+        });
+        let line = String::from_utf8(queue.try_recv().unwrap()).unwrap();
+        let line = line.strip_suffix('\n').unwrap();
+        assert!(!line.contains(char::is_control), "{line:?}");
+        let field = r"=a\u001b[2J\u000d\nERROR forged\u009b\u202eü";
+        assert_eq!(line.matches(field).count(), 2, "{line}");
+    }
+
+    #[test]
+    fn escaped_json_has_the_same_value() {
+        let line = serde_json::to_string(HARMFUL).unwrap() + "\n";
+        let line = String::from_utf8(escape_json(line.as_bytes())).unwrap();
+        assert!(line.chars().all(is_printable) && line.ends_with("\"\n"));
+        assert_eq!(serde_json::from_str::<String>(&line).unwrap(), HARMFUL);
+    }
 }

@@ -21,6 +21,7 @@ mod client_code;
 mod commands;
 mod completion;
 mod consistency;
+mod default_data_dir;
 mod doctor;
 mod download;
 mod duration;
@@ -142,7 +143,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Upgrade(args) => doctor::upgrade::run(args).await,
         Command::Ready(args) => commands::ready::run(args).await,
         Command::Verify(args) => commands::verify::run(args).await,
-        Command::Partition(args) => commands::partition_split::run(args).await,
+        Command::Partition(args) => commands::partition_logs::run(args).await,
         Command::Node(args) => commands::node::run(args).await,
         Command::Key(args) => commands::api_keys::run(args).await,
         Command::Audit(args) => commands::audit::run(args).await,

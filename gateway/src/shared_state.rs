@@ -1,10 +1,12 @@
 //! The state that all requests of a gateway share, and the handlers' access to the cluster.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use hyper::HeaderMap;
 use oprc_mesh::Mesh;
-use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, SharedClass, Target};
+use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::id::{ClassName, NodeId};
@@ -19,7 +21,7 @@ use tower_http::cors::CorsLayer;
 use crate::admission::{
     Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender, WaitingRoom,
 };
-use crate::auth::Authenticator;
+use crate::auth::{Authenticator, Caller, Permission, RejectionLog};
 use crate::config::{
     GatewayConfig, KEYLESS_WAITS_MAX, LIVE_QUERY_PARTITIONS_MAX, LOG_STREAMS_MAX,
     REFLECTION_STREAMS_MAX,
@@ -36,6 +38,7 @@ pub(crate) struct GatewayState {
     pub(crate) config: GatewayConfig,
     pub(crate) admission: Arc<Admission>,
     pub(crate) authenticator: Authenticator,
+    pub(crate) rejections: RejectionLog,
     /// Rules for requests from web pages; `None` if no origin is allowed.
     pub(crate) cors: Option<CorsLayer>,
     /// Notified when a new connection needs a place: the connection that has been idle longest then closes.
@@ -102,6 +105,7 @@ impl GatewayState {
             metrics_page: MetricsPage::new(sources),
             metrics,
             authenticator,
+            rejections: RejectionLog::default(),
             hubs,
             event_readers: CallerPool::new(config.event_readers_max),
             // as much as unsent responses can use at their ceiling
@@ -126,6 +130,38 @@ impl GatewayState {
     /// The newest catalog known here.
     pub(crate) fn catalog(&self) -> Arc<CatalogView> {
         self.mesh.directory().catalog()
+    }
+
+    /// Identifies the sender of a request from `address`, and logs invalid credentials.
+    ///
+    /// # Errors
+    /// Those of [`Authenticator::authenticate`].
+    pub(crate) async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        address: Option<IpAddr>,
+    ) -> Result<Caller, ApiError> {
+        let view = self.catalog();
+        let caller = self.authenticator.authenticate(headers, &view).await;
+        caller.inspect_err(|error| {
+            self.rejections
+                .unauthenticated(headers, address, error.problem());
+        })
+    }
+
+    /// As [`Caller::check`], and logs a denial. For requests without an address: those of Zenoh and in WebSockets.
+    ///
+    /// # Errors
+    /// `denied`.
+    pub(crate) fn check_permission(
+        &self,
+        caller: &Caller,
+        permission: Permission<'_>,
+    ) -> Result<(), ApiError> {
+        caller.check(permission).inspect_err(|error| {
+            self.rejections
+                .denied(caller.name(), None, &error.problem().detail);
+        })
     }
 
     /// The hosts that are alive, as far as this gateway knows.
@@ -233,7 +269,7 @@ impl GatewayState {
         &self,
         name: &ClassName,
         deadline: Instant,
-    ) -> Result<(Arc<CatalogView>, SharedClass), ApiError> {
+    ) -> Result<(Arc<CatalogView>, Arc<Class>), ApiError> {
         Ok(self.cluster.find_class(name, deadline).await?)
     }
 

@@ -366,6 +366,27 @@ async fn revocation_ends_running_requests(kind: Kind) {
 
 /// `oprc up --auth` creates the operator's token at its first start, and keeps it.
 #[test]
+fn rejections_are_logged_with_their_sender() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let (name, reader) = key(&root, &["read".to_owned()]).await;
+        reader.get("/api/v1/keys").send().await.expect(403);
+        let caller = format!("key:{name}");
+        server
+            .logged(&["denied a request", &caller, "127.0.0.1", "scope admin"])
+            .await;
+        let id = "oprc_00000000000000ab";
+        let secret = "7".repeat(64);
+        let stranger = root.with_key(&format!("{id}_{secret}"));
+        stranger.get("/api/v1/keys").send().await.expect(401);
+        let line = server
+            .logged(&["rejected credentials", id, "127.0.0.1"])
+            .await;
+        assert!(!line.contains(&secret), "{line}");
+    });
+}
+
+#[test]
 fn up_creates_the_first_token() {
     run(async {
         let server = Server::prepare(Kind::Embedded);

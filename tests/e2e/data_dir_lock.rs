@@ -127,6 +127,21 @@ fn port_in_use_is_refused() {
     });
 }
 
+#[test]
+fn default_directory_of_a_cloned_project_is_refused() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let project = server.scratch();
+        std::fs::write(project.join("oprc.toml"), "").unwrap();
+        std::os::unix::fs::symlink(".", project.join(".oprc")).unwrap();
+        let url = format!("http://127.0.0.1:{}", free_port());
+        for args in [["up", "--listen", "127.0.0.1:0"], ["dev", "--server", &url]] {
+            let complaint = Cli::run(&args, project, &[], None).await.fails(2);
+            assert!(complaint.contains("it is a link"), "{complaint}");
+        }
+    });
+}
+
 async fn up(server: &Server, listen: &str, data: &str) -> String {
     let args = ["up", "--listen", listen, "--data-dir", data];
     let complaint = Cli::run(&args, server.scratch(), &[], None).await.fails(1);

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::access::{ChangeKey, KeyChange, TokenHash};
-use crate::catalog::{ClassSettings, NodeState};
+use crate::access::{ChangeKey, ClassPatterns, KeyChange, TokenHash};
+use crate::catalog::NodeState;
 use crate::error::{Code, Execution, Problem};
 use crate::id::NodeId;
 use crate::limits::AUDIT_DETAILS_BYTES_MAX;
@@ -41,6 +41,7 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             "split-partitions",
             json!({ "log": split.log, "partitions": split.partitions }),
         ),
+        Op::MergeLogs(merge) => new("merge-logs", json!({ "logs": merge.logs })),
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeConfig(change) => of_config(change),
         Op::ChangeSuspension(change) => of_suspension(change),
@@ -118,10 +119,35 @@ fn of_class(name: &str, class: &str, details: Value) -> AuditedOperation {
     }
 }
 
-/// The settings that let a class reach what other clients of the network cannot, and how it was deployed.
+/// The settings that decide what a class can reach and what can reach it, the names in its configuration, and how it was
+/// deployed.
 fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
-    let ClassSettings { http_networks, .. } = &deploy.settings;
-    json!({ "percent": percent, "force": deploy.force, "http_networks": http_networks })
+    let settings = &deploy.settings;
+    let access = settings.access.clone().unwrap_or_default();
+    let config: Vec<&str> = settings
+        .config
+        .iter()
+        .map(|entry| entry.name.as_str())
+        .collect();
+    json!({
+        "percent": percent,
+        "force": deploy.force,
+        "http": settings.http_origins,
+        "http_networks": settings.http_networks,
+        "classes": allowed(access.classes),
+        "callers": allowed(access.callers),
+        "atomic_callers": access.atomic_callers.map(|list| list.patterns),
+        "config": config,
+    })
+}
+
+/// A list of classes whose absence allows all. [`text`] omits empty lists, so one that allows none becomes a word.
+fn allowed(list: Option<ClassPatterns>) -> Value {
+    match list {
+        None => Value::Null,
+        Some(list) if list.patterns.is_empty() => json!("(none)"),
+        Some(list) => json!(list.patterns),
+    }
 }
 
 fn of_host(set: SetHost) -> AuditedOperation {

@@ -254,6 +254,33 @@ fn change_of_secrets_is_described_by_names() {
 }
 
 #[test]
+fn deployment_names_its_security_settings() {
+    let manifest = r#"
+        [class]
+        name = "A"
+        [class.allow]
+        http = ["https://a.example"]
+        classes = []
+        callers = ["B*"]
+        atomic_callers = ["Bank"]
+        [class.config]
+        LEVEL = "hidden"
+    "#;
+    let settings = crate::manifest::Manifest::parse(manifest).unwrap().settings;
+    let origins = settings.http_origins.clone();
+    let operation = described(&Op::Deploy(Deploy {
+        settings,
+        ..Deploy::default()
+    }));
+    assert_eq!(
+        serde_json::from_str::<Value>(&operation.details).unwrap(),
+        json!({
+            "http": origins, "classes": "(none)", "callers": ["B*"], "atomic_callers": ["Bank"], "config": ["LEVEL"],
+        })
+    );
+}
+
+#[test]
 fn largest_change_of_a_configuration_is_described_completely() {
     let name = "x".repeat(CONFIG_NAME_BYTES_MAX);
     let entry = ConfigEntry {

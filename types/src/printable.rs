@@ -20,7 +20,8 @@ pub fn printable(text: &str) -> Cow<'_, str> {
         .collect()
 }
 
-fn is_printable(c: char) -> bool {
+/// Whether [`printable`] keeps the character.
+pub fn is_printable(c: char) -> bool {
     match c {
         '\n' | '\t' => true,
         // Embeddings, overrides and isolates of UAX 9; line separators, and spaces and joiners without a width. Scripts and

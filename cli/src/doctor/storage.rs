@@ -6,12 +6,18 @@ use indicatif::HumanBytes;
 use oprc_odgm::{DataDirReport, FreeSpace, HostIdentity, OdgmError, check_log_version};
 
 use super::finding::Finding;
+use crate::default_data_dir;
 
 const DATA_DIR: &str = "data directory";
 const DISK: &str = "disk";
 
 /// `disk_reserve_bytes` is the configured reserve; `None` for the default.
 pub(super) fn check(dir: &Path, disk_reserve_bytes: Option<u64>) -> Vec<Finding> {
+    // the other remedies would make a host trust the directory, and contain the names of its files
+    if let Err(failure) = default_data_dir::check_if_default(dir) {
+        let remedy = "find out where the directory came from before you change its mode";
+        return vec![Finding::error(DATA_DIR, failure.to_string()).remedy(remedy)];
+    }
     let report = match DataDirReport::read(dir, disk_reserve_bytes) {
         Ok(report) => report,
         Err(error) => {

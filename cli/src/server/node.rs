@@ -13,6 +13,7 @@ use oprc_types::id::NodeId;
 
 use super::{compiler_program, mesh_config};
 use crate::args::{CompilerArgs, StoreArgs};
+use crate::default_data_dir;
 use crate::failure::Failure;
 
 /// A running host.
@@ -33,6 +34,7 @@ impl Node {
         health: Option<SocketAddr>,
     ) -> Result<Self, Failure> {
         let data_dir = config.data_dir.clone();
+        default_data_dir::check_if_default(&data_dir)?;
         let failed = |error| Failure::operation(format!("opening {}", data_dir.display()), error);
         let has_data = std::fs::read_dir(&data_dir).is_ok_and(|mut files| files.next().is_some());
         let may_be_a_copy = has_data && !mesh.connect.is_empty();

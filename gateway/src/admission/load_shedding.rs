@@ -17,7 +17,7 @@ use crate::response_buffer::BufferMemory;
 const UNIT_BYTES: usize = 1024;
 /// Bodies that may arrive at a time, for each possible call.
 const BODIES_PER_CALL: usize = 4;
-/// Administrative requests that may be in progress.
+/// Requests of [`RequestKind::Admin`] that may be in progress, and as many of [`RequestKind::Management`].
 const ADMIN_REQUESTS_MAX: usize = 256;
 /// Besides the call slots there are reserve slots, 1/16 of their number ...
 const RESERVE_DIVISOR: usize = 16;
@@ -41,6 +41,7 @@ pub(crate) struct Admission {
     calls: AtomicUsize,
     calls_max: usize,
     bodies: Arc<CallerPool>,
+    management_requests: Arc<CallerPool>,
     admin_requests: Arc<CallerPool>,
     /// In units of [`UNIT_BYTES`].
     body_memory: Arc<CallerPool>,
@@ -59,7 +60,9 @@ pub(crate) enum RequestKind {
     Call,
     /// An event stream or another wait, which has its own limit.
     Stream,
-    /// A request of an operator, which succeeds even if all call slots are in use.
+    /// Any other request, such as a deployment. It succeeds even if all call slots are in use.
+    Management,
+    /// The same, of a caller with the scope `admin`. It has its own places, because deployers can keep theirs with slow uploads.
     Admin,
 }
 
@@ -83,7 +86,7 @@ impl<'a> CountGuard<'a> {
 
 /// An admitted request.
 pub(crate) struct RequestPermit {
-    _admin: Option<CallerShare>,
+    _place: Option<CallerShare>,
     _caller: Option<TenantPermit>,
 }
 
@@ -99,6 +102,7 @@ impl Admission {
             calls: AtomicUsize::new(0),
             calls_max: limits.calls_max,
             bodies: CallerPool::new(limits.calls_max.saturating_mul(BODIES_PER_CALL)),
+            management_requests: CallerPool::new(ADMIN_REQUESTS_MAX),
             admin_requests: CallerPool::new(ADMIN_REQUESTS_MAX),
             body_memory: CallerPool::new(limits.body_bytes_max / UNIT_BYTES),
             rejected: RejectionCounters::default(),
@@ -143,11 +147,14 @@ impl Admission {
             }
             return Err(self.all_slots_in_use(limit));
         }
-        let admin = (kind == RequestKind::Admin)
-            .then(|| self.admin_requests.take(caller, 1))
-            .transpose();
-        let admin =
-            admin.map_err(|reached| reached.error("administrative requests in progress"))?;
+        let places = match kind {
+            RequestKind::Call | RequestKind::Stream => None,
+            RequestKind::Management => Some(&self.management_requests),
+            RequestKind::Admin => Some(&self.admin_requests),
+        };
+        let place = places.map(|places| places.take(caller, 1)).transpose();
+        let place =
+            place.map_err(|reached| reached.error("administrative requests in progress"))?;
         // other requests occupy no slot, so the fair share does not limit them
         let capacity = Capacity {
             in_use: if is_call { calls } else { 0 },
@@ -158,7 +165,7 @@ impl Admission {
         let caller =
             caller.map_err(|reached| limit_error(&reached, &rates, "this API key", "key"))?;
         Ok(RequestPermit {
-            _admin: admin,
+            _place: place,
             _caller: caller,
         })
     }
@@ -172,7 +179,7 @@ impl Admission {
         kind: RequestKind,
         caller: &str,
     ) -> Result<(), ApiError> {
-        let is_admin = kind == RequestKind::Admin;
+        let is_admin = matches!(kind, RequestKind::Management | RequestKind::Admin);
         self.response_memory
             .admit(caller, is_admin)
             .map_err(|full| {
@@ -430,6 +437,17 @@ mod tests {
         let admit = || admission.admit_request(RequestKind::Admin, "", unlimited());
         let _all: Vec<_> = (0..ADMIN_REQUESTS_MAX).map(|_| admit().unwrap()).collect();
         expect_overloaded(admit());
+    }
+
+    #[test]
+    fn deployers_cannot_take_the_places_of_administrators() {
+        let admission = admission(2, 0);
+        let admit = |kind, caller: &str| admission.admit_request(kind, caller, unlimited());
+        let _all: Vec<_> = (0..ADMIN_REQUESTS_MAX)
+            .map(|key| admit(RequestKind::Management, &format!("key:{key}")).unwrap())
+            .collect();
+        expect_overloaded(admit(RequestKind::Management, "key:other"));
+        assert!(admit(RequestKind::Admin, "key:root").is_ok());
     }
 
     #[test]

@@ -36,6 +36,11 @@ impl Caller {
         self.principal.is_some()
     }
 
+    /// Returns whether the caller has the scope `admin`. Without authentication, every caller has it.
+    pub(crate) fn is_admin(&self) -> bool {
+        self.scopes.allow(Action::Admin, None)
+    }
+
     /// The name that functions see, such as `key:ci` or `jwt:alice`; empty for an anonymous caller.
     pub(crate) fn name(&self) -> &str {
         match &self.principal {
@@ -70,7 +75,7 @@ impl Caller {
     pub(crate) fn audit_quota(&self) -> String {
         match &self.principal {
             None => String::new(),
-            Some(_) if self.scopes.allow(Action::Admin, None) => String::new(),
+            Some(_) if self.is_admin() => String::new(),
             Some(Principal::Key { name, .. }) => name.to_string(),
             Some(Principal::Jwt(_)) => match self.scopes.deployable_classes() {
                 Some(classes) => format!("jwt:{:x}", Team::of(&classes).number()),

@@ -9,6 +9,7 @@ mod errors;
 mod jwt;
 mod new_token;
 mod permission;
+mod rejection_log;
 mod required_credentials;
 pub(crate) mod required_permission;
 #[cfg(test)]
@@ -20,5 +21,6 @@ pub(crate) use caller::Caller;
 pub use jwt::{IssuerKeysError, JwtConfig, KeySource, KeySourceError};
 pub use new_token::new_token;
 pub(crate) use permission::Permission;
+pub(crate) use rejection_log::RejectionLog;
 pub use required_credentials::Access;
 pub(crate) use unconfirmed_keys::report_unconfirmed_keys;

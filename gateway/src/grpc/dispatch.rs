@@ -64,6 +64,7 @@ pub(crate) async fn handle_request(
         .and_then(|path| path.split_once('/'))
         .map_or("", |(name, _)| name);
     let mut caller_name = None;
+    let address = state.config.trusted_proxies.client_ip(&parts);
     let handled = AssertUnwindSafe(dispatch(state, service, parts, body, &mut caller_name))
         .catch_unwind()
         .await;
@@ -81,6 +82,13 @@ pub(crate) async fn handle_request(
         .headers()
         .get("grpc-status")
         .map_or(Some(0), |status| status.to_str().ok()?.parse().ok());
+    if code == Some(tonic::Code::PermissionDenied as usize)
+        && let Some(caller) = &caller_name
+        && let Some(status) = Status::from_header_map(response.headers())
+    {
+        let reason = format!("call {path}: {}", status.message());
+        state.rejections.denied(caller, address, &reason);
+    }
     let outcome = RequestOutcome::Grpc(code.unwrap_or(usize::MAX));
     state
         .metrics
@@ -140,10 +148,8 @@ async fn admit_and_call(
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<Response<Body>, ApiError> {
     let deadline = request_parsing::deadline(&parts.headers)?;
-    let caller = state
-        .authenticator
-        .authenticate(&parts.headers, &state.catalog())
-        .await?;
+    let address = state.config.trusted_proxies.client_ip(&parts);
+    let caller = state.authenticate(&parts.headers, address).await?;
     *caller_name = caller.shared_name();
     // `GetInvocation` may wait for the end of a call
     let is_stream = parts.uri.path().ends_with("/GetInvocation")
@@ -160,6 +166,7 @@ async fn admit_and_call(
     let body_deadline = Instant::now() + Duration::from_millis(state.config.body_ms);
     let bytes_max = caller.body_bytes_max(MESSAGE_BYTES_MAX);
     let body_deadline = deadline.at.min(body_deadline);
+    let body_place = state.admission.admit_body(caller.name())?;
     let body = read_to_end(
         body,
         bytes_max,
@@ -168,6 +175,7 @@ async fn admit_and_call(
         caller.name(),
     )
     .await?;
+    drop(body_place);
     check_field_count(&body.bytes)?;
     let mut request = Request::from_parts(parts, Full::new(body.bytes.clone()));
     request.extensions_mut().insert(deadline);

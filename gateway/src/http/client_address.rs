@@ -1,10 +1,11 @@
-//! The address of a client, for the audit log. Behind a reverse proxy, the proxy names it in `X-Forwarded-For`. Clients
+//! The address of a client, for the logs. Behind a reverse proxy, the proxy names it in `X-Forwarded-For`. Clients
 //! can send this header too, so it counts only if it comes from a configured proxy.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use hyper::header::{HeaderMap, HeaderName};
+use hyper::http::request::Parts;
 use oprc_types::egress::Network;
 use tokio::net::TcpStream;
 
@@ -77,6 +78,24 @@ impl TrustedProxies {
     /// The address of the client that has sent a request over a connection from `peer`. With its port, unless a proxy has
     /// named it.
     pub(crate) fn client_address(&self, peer: SocketAddr, headers: &HeaderMap) -> String {
+        let address = self.behind_proxies(peer, headers);
+        if address == peer.ip() {
+            peer.to_string()
+        } else {
+            address.to_string()
+        }
+    }
+
+    /// The address of the client that has sent a request, without a port.
+    pub(crate) fn client_ip(&self, parts: &Parts) -> Option<IpAddr> {
+        let ends = parts.extensions.get::<ConnectionEnds>()?;
+        Some(self.behind_proxies(ends.client, &parts.headers))
+    }
+
+    fn behind_proxies(&self, peer: SocketAddr, headers: &HeaderMap) -> IpAddr {
+        if self.0.is_empty() {
+            return peer.ip();
+        }
         let lists = headers.get_all(FORWARDED_FOR).iter().rev();
         let mut named = lists.flat_map(|list| list.to_str().unwrap_or_default().rsplit(','));
         let mut address = peer.ip();
@@ -87,11 +106,7 @@ impl TrustedProxies {
             };
             address = before;
         }
-        if address == peer.ip() {
-            peer.to_string()
-        } else {
-            address.to_string()
-        }
+        address
     }
 }
 

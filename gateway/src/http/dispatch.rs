@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Method, Request, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use oprc_telemetry::metrics::OVERFLOW;
 use oprc_types::error::{Code, Execution};
 use tokio::time::Instant;
@@ -21,9 +21,9 @@ use crate::handlers::{
     api_keys, async_invocations, audit, backup, backup_archive, call_listings, canary_promotion,
     class_config, class_http, class_http_confinement, class_statistics, class_suspension, classes,
     cluster_status, console, dead_letters, deploy, deployment_status, events, fields, health,
-    held_turns, invoke, live_query, log_split, logs, metrics_endpoint, nodes, object_count,
-    object_json, object_query, objects, openapi, readonly_call, replica_verification, rollback,
-    timers, web_socket,
+    held_turns, invoke, live_query, log_merge, log_split, logs, metrics_endpoint, nodes,
+    object_count, object_json, object_query, objects, openapi, readonly_call, replica_verification,
+    rollback, timers, web_socket,
 };
 use crate::http::api_error::ApiError;
 use crate::http::csrf_protection;
@@ -85,6 +85,12 @@ pub(crate) async fn handle_request(
         let error = error.on(method_name(&parts.method), path);
         if error.problem().kind() == Code::Internal {
             tracing::error!(problem = %error.problem(), "request failed");
+        }
+        if let (Code::Denied, Some(caller)) = (error.problem().kind(), &caller_name) {
+            let address = state.config.trusted_proxies.client_ip(&parts);
+            state
+                .rejections
+                .denied(caller, address, &error.problem().to_string());
         }
         error.into_response()
     });
@@ -150,13 +156,17 @@ async fn admit(
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<ApiResponse, ApiError> {
     let permission = required_permission(resource, verb);
-    let caller = if matches!(resource, Resource::WebSocket | Resource::ObjectSocket(..)) {
+    let address = state.config.trusted_proxies.client_ip(parts);
+    let caller = if permission == Permission::Public {
+        Caller::default()
+    } else if matches!(resource, Resource::WebSocket | Resource::ObjectSocket(..)) {
         let headers = web_socket::with_credentials(&parts.headers);
-        Box::pin(authenticate(state, &headers, permission)).await?
+        Box::pin(state.authenticate(&headers, address)).await?
     } else {
-        authenticate(state, &parts.headers, permission).await?
+        state.authenticate(&parts.headers, address).await?
     };
     *caller_name = caller.shared_name();
+    caller.check(permission)?;
     match resource {
         // never rejected because of load: they report whether there is any
         Resource::Health => return health::health(),
@@ -166,7 +176,7 @@ async fn admit(
         Resource::Console(file) => return Ok(console::read(file)),
         _ => {}
     }
-    let kind = request_kind(resource);
+    let kind = request_kind(resource, &caller);
     state.admission.check_response_memory(kind, caller.name())?;
     let _permit = state
         .admission
@@ -185,30 +195,14 @@ async fn admit(
         parts,
         caller: &caller,
         permission,
+        kind,
         deadline,
     };
     run_handler(&context, body, resource, verb).await
 }
 
-/// Identifies the caller and checks its permission, if the operation requires one.
-async fn authenticate(
-    state: &GatewayState,
-    headers: &HeaderMap,
-    permission: Permission<'_>,
-) -> Result<Caller, ApiError> {
-    if permission == Permission::Public {
-        return Ok(Caller::default());
-    }
-    let caller = state
-        .authenticator
-        .authenticate(headers, &state.catalog())
-        .await?;
-    caller.check(permission)?;
-    Ok(caller)
-}
-
 /// Decides which limits apply to a request.
-const fn request_kind(resource: &Resource) -> RequestKind {
+fn request_kind(resource: &Resource, caller: &Caller) -> RequestKind {
     match resource {
         Resource::Call(..)
         | Resource::Function(..)
@@ -228,7 +222,8 @@ const fn request_kind(resource: &Resource) -> RequestKind {
         | Resource::WebSocket
         | Resource::ObjectSocket(..)
         | Resource::Logs(..) => RequestKind::Stream,
-        _ => RequestKind::Admin,
+        _ if caller.is_admin() => RequestKind::Admin,
+        _ => RequestKind::Management,
     }
 }
 
@@ -399,6 +394,7 @@ async fn run_management_handler(
         (Resource::Cluster, Verb::Get) => cluster_status::read(context).await,
         (Resource::Verify, Verb::Post) => replica_verification::begin(context).await,
         (Resource::Split, Verb::Post) => log_split::split(context).await,
+        (Resource::Merge, Verb::Post) => log_merge::merge(context).await,
         (Resource::Backup, Verb::Get) => backup::read(context).await,
         (Resource::Backup, Verb::Post) => backup::create(context).await,
         (Resource::Archive, Verb::Get) => backup_archive::read(context).await,

@@ -7,6 +7,7 @@ use hyper::HeaderMap;
 use hyper::http::request::Parts;
 use tokio::time::Instant;
 
+use crate::admission::RequestKind;
 use crate::auth::{Caller, Permission};
 use crate::http::api_error::ApiError;
 use crate::http::request::body::{BufferedBody, RequestBody, read_to_end};
@@ -21,6 +22,7 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) caller: &'a Caller,
     /// The permission that the operation requires.
     pub(crate) permission: Permission<'a>,
+    pub(crate) kind: RequestKind,
     pub(crate) deadline: Deadline,
 }
 
@@ -49,7 +51,7 @@ impl RequestContext<'_> {
     /// timeout for bodies.
     ///
     /// # Errors
-    /// As [`read_to_end`] and [`Self::recheck_permission`].
+    /// `overloaded` if too many bodies are arriving; those of [`read_to_end`] and [`Self::recheck_permission`].
     pub(crate) async fn read(
         &self,
         body: RequestBody,
@@ -59,7 +61,12 @@ impl RequestContext<'_> {
         let bytes_max = self.caller.body_bytes_max(bytes_max);
         let deadline = self.deadline.at.min(timeout);
         let admission = &self.state.admission;
-        let body = read_to_end(body, bytes_max, deadline, admission, self.caller.name()).await?;
+        let caller = self.caller.name();
+        // other clients can use up the places for bodies; the number of requests of administrators has its own limit
+        let _place = (self.kind != RequestKind::Admin)
+            .then(|| admission.admit_body(caller))
+            .transpose()?;
+        let body = read_to_end(body, bytes_max, deadline, admission, caller).await?;
         self.recheck_permission(self.permission)?;
         Ok(body)
     }

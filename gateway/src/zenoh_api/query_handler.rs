@@ -111,11 +111,8 @@ async fn admit(
     attachment: &QueryAttachment,
 ) -> Result<ClientReply, ApiError> {
     let permission = required_permission(resource, key_expressions::operation(resource).verb);
-    let caller = state
-        .authenticator
-        .authenticate(&attachment.headers, &state.catalog())
-        .await?;
-    caller.check(permission)?;
+    let caller = state.authenticate(&attachment.headers, None).await?;
+    state.check_permission(&caller, permission)?;
     let _permit =
         state
             .admission

@@ -165,7 +165,7 @@ impl Shared {
                 upload: "fetch".to_owned(),
                 deployable: None,
             };
-            if self.components.put(chunk).await?.complete {
+            if self.components.put_fetched(chunk).await?.complete {
                 return Ok(());
             }
             offset += length;

@@ -85,8 +85,7 @@ impl CompiledCache {
         };
         for entry in fs::read_dir(dir).map_err(io_error)?.flatten() {
             let name = entry.file_name();
-            let name = name.to_string_lossy();
-            if !name.starts_with(&cache.code_version) || !name.ends_with(".code") {
+            if is_obsolete(&name.to_string_lossy(), &cache.code_version) {
                 drop(fs::remove_file(entry.path()));
             }
         }
@@ -227,6 +226,16 @@ impl CompiledCache {
         }
         written.map(|()| path)
     }
+}
+
+/// Whether a cache has created a file with this name, and it is unfinished or of another engine version. Other files stay,
+/// because the directory can be a link.
+fn is_obsolete(name: &str, code_version: &str) -> bool {
+    let (stem, extension) = name.split_once('.').unwrap_or_default();
+    let (version, digest) = stem.split_once('-').unwrap_or_default();
+    let is_own = u64::from_str_radix(version, 16).is_ok() && digest.parse::<Digest>().is_ok();
+    let is_unfinished = extension.rsplit('.').next() == Some("new");
+    is_own && (is_unfinished || (extension == "code" && version != code_version))
 }
 
 /// Checks the checksum of a file without keeping its content in memory, and returns its footprint.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use oprc_types::access::Team;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
@@ -18,8 +19,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::error::RuntimeError;
 
-/// Concurrent uploads. A further one replaces an idle upload, or is rejected with `overloaded`.
+/// Concurrent uploads of one [`Uploader`]. A further one replaces an idle upload, or is rejected with `overloaded`.
 const UPLOADS_MAX: usize = 16;
+/// Concurrent uploads of all teams. A team gets another one while it has fewer than are free.
+const TEAM_UPLOADS_MAX: usize = 2 * UPLOADS_MAX;
 /// An upload is idle after this time without a chunk.
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
 /// When a rejected uploader may retry.
@@ -37,7 +40,7 @@ pub(crate) struct ComponentStore(Arc<Shared>);
 
 struct Shared {
     dir: PathBuf,
-    uploads: Mutex<HashMap<UploadKey, Arc<Mutex<Upload>>>>,
+    uploads: Mutex<Uploads>,
     /// Damaged components that were removed since the start.
     damaged: Mutex<HashSet<Digest>>,
     /// When a component was first seen to be unused. [`ComponentStore::renew`] removes the entry.
@@ -46,8 +49,41 @@ struct Shared {
     next_upload: AtomicU64,
 }
 
-/// The component and the uploader's id of the upload. Several clients may upload one component at the same time.
-type UploadKey = (Digest, String);
+/// The unfinished uploads.
+type Uploads = HashMap<UploadKey, Arc<Mutex<Upload>>>;
+
+/// Identifies an upload. Several clients may upload one component at the same time.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct UploadKey {
+    uploader: Uploader,
+    digest: Digest,
+    /// The uploader's id of the upload.
+    id: String,
+}
+
+/// The party that an upload counts for. A client can abandon its uploads, so teams cannot use the places of the others.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Uploader {
+    Team(Team),
+    /// The clients that can deploy all classes, such as administrators.
+    Unrestricted,
+    /// This host, which fetches components from other hosts.
+    Fetcher,
+}
+
+impl Uploader {
+    /// Whether it may begin another upload.
+    fn has_room(self, uploads: &Uploads) -> bool {
+        let is_team = |uploader| matches!(uploader, Self::Team(_));
+        let uploaders = || uploads.keys().map(|key| key.uploader);
+        let own = uploaders().filter(|other| *other == self).count();
+        if is_team(self) {
+            own + uploaders().filter(|other| is_team(*other)).count() < TEAM_UPLOADS_MAX
+        } else {
+            own < UPLOADS_MAX
+        }
+    }
+}
 
 /// An unfinished upload. Dropping it deletes its file, unless the file was renamed to the component.
 struct Upload {
@@ -76,11 +112,10 @@ impl ComponentStore {
             .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
             .map_err(io_error)?;
         for entry in fs::read_dir(dir).map_err(io_error)?.flatten() {
-            if entry
-                .file_name()
-                .to_string_lossy()
-                .starts_with(UPLOAD_PREFIX)
-            {
+            let name = entry.file_name();
+            let name = name.to_string_lossy();
+            let number = name.strip_prefix(UPLOAD_PREFIX);
+            if number.is_some_and(|number| number.parse::<u64>().is_ok()) {
                 fs::remove_file(entry.path()).map_err(io_error)?;
             }
         }
@@ -111,8 +146,19 @@ impl ComponentStore {
     /// `payload-too-large`; `invalid` for a chunk out of order or a wrong digest; `overloaded` for too many uploads; `internal`
     /// if the disk fails.
     pub(crate) async fn put(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
+        let team = chunk.deployable.as_ref().map(Team::of);
+        let uploader = team.map_or(Uploader::Unrestricted, Uploader::Team);
+        self.put_as(uploader, chunk).await
+    }
+
+    /// As [`Self::put`], for a chunk that this host has fetched from another one.
+    pub(crate) async fn put_fetched(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
+        self.put_as(Uploader::Fetcher, chunk).await
+    }
+
+    async fn put_as(&self, uploader: Uploader, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let shared = Arc::clone(&self.0);
-        let stored = tokio::task::spawn_blocking(move || shared.put(&chunk)).await;
+        let stored = tokio::task::spawn_blocking(move || shared.put(uploader, &chunk)).await;
         stored.map_err(|error| {
             Problem::new(
                 Code::Internal,
@@ -255,12 +301,16 @@ impl Shared {
         })
     }
 
-    fn put(&self, chunk: &PutChunk) -> Result<ChunkStored, Problem> {
+    fn put(&self, uploader: Uploader, chunk: &PutChunk) -> Result<ChunkStored, Problem> {
         let digest = check_chunk(chunk)?;
         if self.renew(&digest) {
             return Ok(ChunkStored { complete: true });
         }
-        let key = (digest, chunk.upload.clone());
+        let key = UploadKey {
+            uploader,
+            digest,
+            id: chunk.upload.clone(),
+        };
         let upload = if chunk.offset == 0 {
             self.begin(&key, chunk.size)?
         } else {
@@ -284,7 +334,7 @@ impl Shared {
     fn begin(&self, key: &UploadKey, size: u64) -> Result<Arc<Mutex<Upload>>, Problem> {
         let mut uploads = self.uploads.lock();
         uploads.remove(key);
-        if uploads.len() >= UPLOADS_MAX {
+        if !key.uploader.has_room(&uploads) {
             // a locked upload is being written to
             uploads.retain(|_, upload| {
                 upload
@@ -292,8 +342,9 @@ impl Shared {
                     .is_none_or(|upload| upload.last_chunk.elapsed() < UPLOAD_IDLE)
             });
         }
-        if uploads.len() >= UPLOADS_MAX {
-            let detail = format!("{UPLOADS_MAX} component uploads are already in progress");
+        if !key.uploader.has_room(&uploads) {
+            let detail =
+                "the uploader has its share of the component uploads in progress on this host";
             return Err(Problem::new(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
         }
         let number = self.next_upload.fetch_add(1, Ordering::Relaxed);

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::deploy::DEFAULT_MANIFEST;
 use crate::args::{ClientArgs, DEFAULT_DATA_DIR, DevArgs, UpArgs};
 use crate::client::Client;
+use crate::default_data_dir;
 use crate::failure::Failure;
 use crate::message;
 use crate::server::{self, Signals};
@@ -37,11 +38,10 @@ pub(crate) async fn run(args: DevArgs, config: Option<PathBuf>) -> Result<(), Fa
     }
     match free_address(&client.server).await {
         Some(listen) => {
-            let server =
-                settings_file::up_args(listen, &dir.join(DEFAULT_DATA_DIR), config.as_deref())
-                    .map_err(|error| {
-                        Failure::operation("reading the settings of the server", error)
-                    })?;
+            let data_dir = dir.join(DEFAULT_DATA_DIR);
+            default_data_dir::check(&data_dir)?;
+            let server = settings_file::up_args(listen, &data_dir, config.as_deref())
+                .map_err(|error| Failure::operation("reading the settings of the server", error))?;
             run_with_server(server, &dir, client).await
         }
         None => run_without_server(&dir, &client).await,

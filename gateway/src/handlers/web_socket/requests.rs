@@ -172,7 +172,7 @@ impl Client {
         let caller = state
             .authenticator
             .revalidate(&self.caller, &state.catalog())?;
-        caller.check(permission)?;
+        state.check_permission(&caller, permission)?;
         state.admission.check_response_memory(kind, caller.name())?;
         let permit = state
             .admission

@@ -195,7 +195,6 @@ pub(crate) async fn read_to_end(
     if declared.is_some_and(|declared| declared > bytes_max as u64) {
         return Err(too_large(bytes_max));
     }
-    let _permit = admission.admit_body(caller)?;
     // memory is reserved for received bytes, not for declared ones: a client that sends nothing occupies
     // nothing
     let mut memory = Vec::new();

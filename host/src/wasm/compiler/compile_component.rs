@@ -143,10 +143,12 @@ fn apply(limits: &CompileLimits) -> io::Result<()> {
     let _ = nice(NICENESS);
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     limit(Resource::Cpu, limits.cpu_s)?;
-    // counts what was allocated; an address space without memory behind it is free
+    // Counts what was allocated, which is about half more than the resident memory that the host measures. It stops a single
+    // large allocation at once.
+    let resident_bytes = limits.memory_mib.saturating_mul(1024 * 1024);
     limit(
         Resource::Data,
-        limits.memory_mib.saturating_mul(1024 * 1024),
+        resident_bytes.saturating_add(resident_bytes / 2),
     )?;
     limit(Resource::Core, 0)?;
     limit(Resource::Fsize, 0)

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub(super) enum CompileError {
     /// The compilation ended for this reason. The next one would end the same way, so the host remembers it.
     GivenUp(GiveUpReason),
+    /// The host ended the compilation, because all compilations together exceeded their memory.
+    Displaced,
     /// Any other problem.
     Problem(Problem),
 }

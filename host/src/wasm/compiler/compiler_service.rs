@@ -25,6 +25,7 @@ use super::concurrency_limit::Lanes;
 use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, code_bytes_max};
 use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
+use super::memory_budget::{Attempt, MemoryBudget};
 use super::process;
 use crate::fairness::{FairPool, Shareholder};
 use crate::wasm::compiled_cache::{CompiledCache, CompiledCode};
@@ -40,8 +41,8 @@ use crate::wasm::total_memory::machine_bytes;
 pub(in crate::wasm) const COMPILATIONS_MAX: usize = 64;
 /// When a rejected caller may retry.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// One compilation may use this part of the machine's memory.
-const MACHINE_DIVISOR: u64 = 2;
+/// All compilations together may use this part of the machine's memory. Guests can use half, and storage needs the rest.
+const MACHINE_DIVISOR: u64 = 3;
 
 /// Compiles components. Clones share everything.
 #[derive(Clone)]
@@ -64,6 +65,7 @@ struct Shared {
     compiled: Arc<CompiledCache>,
     refusals: Mutex<Refusals>,
     lanes: Lanes,
+    memory: MemoryBudget,
     /// `None` if this host compiles everything itself.
     exchange: Option<CodeExchange>,
     /// The components that have got a place in a lane, until their code is stored.
@@ -110,6 +112,7 @@ impl Compiler {
             compiled: parts.compiled,
             refusals: Mutex::new(refusals),
             lanes: Lanes::new(),
+            memory: MemoryBudget::new(memory_mib),
             exchange,
             running: Mutex::default(),
             compilations: Mutex::default(),
@@ -258,7 +261,10 @@ impl Shared {
         let code = if let Some(code) = code {
             Ok(code)
         } else {
-            let compile = || self.run_compiler(digest, limits);
+            let compile = || {
+                self.memory
+                    .run(move |attempt| self.run_compiler(digest, limits, attempt))
+            };
             self.lanes.run(holder, compile).await
         };
         let ms = start.elapsed().as_millis();
@@ -282,6 +288,10 @@ impl Shared {
                 Ok(shared.compiled.put(&digest, code.into(), footprint))
             }
             Err(CompileError::Problem(problem)) => Err(problem),
+            Err(CompileError::Displaced) => Err(Problem::new(
+                Code::Internal,
+                "a compilation with priority was displaced",
+            )),
             Err(CompileError::GivenUp(reason)) => {
                 shared.refused.increment();
                 let problem = shared.refusals.lock().add(&digest, reason, limits);
@@ -297,6 +307,7 @@ impl Shared {
         self: &Arc<Self>,
         digest: Digest,
         limits: CompileLimits,
+        attempt: Attempt<'_>,
     ) -> Result<Vec<u8>, CompileError> {
         self.running.lock().insert(digest);
         let components = self.components.clone();
@@ -310,7 +321,7 @@ impl Shared {
                     code_version: engine_config::code_version(&self.engine),
                     limits,
                 };
-                process::compile(program, args, &request, component).await
+                process::compile(program, args, &request, component, attempt).await
             }
             CompilerProgram::ThisProcess => {
                 let engine = engine_config::new_compiler_engine(component.len())

@@ -14,6 +14,7 @@ mod config;
 mod failure_cache;
 mod interrupt_checks;
 mod invalid_component;
+mod memory_budget;
 mod process;
 mod rewriter;
 

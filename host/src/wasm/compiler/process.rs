@@ -11,12 +11,13 @@ use oprc_types::error::{Code, Execution, Problem};
 use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin, Command};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::compile_component::{COMMAND, CompileRequest, EXIT_INVALID};
 use super::compile_error::{CompileError, GiveUpReason};
 use super::config::code_bytes_max;
 use super::invalid_component::does_not_compile;
+use super::memory_budget::Attempt;
 
 /// Bytes of a compiler's standard error that the host's log gets.
 const LOG_BYTES_MAX: usize = 4 * 1024;
@@ -47,23 +48,30 @@ struct Ended {
 /// Compiles a component in a child process. Dropping the future kills the process.
 ///
 /// # Errors
-/// [`CompileError::GivenUp`] past a limit or after a crash; `invalid-component`; `internal` if the program does not start.
+/// [`CompileError::GivenUp`] past a limit or after a crash; [`CompileError::Displaced`]; `invalid-component`;
+/// `internal` if the program does not start.
 pub(super) async fn compile(
     program: &Path,
     args: &[OsString],
     request: &CompileRequest,
     component: Vec<u8>,
+    attempt: Attempt<'_>,
 ) -> Result<Vec<u8>, CompileError> {
     let code_bytes_max = code_bytes_max(component.len());
     let mut child = start(program, args, request).map_err(|error| not_started(program, &error))?;
     let wall_time = Duration::from_secs(request.limits.wall_s);
-    let ended = timeout(wall_time, finish(&mut child, component, code_bytes_max)).await;
-    let Ok(ended) = ended else {
-        let _ = child.kill().await; // fails if it ended just now
-        return Err(CompileError::GivenUp(GiveUpReason::Interrupted));
+    // a child has an id until the host has waited for it
+    let measured = attempt.measure(child.id().unwrap_or_default());
+    let error = tokio::select! {
+        ended = finish(&mut child, component, code_bytes_max) => {
+            let ended = ended.map_err(|error| not_started(program, &error))?;
+            return ended.machine_code(code_bytes_max);
+        }
+        error = measured.over_budget() => error,
+        () = sleep(wall_time) => CompileError::GivenUp(GiveUpReason::Interrupted),
     };
-    let ended = ended.map_err(|error| not_started(program, &error))?;
-    ended.machine_code(code_bytes_max)
+    let _ = child.kill().await; // fails if it ended just now
+    Err(error)
 }
 
 /// The child has no environment, no files and sockets of the host, and a process group of its own: Ctrl-C on the host's

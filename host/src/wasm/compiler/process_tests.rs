@@ -6,6 +6,7 @@ use std::os::fd::AsRawFd as _;
 use std::time::Instant;
 
 use super::super::config::CompileLimits;
+use super::super::memory_budget::MemoryBudget;
 use super::*;
 
 /// Runs a shell script as the compiler. The component is on its standard input.
@@ -21,7 +22,25 @@ async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError
         },
     };
     let args = ["-c", script].map(OsString::from);
-    compile(Path::new("/bin/sh"), &args, &request, b"wasm\n".to_vec()).await
+    compile_alone("/bin/sh", &args, &request).await
+}
+
+async fn compile_alone(
+    program: &str,
+    args: &[OsString],
+    request: &CompileRequest,
+) -> Result<Vec<u8>, CompileError> {
+    let budget = MemoryBudget::new(request.limits.memory_mib);
+    let start = |attempt| {
+        compile(
+            Path::new(program),
+            args,
+            request,
+            b"wasm\n".to_vec(),
+            attempt,
+        )
+    };
+    budget.run(start).await
 }
 
 async fn end_of(script: &str) -> CompileError {
@@ -107,11 +126,19 @@ async fn compiler_that_cannot_begin_is_an_internal_error() {
             memory_mib: 1,
         },
     };
-    let absent = compile(Path::new("/no/such/program"), &[], &request, Vec::new()).await;
+    let absent = compile_alone("/no/such/program", &[], &request).await;
     let Err(CompileError::Problem(problem)) = absent else {
         panic!("{absent:?}")
     };
     assert!(problem.detail.contains("/no/such/program"), "{problem}");
+}
+
+#[tokio::test]
+async fn compiler_is_killed_past_the_memory_budget() {
+    // keeps a buffer of 80 MiB, and waits because the pipe is full
+    let script = "mkfifo /tmp/oprc-$$; exec 3<>/tmp/oprc-$$; rm /tmp/oprc-$$; exec dd if=/dev/zero bs=80M count=1 >&3";
+    let error = end_of(script).await;
+    assert_eq!(error, CompileError::GivenUp(GiveUpReason::Memory));
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use oprc_types::access::ClassPatterns;
 use oprc_types::error::Code;
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
@@ -113,21 +114,29 @@ async fn oversized_chunk_or_component_is_rejected() {
 }
 
 #[tokio::test]
-async fn upload_past_the_limit_is_rejected() {
+async fn abandoned_uploads_use_only_the_share_of_their_uploader() {
     let fixture = Fixture::new();
     let store = fixture.runtime.components();
-    for number in 0..17 {
-        let piece = PutChunk {
-            upload: format!("u{number}"),
+    let mut begun = Vec::new();
+    for team in [Some("A*"), Some("B*"), Some("C*"), None] {
+        let piece = |number| PutChunk {
+            upload: format!("{team:?}{number}"),
+            deployable: team.map(|pattern| ClassPatterns {
+                patterns: vec![pattern.to_owned()],
+            }),
             ..chunk(&[1, 2, 3], 0, 1)
         };
-        let stored = store.put(piece).await;
-        if number < 16 {
-            assert!(stored.is_ok());
-        } else {
-            assert_eq!(stored.unwrap_err().kind(), Code::Overloaded);
+        for number in 0..100 {
+            if let Err(problem) = store.put(piece(number)).await {
+                assert_eq!(problem.kind(), Code::Overloaded);
+                begun.push(number);
+                break;
+            }
         }
     }
+    assert_eq!(begun, [16, 8, 4, 16]);
+    let fetched = store.put_fetched(chunk(&[4, 5], 0, 2)).await;
+    assert!(fetched.unwrap().complete);
 }
 
 #[tokio::test]
@@ -228,12 +237,19 @@ async fn damaged_code_is_compiled_again() {
 }
 
 #[tokio::test]
-async fn code_of_another_engine_is_deleted() {
+async fn only_unfinished_code_and_code_of_another_engine_are_deleted() {
     let fixture = Fixture::new();
     let folder = fixture.dir.path().join("aot");
-    fs::write(folder.join("0000000000000000-aa.code"), b"old").unwrap();
+    let old = format!("0000000000000000-{}", Digest::of(b"old"));
+    let own = [format!("{old}.code"), format!("{old}.1.new")];
+    let foreign = ["README.md", "a-b.code", "notes.new"];
+    for name in own.iter().map(String::as_str).chain(foreign) {
+        fs::write(folder.join(name), b"old").unwrap();
+    }
     let _again = runtime_in(fixture.dir.path());
-    assert!(files(&folder).is_empty());
+    let mut left = files(&folder);
+    left.sort();
+    assert_eq!(left, foreign.map(|name| folder.join(name)));
 }
 
 #[tokio::test]

@@ -241,9 +241,9 @@ async fn wider_version_is_neither_configured_nor_promoted(class: &Class, root: &
     configure().await.problem(Code::Denied);
     unlimited.promote().await.expect(201);
     configure().await.problem(Code::Denied);
-    class.canary(guests::caller(), "", 10).await.expect(201);
-    configure().await.problem(Code::Denied);
-    class.promote().await.expect(201);
+    let canary = class.canary(guests::caller(), "", 10).await;
+    canary.problem(Code::Denied);
+    class.redeploy(guests::caller(), "").await.expect(201);
     configure().await.expect(204);
 }
 

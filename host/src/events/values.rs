@@ -4,13 +4,17 @@
 //! An event does not contain values: they are read from the object, which may have changed again since. So each
 //! event gets the version that was read.
 
+use bytes::Bytes;
 use oprc_odgm::Partition;
 use oprc_types::error::Problem;
 use oprc_types::id::{FieldKey, ObjectId};
-use oprc_types::limits::{EVENT_PAGE_BYTES_MAX, EVENT_VALUES_BYTES_MAX};
-use oprc_types::wire::{Condition, Event, EventPage, EventValues, Field};
+use oprc_types::limits::{EVENT_PAGE_BYTES_MAX, EVENT_VALUES_BYTES_MAX, MIB};
+use oprc_types::wire::{Condition, Event, EventPage, EventValues, Field, FieldChange};
 use prost::Message as _;
 use tokio::task::yield_now;
+
+/// Size of the values that the host reads for one event, without yielding. Beyond it, the other fields are omitted unread.
+const READ_BYTES_MAX: usize = 4 * MIB;
 
 /// Adds values to the events of a page; with `conditions`, whether the objects meet them. The page ends early if the
 /// values exceed its size.
@@ -79,16 +83,30 @@ fn read_values(partition: &Partition, event: &Event) -> Result<EventValues, Prob
     let Some(head) = reader.head(event.class, &object)? else {
         return Ok(EventValues::default());
     };
-    let mut values = EventValues {
+    let read = |key: &FieldKey| Ok(reader.field(event.class, &object, &head, key)?);
+    Ok(EventValues {
         tag: head.tag,
-        ..EventValues::default()
-    };
+        ..select_values(&event.changes, read)?
+    })
+}
+
+/// Returns the values that fit into an event, and the keys of the others.
+fn select_values(
+    changes: &[FieldChange],
+    read: impl Fn(&FieldKey) -> Result<Option<Bytes>, Problem>,
+) -> Result<EventValues, Problem> {
+    let mut values = EventValues::default();
     let mut bytes = 0;
-    for change in &event.changes {
-        let key = FieldKey::parse(&change.key)?;
-        let Some(value) = reader.field(event.class, &object, &head, &key)? else {
+    let mut read_bytes = 0;
+    for change in changes {
+        if read_bytes > READ_BYTES_MAX {
+            values.omitted.push(change.key.clone());
+            continue;
+        }
+        let Some(value) = read(&FieldKey::parse(&change.key)?)? else {
             continue;
         };
+        read_bytes += value.len();
         let field_bytes = change.key.len() + value.len();
         if bytes + field_bytes > EVENT_VALUES_BYTES_MAX {
             values.omitted.push(change.key.clone());
@@ -101,4 +119,28 @@ fn read_values(partition: &Partition, event: &Event) -> Result<EventValues, Prob
         }
     }
     Ok(values)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn fields_past_the_read_limit_are_omitted_unread() {
+        let change = |n| FieldChange {
+            key: format!("k{n}"),
+            ..FieldChange::default()
+        };
+        let changes: Vec<_> = (0..100).map(change).collect();
+        let reads = Cell::new(0);
+        let values = select_values(&changes, |_| {
+            reads.set(reads.get() + 1);
+            Ok(Some(vec![0; MIB].into()))
+        });
+        assert_eq!(values.unwrap().omitted.len(), changes.len());
+        assert_eq!(reads.get(), READ_BYTES_MAX / MIB + 1);
+    }
 }

@@ -133,12 +133,18 @@ impl FairPool {
 
     /// Takes one unit as soon as the class may have it.
     pub(crate) async fn wait(&self, holder: &Shareholder) -> Share {
+        self.wait_for(holder, 1).await
+    }
+
+    /// Takes this many units as soon as the class may have them. They must not exceed the share of one class alone.
+    pub(super) async fn wait_for(&self, holder: &Shareholder, units: usize) -> Share {
+        let mut share = self.share(holder.clone(), 0);
         let queue = self.0.queues.of(holder);
         let _first = queue.lock().await;
         loop {
             let mut returned = pin!(self.0.returned.notified());
             returned.as_mut().enable(); // before the attempt, so that no return is missed
-            if let Ok(share) = self.take(holder) {
+            if share.grow(units).is_ok() {
                 return share;
             }
             returned.await;
@@ -195,6 +201,17 @@ impl Share {
             held: usage.held(&self.holder),
             max: size.shared,
         })
+    }
+
+    /// Grows in multiples of `step` until at most one step of `total` is uncounted. So small tasks do not lock the pool.
+    ///
+    /// # Errors
+    /// Those of [`Self::grow`].
+    pub(crate) fn grow_in_steps(&mut self, total: usize, step: usize) -> Result<(), ShareReached> {
+        match total.saturating_sub(self.units() + step) {
+            0 => Ok(()),
+            missing => self.grow(missing.next_multiple_of(step)),
+        }
     }
 
     /// Takes up to this many units more, and at most half of what the class could take. Its other tasks need the rest.

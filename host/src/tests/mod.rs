@@ -3,6 +3,7 @@
 mod held_turns;
 mod loaded_classes;
 mod nested_calls;
+mod old_values;
 mod output_gate;
 mod reads;
 mod test_host;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{NewRevision, Odgm, OdgmConfig};
 use oprc_types::id::{ClassName, Digest};
+use oprc_types::manifest::Manifest;
 use oprc_types::wire::AuditedOperation;
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -110,7 +111,12 @@ impl TestHost {
 
 /// Deploys class `C` and returns its revision.
 pub(super) async fn deploy(odgm: &Odgm, digest: Digest) -> u64 {
-    let mut settings = oprc_types::manifest::Manifest::default().settings;
+    deploy_with(odgm, digest, Manifest::default()).await
+}
+
+/// As [`deploy`], with a manifest.
+pub(super) async fn deploy_with(odgm: &Odgm, digest: Digest, manifest: Manifest) -> u64 {
+    let mut settings = manifest.settings;
     // on a busy machine, chains of nested calls take longer than the default
     settings.limits.wall_ms = oprc_types::limits::WALL_MS.cap;
     let revision = NewRevision {

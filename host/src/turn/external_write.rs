@@ -20,11 +20,9 @@ pub(super) fn plan(
     snapshot: &TurnSnapshot,
 ) -> Result<Option<ObjectChange>, Problem> {
     check_precondition(write.precondition.as_ref(), snapshot.tag())?;
-    let change = change(write, snapshot)?;
-    if let Some(change) = &change {
-        check_size(&change.writes, &snapshot.location.limits)?;
-    }
-    Ok(change)
+    // before the reads, whose number it limits
+    check_size(&write.fields, &snapshot.location.limits)?;
+    change(write, snapshot)
 }
 
 /// Checks keys and the size of each value. This needs no object.
@@ -118,9 +116,13 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
         }
         mode @ (WriteMode::Merge | WriteMode::DeleteField) => {
             let mut writes = Vec::with_capacity(write.fields.len());
+            let mut read_bytes = 0;
             for field in &write.fields {
-                if field.value.is_some() || snapshot.field(&FieldKey::parse(&field.key)?)?.is_some()
-                {
+                // The deletion of an absent field is harmless, so the check can end.
+                if field.value.is_some() || read_bytes > snapshot.old_values_bytes_max() {
+                    writes.push(field.clone());
+                } else if let Some(old) = snapshot.field(&FieldKey::parse(&field.key)?)? {
+                    read_bytes += old.len();
                     writes.push(field.clone());
                 } else if mode == WriteMode::DeleteField {
                     let detail = format!("the object has no field {}", field.key);

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use oprc_odgm::Change;
-use oprc_types::catalog::{Class, TriggerEvent};
-use oprc_types::error::Problem;
+use oprc_types::catalog::{Class, Trigger, TriggerEvent};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
-use oprc_types::limits::PAGE_ITEMS_MAX;
-use oprc_types::wire::Field;
+use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
+use oprc_types::wire::{Field, FieldWrite};
 
 use super::snapshot::TurnSnapshot;
 use super::transaction::write_buffer::ObjectChange;
@@ -17,7 +17,7 @@ use super::triggers::{TriggeringEvent, VALUES_BYTES_MAX, too_many};
 /// The events of changed fields that a trigger of `class` fires on, in key order.
 ///
 /// # Errors
-/// `write-limit` if there are more than the class may send messages.
+/// `write-limit` if there are more than the class may send messages, or their old values are too large to read.
 pub(super) fn field_events(
     class: &Class,
     before: &TurnSnapshot,
@@ -28,13 +28,14 @@ pub(super) fn field_events(
         return Ok(Vec::new());
     }
     let mut events = FieldEvents::new(class);
-    let fires_on = |key: &str| {
-        TriggerEvent::ALL.iter().any(|event| {
-            event.is_field_event() && triggers.iter().any(|trigger| trigger.fires_on(*event, key))
-        })
-    };
-    for write in changed.writes.iter().filter(|write| fires_on(&write.key)) {
+    let mut budget = ReadBudget::new(before.old_values_bytes_max());
+    for write in changed
+        .writes
+        .iter()
+        .filter(|write| may_fire(triggers, write))
+    {
         let old = before.field(&FieldKey::parse(&write.key)?)?;
+        budget.take(old.as_ref().map_or(0, Bytes::len))?;
         events.add(&write.key, old, write.value.clone())?;
     }
     if matches!(
@@ -46,11 +47,9 @@ pub(super) fn field_events(
             .iter()
             .map(|write| write.key.as_str())
             .collect();
-        for trigger in triggers
-            .iter()
-            .filter(|trigger| trigger.listens_to(TriggerEvent::Delete))
-        {
-            for_each_field(before, &trigger.subject, |field| {
+        for subject in deletion_subjects(triggers) {
+            for_each_field(before, subject, |field| {
+                budget.take(field.value.len())?;
                 if written.contains(field.key.as_str()) {
                     return Ok(());
                 }
@@ -59,6 +58,61 @@ pub(super) fn field_events(
         }
     }
     Ok(events.by_key.into_values().collect())
+}
+
+/// Whether a write can fire a trigger. Otherwise its old value is not needed.
+fn may_fire(triggers: &[Trigger], write: &FieldWrite) -> bool {
+    let kinds: &[_] = match write.value {
+        Some(_) => &[TriggerEvent::Create, TriggerEvent::Update],
+        None => &[TriggerEvent::Delete],
+    };
+    let fires = |trigger: &Trigger| kinds.iter().any(|kind| trigger.fires_on(*kind, &write.key));
+    triggers.iter().any(fires)
+}
+
+/// The subjects of the triggers on deletions, without those that another one includes. So no field matches two of them.
+fn deletion_subjects(triggers: &[Trigger]) -> Vec<&str> {
+    let all: BTreeSet<_> = triggers
+        .iter()
+        .filter(|trigger| trigger.listens_to(TriggerEvent::Delete))
+        .map(|trigger| trigger.subject.as_str())
+        .collect();
+    let is_included = |subject: &str| {
+        let name = subject.strip_suffix('*').unwrap_or(subject);
+        let others = all.iter().filter(|other| **other != subject);
+        let mut prefixes = others.filter_map(|other| other.strip_suffix('*'));
+        prefixes.any(|prefix| name.starts_with(prefix))
+    };
+    let subjects = all.iter().copied();
+    subjects.filter(|subject| !is_included(subject)).collect()
+}
+
+/// Limits the old values that the triggers read for one change. The database reads a value even to find its key.
+struct ReadBudget {
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl ReadBudget {
+    fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
+    fn take(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.bytes += bytes;
+        if self.bytes <= self.bytes_max {
+            return Ok(());
+        }
+        let detail = format!(
+            "the triggers would read more than {} MiB of old values at once",
+            self.bytes_max / MIB
+        );
+        Err(Problem::new(Code::WriteLimit, detail)
+            .hint("change or delete fewer fields at once, or let the triggers watch fewer"))
+    }
 }
 
 /// Passes the fields of an object to `visit` that a trigger with this subject watches.
@@ -96,6 +150,8 @@ fn for_each_field(
 struct FieldEvents<'a> {
     class: &'a Class,
     by_key: BTreeMap<String, TriggeringEvent>,
+    /// One for each trigger that an event fires.
+    messages: usize,
     /// Size of the values.
     bytes: usize,
 }
@@ -105,6 +161,7 @@ impl<'a> FieldEvents<'a> {
         Self {
             class,
             by_key: BTreeMap::new(),
+            messages: 0,
             bytes: 0,
         }
     }
@@ -121,11 +178,12 @@ impl<'a> FieldEvents<'a> {
         let mut fired = settings
             .triggers
             .iter()
-            .filter(|trigger| trigger.fires_on(kind, key))
-            .peekable();
-        if fired.peek().is_none() || self.by_key.contains_key(key) {
+            .filter(|trigger| trigger.fires_on(kind, key));
+        let messages = fired.clone().count();
+        if messages == 0 || self.by_key.contains_key(key) {
             return Ok(());
         }
+        self.messages += messages;
         let bytes = [&old, &new].into_iter().flatten().map(Bytes::len).sum();
         let is_sent = bytes <= VALUES_BYTES_MAX && fired.any(|trigger| trigger.values);
         let (old, new) = if is_sent { (old, new) } else { (None, None) };
@@ -139,8 +197,7 @@ impl<'a> FieldEvents<'a> {
         };
         self.by_key.insert(key.to_owned(), event);
         let limits = &settings.limits;
-        if self.by_key.len() as u64 > limits.messages_max
-            || self.bytes as u64 > limits.write_kib * 1024
+        if self.messages as u64 > limits.messages_max || self.bytes as u64 > limits.write_kib * 1024
         {
             return Err(too_many(self.class));
         }
@@ -151,7 +208,6 @@ impl<'a> FieldEvents<'a> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::error::Code;
     use oprc_types::manifest::Manifest;
 
     use super::*;
@@ -187,6 +243,26 @@ mod tests {
             found.collect::<Vec<_>>(),
             [(TriggerEvent::Delete, "a"), (TriggerEvent::Update, "b")]
         );
+    }
+
+    #[test]
+    fn subjects_of_deletions_do_not_overlap() {
+        let template = class(false).settings.triggers.remove(0);
+        let triggers = ["ab*", "a", "a*", "a*", "abc", "b", "b", "bc*"].map(|subject| Trigger {
+            subject: subject.into(),
+            ..template.clone()
+        });
+        assert_eq!(deletion_subjects(&triggers), ["a*", "b", "bc*"]);
+    }
+
+    #[test]
+    fn each_trigger_of_an_event_counts_as_a_message() {
+        let mut class = class(false);
+        class.settings.triggers.extend_from_within(..);
+        let mut events = FieldEvents::new(&class);
+        events.add("a", Some(value(1)), None).unwrap();
+        let problem = events.add("b", Some(value(1)), None).unwrap_err();
+        assert_eq!(problem.kind(), Code::WriteLimit);
     }
 
     #[test]

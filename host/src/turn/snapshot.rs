@@ -4,7 +4,7 @@ use bytes::Bytes;
 use oprc_odgm::{AwakeGuard, FieldRange, Head, Reader, TimerTotals};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::limits::PAGE_BYTES_MAX;
+use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{Field, Tag};
 
 use super::commit_pipeline::SpeculativeState;
@@ -126,6 +126,12 @@ impl TurnSnapshot {
         self.speculative
             .as_ref()
             .is_some_and(SpeculativeState::is_aborted)
+    }
+
+    /// The size of the old values that the host reads for one change. Nothing interrupts these reads, and no share counts
+    /// them. Twice `write_kib`, because triggers read the fields of a replaced object twice.
+    pub(super) fn old_values_bytes_max(&self) -> usize {
+        2 * KIB * self.location.limits.write_kib.max(WRITE_KIB.default) as usize
     }
 
     /// A field's value. `None` if the object has no such field.

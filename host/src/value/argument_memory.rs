@@ -1,40 +1,70 @@
-//! A limit on the host memory that the arguments of a call take.
+//! Limits on the host memory that the arguments of a call take.
 //!
 //! A short text can describe large values: each `{}` in a list of wide records stands for all fields of the record. So the
-//! decoder counts the memory of a value before it allocates it.
+//! decoder counts the memory of a value before it allocates it, for the call and for the share of its class.
+
+use oprc_types::limits::{KIB, MIB};
 
 use super::error::ValueError;
+use crate::fairness::{Share, ShareReached};
 
 /// Estimated overhead of a small allocation.
 pub(super) const ALLOCATION_BYTES: usize = 16;
+/// The share grows in steps of this size. Most calls need less, and take no share.
+const STEP_BYTES: usize = 64 * KIB;
 
-/// Counts the memory of one call's arguments.
+/// Counts the memory of one call's arguments. It must live as long as they do.
 #[derive(Debug)]
-pub(super) struct ArgumentMemory {
+pub(crate) struct ArgumentMemory {
     bytes_max: usize,
     reserved: usize,
+    share: Option<Share>,
+    /// How many copies of the arguments count for the share.
+    copies: usize,
+    /// Set if the decoder stopped because the class has its share of the memory.
+    pub(crate) exhausted: Option<ShareReached>,
 }
 
 impl ArgumentMemory {
     /// Creates a counter with a limit of `bytes_max`.
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
             reserved: 0,
+            share: None,
+            copies: 1,
+            exhausted: None,
+        }
+    }
+
+    /// Also counts the arguments for an empty `share`, `copies` times.
+    pub(crate) fn with_share(self, share: Share, copies: usize) -> Self {
+        Self {
+            share: Some(share),
+            copies,
+            ..self
         }
     }
 
     /// Reserves `bytes`.
     ///
     /// # Errors
-    /// Past the limit. From then on [`Self::is_exceeded`] returns true.
+    /// Past the limit; from then on [`Self::is_exceeded`] returns true. Past the share; see [`Self::exhausted`].
     pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), ValueError> {
         self.reserved = self.reserved.saturating_add(bytes);
         if self.is_exceeded() {
             return Err(ValueError(format!(
                 "the arguments take more than {} MiB of the host's memory",
-                self.bytes_max / (1024 * 1024)
+                self.bytes_max / MIB
             )));
+        }
+        if let Some(share) = &mut self.share
+            && let Err(reached) = share.grow_in_steps(self.reserved * self.copies, STEP_BYTES)
+        {
+            self.exhausted = Some(reached);
+            return Err(ValueError(
+                "the host has no memory for the arguments".into(),
+            ));
         }
         Ok(())
     }
@@ -45,6 +75,7 @@ impl ArgumentMemory {
     }
 
     /// The reserved memory in bytes.
+    #[cfg(test)]
     pub(super) fn reserved(&self) -> usize {
         self.reserved
     }

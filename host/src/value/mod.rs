@@ -1,4 +1,4 @@
-//! Converts the JSON body of a call to WIT values, and the result back to JSON. All of it is pure.
+//! Converts the JSON body of a call to WIT values, and the result back to JSON. None of it does I/O.
 //!
 //! [`convert_type`] converts the types of a component when it is loaded. [`Signature`] decodes arguments and encodes results by
 //! them. Values are never coerced or rounded: an error has the path, the expected type and the value that was found.
@@ -30,6 +30,7 @@ mod tests;
 mod wit_to_json;
 mod wit_types;
 
+pub(crate) use argument_memory::ArgumentMemory;
 pub(crate) use engine_cost::{allocations, list_overhead};
 pub(crate) use json_reader::is_json;
 pub(crate) use signature::{CallOutput, Signature, bytes_output, function_error, too_large};

@@ -60,24 +60,23 @@ impl Signature {
         matches!(&*self.params, [(_, WitType::Bytes)])
     }
 
-    /// Decodes the arguments in the body of a call. Also returns their memory in bytes, which is at most `bytes_max`.
+    /// Decodes the arguments in the body of a call. Counts each value in `memory` before it allocates it.
     ///
     /// # Errors
-    /// `invalid` with the path, the expected type and the value that was found; `payload-too-large` past `bytes_max`.
+    /// `invalid` with the path, the expected type and the value that was found; `payload-too-large` past the limit of `memory`.
     pub(crate) fn decode_arguments(
         &self,
         payload: &[u8],
         form: PayloadForm,
-        bytes_max: usize,
-    ) -> Result<(Vec<Val>, usize), Problem> {
-        let mut memory = ArgumentMemory::new(bytes_max);
+        memory: &mut ArgumentMemory,
+    ) -> Result<Vec<Val>, Problem> {
         let arguments = if form == PayloadForm::Raw {
-            self.raw_arguments(payload, &mut memory)
+            self.raw_arguments(payload, memory)
         } else {
-            self.json_arguments(payload, &mut memory)
+            self.json_arguments(payload, memory)
         };
         match arguments {
-            Ok(arguments) => Ok((arguments, memory.reserved())),
+            Ok(arguments) => Ok(arguments),
             Err(error) if memory.is_exceeded() => {
                 Err(Problem::new(Code::PayloadTooLarge, error.to_string())
                     .hint("send less at once, or raise memory_mib in the manifest"))

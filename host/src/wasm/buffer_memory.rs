@@ -29,11 +29,7 @@ impl BufferMemory {
     /// # Errors
     /// `overloaded` if the class has its fair share of the memory.
     pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
-        let missing = bytes.saturating_sub(self.0.units() + STEP_BYTES);
-        if missing == 0 {
-            return Ok(());
-        }
-        let grown = self.0.grow(missing.next_multiple_of(STEP_BYTES));
+        let grown = self.0.grow_in_steps(bytes, STEP_BYTES);
         grown.map_err(|reached| no_memory(&reached))
     }
 }

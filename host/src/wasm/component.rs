@@ -7,12 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_types::catalog::{ClassSettings, Method, Schedule, SocketMethods};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::limits::MIB;
 use oprc_types::wire::PayloadForm;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
 use super::async_call;
 use super::bindings::exports::oprc::odgm::handler::Error as HandlerError;
+use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
 use super::component_interface::{
     ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
@@ -30,13 +32,15 @@ use super::result_memory::ResultKind;
 use super::spin_imports::with_spin_imports;
 use super::store_data;
 use super::store_data::StoreData;
-use crate::fairness::Share;
 use crate::value::{
-    CallOutput, allocations, bytes_output, function_error, is_json, list_bytes, too_large,
+    ArgumentMemory, CallOutput, allocations, bytes_output, function_error, is_json, list_bytes,
+    too_large,
 };
 
 /// The types of a method take up to about this many bytes for each byte of their text.
 const SIGNATURE_FACTOR: usize = 16;
+/// Memory for all arguments in a manifest together. A deployment decodes them outside the shares of the class.
+const MANIFEST_ARGUMENTS_BYTES_MAX: usize = 8 * MIB;
 
 /// A component that is ready to run: compiled, linked, and with the indexes of its exports.
 pub(crate) struct LoadedComponent {
@@ -51,14 +55,14 @@ pub(crate) struct LoadedComponent {
     pub(super) limits: RuntimeLimits,
 }
 
-/// The function of a call and its decoded arguments. They are checked before an instance is created.
+/// The function of a call and its decoded arguments. They are checked before an instance is created, and count for the memory of the class.
 enum CallPlan<'a> {
     /// `oprc:odgm/handler.invoke`, which gets the payload unchanged.
     Handler(&'a ComponentExportIndex),
     /// A function from bytes to bytes.
-    Bytes(&'a ExportedFunction, Bytes),
-    /// Any other function, with the memory share of its arguments.
-    Values(&'a ExportedFunction, Vec<Val>, Share),
+    Bytes(&'a ExportedFunction, Bytes, Option<BufferMemory>),
+    /// Any other function.
+    Values(&'a ExportedFunction, Vec<Val>, ArgumentMemory),
 }
 
 impl LoadedComponent {
@@ -115,13 +119,14 @@ impl LoadedComponent {
     /// Checks that the component has the methods that the settings of a class call, and that they accept the arguments.
     ///
     /// # Errors
-    /// `invalid-component` for a missing method, `invalid` for wrong arguments.
+    /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large` for large ones.
     pub(crate) fn check_calls(&self, settings: &ClassSettings) -> Result<(), Problem> {
         let ComponentInterface::Typed(methods) = &self.interface else {
             return Ok(());
         };
         let bytes_max = store_data::arguments_bytes_max(&settings.limits);
-        let check = |setting: &str, method: &str, arguments: &str| -> Result<(), Problem> {
+        let mut memory = ArgumentMemory::new(bytes_max.min(MANIFEST_ARGUMENTS_BYTES_MAX));
+        let mut check = |setting: &str, method: &str, arguments: &str| -> Result<(), Problem> {
             let export = methods.get(method).ok_or_else(|| {
                 invalid(format!(
                     "{setting} calls `{method}`, but the component has no such method"
@@ -131,11 +136,14 @@ impl LoadedComponent {
             let decoded = export.signature.decode_arguments(
                 arguments.as_bytes(),
                 PayloadForm::Json,
-                bytes_max,
+                &mut memory,
             );
-            decoded.map(drop).map_err(|problem| Problem {
-                detail: format!("{setting}: {}", problem.detail),
-                ..problem
+            decoded.map(drop).map_err(|mut problem| {
+                problem.detail = format!("{setting}: {}", problem.detail);
+                if problem.kind() == Code::PayloadTooLarge {
+                    return problem.hint("give the schedules of the class smaller arguments");
+                }
+                problem
             })
         };
         for Schedule {
@@ -191,9 +199,9 @@ impl LoadedComponent {
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
         let subject = subject(&call, &access);
-        let (result, access) = match self.plan(&call) {
-            Ok(plan) => {
-                let (result, access) = self.run(plan, Arc::new(call), Box::new(access)).await;
+        let (result, access) = match check_request(&call, call.payload.len()) {
+            Ok(()) => {
+                let (result, access) = self.run(Arc::new(call), Box::new(access)).await;
                 (result, unbox(access))
             }
             Err(problem) => (Err(problem.with_execution(Execution::NotRun)), access),
@@ -204,8 +212,8 @@ impl LoadedComponent {
         )
     }
 
+    /// Decodes the arguments. A short request can make this long, so it is part of the first step of a turn that has its place.
     fn plan(&self, call: &CallContext) -> Result<CallPlan<'_>, Problem> {
-        check_request(call, call.payload.len())?;
         let methods = match &self.interface {
             ComponentInterface::Generic(index) => return Ok(CallPlan::Handler(index)),
             ComponentInterface::Typed(methods) => methods,
@@ -214,31 +222,30 @@ impl LoadedComponent {
             .get(call.method.as_str())
             .ok_or_else(|| unknown_method(call, &names(methods)))?;
         if export.bytes_to_bytes && call.form == PayloadForm::Raw {
-            return Ok(CallPlan::Bytes(export, call.payload.clone()));
+            return Ok(CallPlan::Bytes(export, call.payload.clone(), None));
         }
         let bytes_max = store_data::arguments_bytes_max(&call.limits);
-        let (arguments, bytes) =
-            export
-                .signature
-                .decode_arguments(&call.payload, call.form, bytes_max)?;
+        // the async engine copies the arguments
+        let copies = 1 + usize::from(self.engine.get_concurrency_support());
+        let mut memory =
+            ArgumentMemory::new(bytes_max).with_share(self.limits.memory_share(call), copies);
+        let arguments = export
+            .signature
+            .decode_arguments(&call.payload, call.form, &mut memory)
+            .map_err(|problem| memory.exhausted.as_ref().map_or(problem, no_memory))?;
         match arguments.as_slice() {
             [Val::List(items)] if export.bytes_to_bytes => {
+                let mut memory = BufferMemory::new(self.limits.memory_share(call));
+                memory.reserve(items.len())?;
                 let bytes = list_bytes(items).unwrap_or_default();
-                Ok(CallPlan::Bytes(export, bytes.into()))
+                Ok(CallPlan::Bytes(export, bytes.into(), Some(memory)))
             }
-            _ => {
-                let mut share = self.limits.memory_share(call);
-                // the async engine copies the arguments
-                let bytes = bytes * (1 + usize::from(self.engine.get_concurrency_support()));
-                share.grow(bytes).map_err(|reached| no_memory(&reached))?;
-                Ok(CallPlan::Values(export, arguments, share))
-            }
+            _ => Ok(CallPlan::Values(export, arguments, memory)),
         }
     }
 
     async fn run(
         &self,
-        plan: CallPlan<'_>,
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
     ) -> (Result<CallOutput, Problem>, Box<dyn ObjectAccess>) {
@@ -248,7 +255,7 @@ impl LoadedComponent {
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
         let output = {
-            let work = pin!(self.execute(&mut run.store, plan, &call));
+            let work = pin!(self.execute(&mut run.store, &call));
             let work = pin!(self.limits.long_steps.run(work, &call));
             cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
         };
@@ -270,9 +277,11 @@ impl LoadedComponent {
     async fn execute(
         &self,
         store: &mut Store<StoreData>,
-        plan: CallPlan<'_>,
         call: &CallContext,
     ) -> wasmtime::Result<CallOutput> {
+        let plan = self
+            .plan(call)
+            .map_err(|problem| problem.with_execution(Execution::NotRun))?;
         store.data_mut().count_buffers(0)?; // what earlier runs of the turn have left
         let instance = self.instantiate(store).await?;
         let output = match plan {
@@ -294,18 +303,18 @@ impl LoadedComponent {
                     Err(HandlerError::Failed(text)) => return Err(handler_error(&text).into()),
                 }
             }
-            CallPlan::Bytes(export, bytes) if export.is_async => {
+            CallPlan::Bytes(export, bytes, _memory) if export.is_async => {
                 let result = async_call::call_with_bytes(store, instance, export, bytes);
                 bytes_output(Box::pin(result).await?, call.accept)
             }
-            CallPlan::Bytes(export, bytes) => {
+            CallPlan::Bytes(export, bytes, _memory) => {
                 store.data_mut().result.expect(ResultKind::Bytes, 1);
                 let func =
                     instance.get_typed_func::<(&[u8],), (Vec<u8>,)>(&mut *store, &export.index)?;
                 let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
                 bytes_output(result, call.accept)
             }
-            CallPlan::Values(method, arguments, _share)
+            CallPlan::Values(method, arguments, _memory)
                 if let Some(constructor) = &method.constructor =>
             {
                 let resource_call = ResourceCall {
@@ -317,7 +326,7 @@ impl LoadedComponent {
                 // boxed, so that the futures of other calls stay small
                 Box::pin(resource_call.run(arguments, call)).await?
             }
-            CallPlan::Values(export, arguments, _share) => {
+            CallPlan::Values(export, arguments, _memory) => {
                 let result = if export.is_async {
                     let result = async_call::call_with_values(store, instance, export, arguments);
                     Box::pin(result).await?

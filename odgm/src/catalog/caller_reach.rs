@@ -1,12 +1,12 @@
-//! Rejects promotions and configurations of code that can reach more than their caller.
+//! Rejects promotions and configurations of code that can reach more than their caller, and canaries of another team.
 //!
 //! The check is part of the log entry. A host that checked before it proposes could miss a deployment of another key.
 
 use oprc_types::access::Scopes;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 
 use super::state::{CatalogState, ClassEntry};
-use crate::storage::records::{CatalogChange, CatalogCommand};
+use crate::storage::records::{CatalogChange, CatalogCommand, DeployRecord};
 
 /// Checks the versions that a command promotes or configures against the scopes of its caller.
 ///
@@ -16,6 +16,9 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     let (class, scopes, concerns_current) = match &change.command {
         Some(CatalogCommand::Promote(promote)) => (&promote.class, &promote.scopes, false),
         Some(CatalogCommand::ChangeConfig(config)) => (&config.class, &config.scopes, true),
+        Some(CatalogCommand::Canary(canary)) if change.limits_callers() => {
+            return check_team(state, &canary.deploy);
+        }
         _ => return Ok(()),
     };
     // hosts of older versions apply the command without this check
@@ -31,4 +34,63 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     }
     let canary = current.canary.as_ref();
     canary.map_or(Ok(()), |canary| canary.class.check_reach(&scopes))
+}
+
+/// Checks that a team adds a canary only to a version of its own. Quotas and shares of logs count for the team of the current
+/// version, so the canary would otherwise use those of another team, or have none.
+fn check_team(state: &CatalogState, canary: &DeployRecord) -> Result<(), Problem> {
+    let team = canary.settings.team();
+    let current = state
+        .classes
+        .get(&canary.class)
+        .and_then(ClassEntry::current);
+    match current {
+        Some(current) if team.is_some() && team != current.settings.team() => {
+            let detail = format!(
+                "version {} of class {} belongs to no team or to another one, so this key cannot add a canary",
+                current.version, current.name
+            );
+            Err(Problem::new(Code::Denied, detail)
+                .hint("deploy the class with this key and without a canary first"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::catalog::ClassSettings;
+
+    use super::*;
+    use crate::catalog::test_catalog::TestCatalog;
+    use crate::storage::records::CanaryRecord;
+
+    #[test]
+    fn team_adds_a_canary_only_to_its_own_version() {
+        let of = |team: Option<&str>, digest: &'static str| DeployRecord {
+            settings: team.map(ClassSettings::of_team).unwrap_or_default(),
+            class: "A".into(),
+            digest: digest.into(),
+            ..DeployRecord::default()
+        };
+        for (stable, canary, expected) in [
+            (None, Some("A*"), Err(Code::Denied)),
+            (Some("A"), Some("A*"), Err(Code::Denied)),
+            (Some("A*"), Some("A*"), Ok(())),
+            (Some("A*"), None, Ok(())),
+        ] {
+            let mut catalog = TestCatalog::with_nodes(1);
+            catalog
+                .run(&CatalogCommand::Deploy(of(stable, "one")))
+                .unwrap();
+            let deploy = of(canary, "two");
+            let result = catalog.run_change(&CatalogChange {
+                log_version: 8,
+                ..CatalogCommand::Canary(CanaryRecord { deploy, share: 99 }).into()
+            });
+            let result = result.map(drop).map_err(|problem| problem.kind());
+            assert_eq!(result, expected, "{canary:?} on {stable:?}");
+        }
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::limits::MIB;
 use oprc_types::wire::{Field, ObjectEntry};
 use prost::Message as _;
 use rocksdb::{DB, DBPinnableSlice, DBRawIteratorWithThreadMode, ReadOptions};
@@ -27,6 +28,8 @@ use crate::state_machine::messaging::{ReadyKey, TimerTotals, message_keys};
 /// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap and most
 /// objects are small. A seek costs a search, but some objects have millions of fields.
 const STEPS_BEFORE_SEEK: usize = 8;
+/// Size of the values that a page of objects steps over. The database reads them, because they lie between the heads.
+const SKIPPED_BYTES_MAX: usize = 8 * MIB;
 
 /// Reads one partition.
 ///
@@ -315,7 +318,7 @@ impl Reader {
     /// Returns a page of the class's objects in id order, and whether more follow.
     ///
     /// The page has at most `items` objects whose ids begin with `prefix` and are greater than `after`; an
-    /// empty `after` means from the beginning.
+    /// empty `after` means from the beginning. It ends early if the objects are large, but is not empty then.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -325,6 +328,18 @@ impl Reader {
         prefix: &str,
         after: &str,
         items: usize,
+    ) -> Result<(Vec<ObjectEntry>, bool), OdgmError> {
+        self.objects_within(class, prefix, after, items, SKIPPED_BYTES_MAX)
+    }
+
+    /// As [`Self::objects`]. The page ends early after values of more than `bytes_max`.
+    pub(super) fn objects_within(
+        &self,
+        class: u64,
+        prefix: &str,
+        after: &str,
+        items: usize,
+        bytes_max: usize,
     ) -> Result<(Vec<ObjectEntry>, bool), OdgmError> {
         let space = self.space();
         let first = space.objects_prefix(class, prefix);
@@ -336,12 +351,14 @@ impl Reader {
         let mut records = self.scan(&start, first);
         let mut page: Vec<ObjectEntry> = Vec::new();
         let mut steps = 0;
+        let mut bytes = 0;
         while let Some((key, value)) = records.item() {
+            bytes += value.len();
             let (_, parsed) = StateKey::parse(key)
                 .ok_or_else(|| OdgmError::corrupt("a state key", "its form"))?;
             match parsed {
                 StateKey::Head { object, .. } => {
-                    if page.len() == items {
+                    if page.len() == items || (bytes > bytes_max && !page.is_empty()) {
                         return Ok((page, true));
                     }
                     let head = Head::decode(value)

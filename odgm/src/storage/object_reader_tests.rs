@@ -205,6 +205,24 @@ fn page_of_objects_is_bounded_by_items() {
 }
 
 #[test]
+fn page_of_large_objects_ends_early() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let value = "v".repeat(oprc_types::limits::MIB);
+    let writes = ["1", "2", "3", "4", "5"].map(|key| (key, Some(value.as_str())));
+    for (index, object) in (1..).zip(["a", "b", "c"]) {
+        let commit = commit(object, Tag::default(), Change::Merge, &writes);
+        applied(&group, index, commit);
+    }
+    let reader = Reader::newest(group);
+    assert_eq!(
+        objects(&reader, "", "", 9),
+        (vec!["a".into(), "b".into()], true)
+    );
+    assert_eq!(objects(&reader, "", "b", 9), (vec!["c".into()], false));
+}
+
+#[test]
 fn snapshot_does_not_see_later_commits() {
     let dir = TestDataDir::new();
     let group = dir.group(1);

@@ -196,7 +196,8 @@ impl Reader {
         class: u64,
         query: &QueryObjects,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let (objects, more) = self.objects(class, "", "", SCAN_OBJECTS_MAX)?;
+        // Scans have threads of their own, so large objects do not end them.
+        let (objects, more) = self.objects_within(class, "", "", SCAN_OBJECTS_MAX, usize::MAX)?;
         if more {
             return Ok(None);
         }

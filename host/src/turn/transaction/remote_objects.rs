@@ -256,13 +256,7 @@ impl ObjectClient {
             .buffer_unordered(CONCURRENT_PARTITIONS)
             .try_collect()
             .await?;
-        // a partition that has more objects gave a whole page: its other objects cannot belong into this page
-        let mut more = pages.iter().any(|page| page.more);
-        let mut items: Vec<ObjectEntry> = pages.into_iter().flat_map(|page| page.items).collect();
-        items.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-        more |= items.len() > limit;
-        items.truncate(limit);
-        Ok((items, more))
+        Ok(merge_objects(pages, limit))
     }
 
     async fn list_partition(
@@ -369,6 +363,21 @@ pub(super) fn unexpected_answer() -> Problem {
     )
 }
 
+/// Merges one page of each partition into at most `limit` objects. Also returns whether more follow.
+fn merge_objects(pages: Vec<ObjectPage>, limit: usize) -> (Vec<ObjectEntry>, bool) {
+    let unfinished = || pages.iter().filter(|page| page.more);
+    let mut more = unfinished().next().is_some();
+    // A page of large objects ends early. Its partition can have any id after its last one.
+    let last_ids = unfinished().filter_map(|page| Some(&page.items.last()?.id));
+    let end = last_ids.min().cloned();
+    let mut items: Vec<ObjectEntry> = pages.into_iter().flat_map(|page| page.items).collect();
+    items.retain(|item| end.as_ref().is_none_or(|end| item.id <= *end));
+    items.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+    more |= items.len() > limit;
+    items.truncate(limit);
+    (items, more)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -391,5 +400,23 @@ mod tests {
             read_failure(Problem::new(Code::Internal, "x")).kind(),
             Code::Internal
         );
+    }
+
+    #[test]
+    fn listing_ends_with_a_page_that_ended_early() {
+        let page = |ids: [&str; 2], more| {
+            let entry = |id: &str| ObjectEntry {
+                id: id.into(),
+                ..ObjectEntry::default()
+            };
+            ObjectPage {
+                items: ids.map(entry).into(),
+                more,
+                stale_ms: None,
+            }
+        };
+        let (items, more) = merge_objects(vec![page(["a", "c"], true), page(["b", "e"], false)], 9);
+        let ids: Vec<_> = items.iter().map(|item| item.id.as_str()).collect();
+        assert_eq!((ids, more), (vec!["a", "b", "c"], true));
     }
 }

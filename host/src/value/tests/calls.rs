@@ -7,7 +7,8 @@ use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
 use super::{option, point, shape, some};
-use crate::value::{CallOutput, Signature, WitType};
+use crate::fairness::{FairPool, Shareholder};
+use crate::value::{ArgumentMemory, CallOutput, Signature, WitType};
 
 fn signature(params: &[(&str, WitType)], result: Option<WitType>) -> Signature {
     Signature {
@@ -21,9 +22,7 @@ fn signature(params: &[(&str, WitType)], result: Option<WitType>) -> Signature {
 
 /// Decodes arguments without a memory limit.
 fn arguments(signature: &Signature, body: &[u8], form: PayloadForm) -> Result<Vec<Val>, Problem> {
-    signature
-        .decode_arguments(body, form, usize::MAX)
-        .map(|(arguments, _)| arguments)
+    signature.decode_arguments(body, form, &mut ArgumentMemory::new(usize::MAX))
 }
 
 fn invalid(problem: &Problem) -> &str {
@@ -151,13 +150,19 @@ fn arguments_past_the_memory_limit_are_rejected() {
     for (ty, item) in cases {
         let signature = signature(&[("v", ty)], None);
         let few = format!("[[{}]]", [item; 3].join(","));
-        let (_, reserved) = signature
-            .decode_arguments(few.as_bytes(), PayloadForm::Json, MIB)
+        let mut memory = ArgumentMemory::new(MIB);
+        signature
+            .decode_arguments(few.as_bytes(), PayloadForm::Json, &mut memory)
             .unwrap();
+        let reserved = memory.reserved();
         assert!(reserved >= 3 * size_of::<Val>(), "{item}: {reserved}");
         let many = format!("[[{}]]", vec![item; MIB / (item.len() + 1)].join(","));
         let problem = signature
-            .decode_arguments(many.as_bytes(), PayloadForm::Json, 4 * MIB)
+            .decode_arguments(
+                many.as_bytes(),
+                PayloadForm::Json,
+                &mut ArgumentMemory::new(4 * MIB),
+            )
             .unwrap_err();
         assert_eq!(problem.kind(), Code::PayloadTooLarge, "{item}: {problem}");
         assert_eq!(
@@ -167,13 +172,40 @@ fn arguments_past_the_memory_limit_are_rejected() {
     }
     let raw = signature(&[("data", WitType::Bytes)], None);
     assert!(
-        raw.decode_arguments(&[0; 1024], PayloadForm::Raw, MIB)
+        raw.decode_arguments(&[0; 1024], PayloadForm::Raw, &mut ArgumentMemory::new(MIB))
             .is_ok()
     );
     let problem = raw
-        .decode_arguments(&vec![0; MIB], PayloadForm::Raw, MIB)
+        .decode_arguments(
+            &vec![0; MIB],
+            PayloadForm::Raw,
+            &mut ArgumentMemory::new(MIB),
+        )
         .unwrap_err();
     assert_eq!(problem.kind(), Code::PayloadTooLarge);
+}
+
+#[test]
+fn decoder_stops_at_the_share_of_the_class() {
+    let record = WitType::Record(NamedItems::new(vec![(
+        "n".repeat(60_000),
+        option(WitType::U8),
+    )]));
+    let signature = signature(&[("v", WitType::List(Box::new(record)))], None);
+    let pool = FairPool::new(8 * MIB);
+    let decode = |items| {
+        let share = pool.share(Shareholder::class("A"), 0);
+        let mut memory = ArgumentMemory::new(usize::MAX).with_share(share, 1);
+        let body = format!("[[{}]]", vec!["{}"; items].join(","));
+        let decoded = signature.decode_arguments(body.as_bytes(), PayloadForm::Json, &mut memory);
+        assert_eq!(decoded.is_err(), memory.exhausted.is_some());
+        memory
+    };
+    let small = decode(1);
+    assert!(small.exhausted.is_none() && pool.usage().in_use == 0);
+    let large = decode(30_000);
+    assert!(large.exhausted.is_some());
+    assert!((3 * MIB..5 * MIB).contains(&large.reserved()), "{large:?}");
 }
 
 #[test]

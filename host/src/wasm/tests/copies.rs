@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use oprc_types::error::Code;
+use oprc_types::error::{Code, Execution};
 use oprc_types::limits::{KIB, MIB};
+use oprc_types::manifest::Manifest;
 
 use super::hostile::unlimited;
 use super::{Fixture, MapObject, call_error, class, run};
@@ -127,6 +128,59 @@ async fn large_result_needs_memory_of_its_class() {
     call_error(&component, unlimited(""), Code::Overloaded).await;
     drop(full);
     run(&component, unlimited("")).await.unwrap();
+}
+
+#[tokio::test]
+async fn bytes_in_json_need_memory_of_their_class() {
+    let fixture = Fixture::new();
+    let signature = r#"(param "a" (list u8)) (result (list u8))"#;
+    let text = component(signature, "i32 i32", "", "");
+    let component = fixture.load_text(&text).await.unwrap();
+    // the decoder has a value of 48 bytes for each of the 384 KiB
+    let body = format!(r#"["{}"]"#, "A".repeat(512 * KIB));
+    let full = fill_share(&component);
+    let problem = call_error(&component, unlimited(&body), Code::Overloaded).await;
+    assert_eq!(problem.execution(), Execution::NotRun);
+    drop(full);
+    run(&component, unlimited(&body)).await.unwrap();
+    assert_eq!(fixture.runtime.usage().memory_bytes, 0);
+}
+
+#[tokio::test]
+async fn call_without_a_place_is_not_decoded() {
+    let fixture = Fixture::new();
+    let text = component("(result (list u8))", "", "", "");
+    let component = fixture.load_text(&text).await.unwrap();
+    let problem = call_error(&component, unlimited("?"), Code::Invalid).await;
+    assert_eq!(problem.execution(), Execution::NotRun);
+    let take = || component.limits.places.take(&class("Bench")).ok();
+    let _places: Vec<_> = std::iter::from_fn(take).collect();
+    call_error(&component, unlimited("?"), Code::Overloaded).await;
+}
+
+#[tokio::test]
+async fn arguments_of_all_schedules_have_one_limit() {
+    let fixture = Fixture::new();
+    let signature = r#"(param "a" (list $wide)) (result (list u8))"#;
+    let types = format!(
+        r#"(component (type $r (record (field "{}" (option u8)))) (export $wide "wide" (type $r))"#,
+        "n".repeat(60_000)
+    );
+    let text = component(signature, "i32 i32", "", "").replacen("(component", &types, 1);
+    let component = fixture.load_text(&text).await.unwrap();
+    // each schedule takes 6 MB
+    let check = |schedules| {
+        let items = ["{}"; 100].join(",");
+        let schedule = |n| {
+            format!(
+                "[[class.schedule]]\nname = \"s{n}\"\ncron = \"* * * * *\"\nfunction = \"run\"\narguments = [[{items}]]\n"
+            )
+        };
+        let manifest: String = (0..schedules).map(schedule).collect();
+        component.check_calls(&Manifest::parse(&manifest).unwrap().settings)
+    };
+    check(1).unwrap();
+    assert_eq!(check(2).unwrap_err().kind(), Code::PayloadTooLarge);
 }
 
 /// Its method reads the field `k` 16 times at once. Its allocator never returns.

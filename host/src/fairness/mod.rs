@@ -7,10 +7,12 @@
 //! The classes of a team count as one class in all pools; see [`Shareholder`].
 
 mod class_share_pool;
+mod payload_memory;
 mod shareholder;
 mod shareholder_queues;
 mod step_permits;
 
 pub(crate) use class_share_pool::{FairPool, PoolSize, PoolUsage, Share, ShareReached};
+pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use shareholder::Shareholder;
 pub(crate) use step_permits::StepPermits;

@@ -93,7 +93,7 @@ pub(crate) async fn execute(
     )
     .await;
     let partition = turns.locator.partition(group)?;
-    if partition.ready_message(ready.key)?.is_none() {
+    if !partition.is_message_ready(ready.key)? {
         return result.map(|_| ExecutionResult::Committed);
     }
     if partition

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::delivery::{DeliveryOutcome, deliver, retry_decision};
 use super::delivery_window::DeliveryWindow;
-use crate::fairness::{FairPool, Shareholder};
+use crate::fairness::{FairPool, PayloadMemory, Shareholder};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::AttemptResult;
@@ -47,6 +47,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let places = FairPool::new(HOST_RUNNING_MAX);
+    let memory = PayloadMemory::new();
     let views = odgm.catalog().watch();
     let work = move |partition, term| {
         let delivery = DeliveryLoop {
@@ -55,6 +56,7 @@ pub(crate) async fn run(
             partition,
             term,
             places: places.clone(),
+            memory: memory.clone(),
             views: views.clone(),
         };
         async move { delivery.run().await }
@@ -69,6 +71,8 @@ struct DeliveryLoop {
     partition: Arc<Partition>,
     term: u64,
     places: FairPool,
+    /// For the messages that run on this host.
+    memory: PayloadMemory,
     /// Says which classes are read-only, and their teams.
     views: watch::Receiver<Arc<CatalogView>>,
 }
@@ -142,9 +146,13 @@ impl DeliveryLoop {
     async fn deliver(&self, entry: &ReadyEntry) -> Result<(), Problem> {
         let holder = Shareholder::find(&self.views.borrow(), &entry.class);
         let _place = self.places.wait(&holder).await;
-        // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
-        self.partition.leader_term()?;
-        let Some(ready) = self.partition.ready_message(entry.key)? else {
+        let load = || -> Result<_, Problem> {
+            // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
+            self.partition.leader_term()?;
+            Ok(self.partition.ready_message(entry.key)?)
+        };
+        let bytes_of = |ready: &ReadyMessage| ready.message.bytes();
+        let Some((ready, _memory)) = self.memory.load(&holder, load, bytes_of).await? else {
             return Ok(());
         };
         failpoint("before-turn");
@@ -195,7 +203,7 @@ impl DeliveryLoop {
                     self.partition.now_ms(),
                 );
                 // usually the turn has settled it, together with what else it committed for its failure
-                if self.partition.ready_message(key)?.is_none() {
+                if !self.partition.is_message_ready(key)? {
                     let result = decision.map_or(AttemptResult::Done, |settle| {
                         AttemptResult::from_action(settle.action())
                     });

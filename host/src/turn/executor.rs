@@ -312,7 +312,7 @@ impl TurnExecutor {
         })?;
         // The held turn may have been run for the same message.
         if let Some(delivery) = request.source().and_then(TurnSource::delivery)
-            && partition.ready_message(delivery.ready)?.is_none()
+            && !partition.is_message_ready(delivery.ready)?
         {
             return Err(already_settled());
         }

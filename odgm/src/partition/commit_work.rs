@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use oprc_types::access::Team;
+use oprc_types::limits::EVENT_CHANGES_MAX;
+use oprc_types::wire::Tag;
 
 use super::work_shares::{QueuedWork, WorkShare, WorkShares};
 use crate::commit::Change;
@@ -75,8 +77,12 @@ impl CommitWork<'_> {
         commit: &CommitRecord,
         used: &mut Vec<Arc<WorkShare>>,
     ) -> Result<usize, OdgmError> {
-        let mut bytes = self.held_turn_bytes(commit)?;
-        for commit in commit.linked.iter().chain([commit]) {
+        let mut bytes = unless_small(self.old_value_bytes(commit)?);
+        for commit in commit.with_linked() {
+            if let Some(settle) = &commit.settle {
+                bytes += unless_small(self.state.settled_bytes(settle)?);
+            }
+            bytes += self.held_turn_bytes(commit)?;
             let write = ObjectWrite {
                 class: commit.class,
                 object: &commit.object,
@@ -132,13 +138,61 @@ impl CommitWork<'_> {
         Ok(bytes)
     }
 
-    /// Size of the held turn, with the arguments of its call, that replicas store again when a commit adds inputs.
+    /// By how much the old values of a commit and its linked ones exceed the new ones, which count with the commit. Replicas read
+    /// them for the events. The leader stops after [`LOOKED_UP_BYTES_MAX`], which fills an entry and a share.
+    ///
+    /// A value that is not applied yet is missing here. It has just counted with its own commit.
+    fn old_value_bytes(&self, commit: &CommitRecord) -> Result<usize, OdgmError> {
+        let mut bytes = 0;
+        for commit in commit.with_linked() {
+            let is_compared = matches!(commit.change(), Change::Merge | Change::Replace);
+            if !is_compared || commit.base == Tag::default() {
+                continue;
+            }
+            let Some(head) = self.state.head_unless_small(commit.class, &commit.object)? else {
+                continue;
+            };
+            for write in commit.writes.iter().take(EVENT_CHANGES_MAX) {
+                let old = self
+                    .state
+                    .field_bytes(commit.class, &commit.object, head, &write.key)?;
+                bytes += old.saturating_sub(write.value.as_deref().map_or(0, <[u8]>::len));
+                if bytes as u64 > LOOKED_UP_BYTES_MAX {
+                    return Ok(bytes);
+                }
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Size of the held turn of the commit's object, with the arguments of its call. Replicas read it for the fence, and store it
+    /// again when a commit adds inputs. Other turns wait for the hold before they commit, so they need no lookup.
     fn held_turn_bytes(&self, commit: &CommitRecord) -> Result<usize, OdgmError> {
-        if !matches!(commit.hold, Some(HoldChange::AddInputs(_))) {
+        let continues_hold = commit
+            .hold
+            .as_ref()
+            .and_then(HoldChange::continued)
+            .is_some();
+        if !continues_hold && !commit.ignores_version {
             return Ok(0);
         }
         let held = self.state.held_turn(commit.class, &commit.object)?;
-        Ok(held.map_or(0, |held| held.turn.len()))
+        let bytes = held.map_or(0, |held| held.turn.len());
+        let is_stored_again = matches!(commit.hold, Some(HoldChange::AddInputs(_)));
+        Ok(if is_stored_again {
+            bytes
+        } else {
+            unless_small(bytes)
+        })
+    }
+}
+
+/// A small read costs no more than the others of a commit. It counts as 0, so that its commit needs no share.
+fn unless_small(bytes: usize) -> usize {
+    if bytes > SMALL_COMMIT_BYTES_MAX {
+        bytes
+    } else {
+        0
     }
 }
 
@@ -146,13 +200,16 @@ impl CommitWork<'_> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use oprc_types::catalog::ClassSettings;
-    use oprc_types::wire::{FieldWrite, Tag};
+    use oprc_types::wire::FieldWrite;
 
     use super::*;
     use crate::partition::work_shares::TEAM_QUEUED_BYTES_MAX;
     use crate::raft::LOG_VERSION;
-    use crate::state_machine::messaging::{OutgoingMessage, send};
-    use crate::testing::{TestDataDir, commit, message_entry};
+    use crate::state_machine::holds::BeginHold;
+    use crate::state_machine::messaging::{
+        OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send,
+    };
+    use crate::testing::{TestDataDir, applied, commit, message_entry};
 
     /// A commit of this size.
     fn sized(class: u64, bytes: usize) -> CommitRecord {
@@ -226,6 +283,110 @@ mod tests {
             end,
         ];
         assert_eq!(commits.map(counted_timers), [0, 0, 1, 2, 4, 4, 4]);
+    }
+
+    fn work_bytes(state: &Arc<GroupState>, commit: &CommitRecord) -> usize {
+        let shares = &WorkShares::default();
+        CommitWork { state, shares }
+            .bytes(commit, &mut Vec::new())
+            .unwrap()
+    }
+
+    #[test]
+    fn commit_counts_with_the_old_values_that_it_shrinks() {
+        const HALF: usize = LOOKED_UP_BYTES_MAX as usize / 2;
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        let large = "v".repeat(HALF);
+        let keys = ["a", "b", "c", "d"];
+        let filling = keys.map(|key| (key, Some(large.as_str())));
+        let tag = applied(
+            &group,
+            1,
+            commit("o", Tag::default(), Change::Merge, &filling),
+        );
+        let counted = |change, writes: &[_]| work_bytes(&group, &commit("o", tag, change, writes));
+        assert_eq!(counted(Change::Merge, &[("a", None), ("new", None)]), HALF);
+        assert_eq!(counted(Change::Replace, &[("a", Some("1"))]), HALF - 1);
+        assert_eq!(
+            counted(Change::Merge, &keys.map(|key| (key, None))),
+            3 * HALF
+        );
+        assert_eq!(counted(Change::Merge, &filling), 0);
+        assert_eq!(counted(Change::Recreate, &[("a", Some("1"))]), 0);
+        let shrinking = |by: usize| counted(Change::Merge, &[("a", Some(&large[by..]))]);
+        assert_eq!(shrinking(SMALL_COMMIT_BYTES_MAX), 0);
+        assert_eq!(
+            shrinking(SMALL_COMMIT_BYTES_MAX + 1),
+            SMALL_COMMIT_BYTES_MAX + 1
+        );
+    }
+
+    #[test]
+    fn settlement_counts_with_the_message_that_replicas_read() {
+        const BYTES: usize = 100_000;
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        message_entry(&group, 1, 1_000, |messages| {
+            // A message without a sender class is in the queue of asynchronous calls.
+            for (from_class, bytes) in [("S", BYTES), ("", BYTES), ("T", 10)] {
+                let mut outgoing = OutgoingMessage {
+                    to_group: 1,
+                    ..OutgoingMessage::default()
+                };
+                outgoing.message.class = "R".into();
+                outgoing.message.from_class = from_class.into();
+                outgoing.message.payload = vec![0; bytes].into();
+                send(messages, 1, &outgoing).unwrap();
+            }
+        });
+        let ready = group.ready_entries(ReadyKey::default(), 3).unwrap();
+        let counted = |nth: usize, action: SettleAction, has_problem: bool| {
+            let settle = Some(SettleMessage {
+                key: ready[nth].key,
+                action: action as i32,
+                problem: has_problem.then(Default::default),
+                ..SettleMessage::default()
+            });
+            work_bytes(
+                &group,
+                &CommitRecord {
+                    settle,
+                    ..CommitRecord::default()
+                },
+            )
+        };
+        assert_eq!(counted(0, SettleAction::Consumed, false), 0);
+        assert_eq!(counted(0, SettleAction::Retry, false), 0);
+        assert!(counted(0, SettleAction::Dead, true) > BYTES);
+        assert!(counted(0, SettleAction::Forward, false) > BYTES);
+        assert!(counted(1, SettleAction::Consumed, false) > BYTES);
+        assert!(counted(1, SettleAction::Retry, true) > BYTES);
+        assert_eq!(counted(2, SettleAction::Dead, true), 0);
+    }
+
+    #[test]
+    fn commit_counts_with_the_held_turn_of_its_object() {
+        const BYTES: usize = SMALL_COMMIT_BYTES_MAX + 1;
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        let with_hold = |hold| CommitRecord {
+            hold,
+            ..commit("o", Tag::default(), Change::Keep, &[])
+        };
+        let begin = BeginHold {
+            id: 1,
+            turn: vec![0; BYTES].into(),
+            ..BeginHold::default()
+        };
+        applied(&group, 1, with_hold(Some(HoldChange::Begin(begin))));
+        let beside = CommitRecord {
+            ignores_version: true,
+            ..with_hold(None)
+        };
+        for commit in [beside, with_hold(Some(HoldChange::End(1)))] {
+            assert_eq!(work_bytes(&group, &commit), BYTES);
+        }
     }
 
     #[test]

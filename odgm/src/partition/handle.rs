@@ -118,7 +118,7 @@ impl Partition {
     ) -> impl Future<Output = ()> + Send + use<> {
         leadership.follow(
             self.number,
-            self.log.group.watch_leader(),
+            self.log.group.watch_leader().of_partition(self.number),
             self.leader.clone(),
             self.is_serving.subscribe(),
             self.left.clone(),
@@ -342,7 +342,7 @@ impl Partition {
         let commit_bytes = Self::checked_bytes(&commit)?;
         let (work_bytes, work) = self
             .work()
-            .admit(&commit, || self.team_of(commit.class))
+            .admit(&commit, || self.team_of_commit(&commit))
             .await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
         let has_share = work.permit.is_some() || work.team_permit.is_some();
@@ -382,6 +382,20 @@ impl Partition {
     /// The team of the class with this number, if it has one.
     pub fn team_of(&self, class: u64) -> Option<Team> {
         self.log.catalog.team_of(class)
+    }
+
+    /// The team whose share a commit uses. A message that is settled without a turn has no class in its commit.
+    fn team_of_commit(&self, commit: &CommitRecord) -> Option<Team> {
+        let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0) else {
+            return self.team_of(commit.class);
+        };
+        let ready = self.state.ready_entries(settle.key, 1).ok()?.pop()?;
+        self.log
+            .catalog
+            .view()
+            .class(ready.class.as_str())?
+            .settings
+            .team()
     }
 
     fn work(&self) -> CommitWork<'_> {

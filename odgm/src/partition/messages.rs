@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::limits::{MIB, PAGE_BYTES_MAX};
 
 use super::group_command::run_command;
 use super::handle::Partition;
@@ -21,6 +22,9 @@ use crate::storage::records::{
     CommitRecord, PartitionIndexes, PartitionMessages, PartitionPurge, SharedEntry, SharedOperation,
 };
 use crate::storage::{NamedTimer, PageRange, ReadyEntry, ReadyMessage, RecordPage};
+
+/// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be larger.
+const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
 
 impl Partition {
     /// Waits until there may be new messages to run.
@@ -61,6 +65,14 @@ impl Partition {
     /// The database cannot be read.
     pub fn ready_message(&self, key: ReadyKey) -> Result<Option<ReadyMessage>, OdgmError> {
         self.state().ready_message(key)
+    }
+
+    /// Whether a message is not settled yet. Unlike [`Self::ready_message`], this does not read the message.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn is_message_ready(&self, key: ReadyKey) -> Result<bool, OdgmError> {
+        Ok(self.state().ready_record(key)?.is_some())
     }
 
     /// The number of senders whose messages wait for an object or run on it, up to `limit`.
@@ -108,7 +120,8 @@ impl Partition {
         }
     }
 
-    /// Up to `limit` timers of an object whose names follow `after`, ordered by name.
+    /// Returns up to `limit` timers of an object whose names follow `after`, ordered by name, and whether more follow. The
+    /// page ends early if their messages are large.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -118,9 +131,9 @@ impl Partition {
         object: &ObjectId,
         after: &str,
         limit: usize,
-    ) -> Result<Vec<NamedTimer>, OdgmError> {
+    ) -> Result<(Vec<NamedTimer>, bool), OdgmError> {
         self.state()
-            .timers_of_object(class, object.as_str(), after, limit)
+            .timers_of_object(class, object.as_str(), after, limit, PAGE_BYTES_MAX)
     }
 
     /// Cancels a timer of an object. Returns whether there was one of this name.
@@ -180,17 +193,31 @@ impl Partition {
         EntryNumbers::new(status.term, status.applied_index).position
     }
 
-    /// Retries or deletes dead letters. Returns how many there were.
+    /// Retries or deletes dead letters, with several entries if they are large. Returns how many there were.
     ///
     /// # Errors
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
-    pub async fn change_dead_letters(&self, change: ChangeDeadLetters) -> Result<u64, Problem> {
-        let operation = MessageOperation::ChangeDeadLetters(change);
-        let changed = self.change_messages(operation).await?;
-        if changed > 0 {
-            self.state().db().teams.count_deletion();
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the last entry may have taken effect. Earlier entries have.
+    pub async fn change_dead_letters(&self, mut change: ChangeDeadLetters) -> Result<u64, Problem> {
+        let state = self.state();
+        let mut total = 0;
+        while !change.letters.is_empty() {
+            let count = state.dead_letters_within(
+                &change.class,
+                &change.letters,
+                DEAD_LETTER_BYTES_PER_ENTRY,
+            )?;
+            let operation = MessageOperation::ChangeDeadLetters(ChangeDeadLetters {
+                class: change.class.clone(),
+                letters: change.letters.drain(..count).collect(),
+                action: change.action,
+            });
+            let changed = self.change_messages(operation).await?;
+            if changed > 0 {
+                state.db().teams.count_deletion();
+            }
+            total += changed;
         }
-        Ok(changed)
+        Ok(total)
     }
 
     /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new

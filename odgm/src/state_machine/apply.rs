@@ -26,7 +26,7 @@ use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
-use super::events::{AppliedCommit, commit_event};
+use super::events::{AppliedCommit, commit_event, old_values_bytes_max};
 use super::holds::{HeldTurn, HeldTurns, HoldChange, check_hold};
 use super::index_rows::write_index_rows;
 use super::messaging::{self, MessageTransaction, ReadyKey};
@@ -62,12 +62,15 @@ pub(crate) fn apply_batch<'a>(
     for (nth, commit) in (1..).zip(&batch.commits) {
         let new_number = position;
         let mut first_write = writes.len();
-        let has_room = retention.has_room(commit)?;
+        let mut room = CommitRoom {
+            has_outcome_room: retention.has_room(commit)?,
+            old_values_bytes: old_values_bytes_max(batch.log_version),
+        };
         let reply = apply_commit(
             &state,
             messages,
             commit,
-            has_room,
+            &mut room,
             entry,
             new_number,
             &mut writes,
@@ -79,7 +82,15 @@ pub(crate) fn apply_batch<'a>(
                 state.add(&writes[first_write..]);
                 first_write = writes.len();
                 let target = target(&state, linked)?;
-                apply_to(&state, messages, linked, target, new_number, &mut writes)?;
+                apply_to(
+                    &state,
+                    messages,
+                    linked,
+                    target,
+                    &mut room,
+                    new_number,
+                    &mut writes,
+                )?;
             }
         }
         replies.push(reply);
@@ -101,19 +112,27 @@ pub(super) struct EntryHeader {
     pub(super) log_version: u32,
 }
 
-/// Applies one commit if its linked commits can be applied after it. `has_room` says whether its outcome can be
-/// stored. `new_number` was never used before in this group; a new object takes it as its incarnation.
+/// What a commit and its linked commits may use.
+pub(super) struct CommitRoom {
+    /// Whether the outcome can be stored.
+    pub(super) has_outcome_room: bool,
+    /// Size of the old values that their events may still read.
+    pub(super) old_values_bytes: usize,
+}
+
+/// Applies one commit if its linked commits can be applied after it. `new_number` was never used before in this group; a new
+/// object takes it as its incarnation.
 pub(super) fn apply_commit<'a>(
     state: &(impl CommittedState + HeldTurns),
     messages: &mut MessageTransaction<'_>,
     commit: &'a CommitRecord,
-    has_room: bool,
+    room: &mut CommitRoom,
     entry: EntryHeader,
     new_number: u64,
     writes: &mut Vec<StateWrite<'a>>,
 ) -> Result<CommitReply, OdgmError> {
     let target = match check_fences(state, messages, commit, entry)? {
-        Fences::Passed(_) if !has_room => {
+        Fences::Passed(_) if !room.has_outcome_room => {
             return Ok(CommitReply::Rejected(Rejection::TooManyOutcomes));
         }
         Fences::Passed(target) => target,
@@ -124,7 +143,7 @@ pub(super) fn apply_commit<'a>(
             return Ok(reply);
         }
     }
-    let after = apply_to(state, messages, commit, target, new_number, writes)?;
+    let after = apply_to(state, messages, commit, target, room, new_number, writes)?;
     Ok(CommitReply::Committed(after.map(|head| head.tag)))
 }
 
@@ -134,6 +153,7 @@ fn apply_to<'a>(
     messages: &mut MessageTransaction<'_>,
     commit: &'a CommitRecord,
     target: Target,
+    room: &mut CommitRoom,
     new_number: u64,
     writes: &mut Vec<StateWrite<'a>>,
 ) -> Result<Option<Head>, OdgmError> {
@@ -165,8 +185,10 @@ fn apply_to<'a>(
             before,
             after,
         },
+        &mut room.old_values_bytes,
         |field_generation, key| {
-            state.has_field(commit.class, &commit.object, field_generation, key)
+            let bytes = |value: Option<&[u8]>| value.map(<[u8]>::len);
+            state.read_field(commit.class, &commit.object, field_generation, key, bytes)
         },
     )?;
     writes.extend(event.map(|event| StateWrite::AppendEvent(Box::new(event))));

@@ -3,14 +3,17 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::apply::{EntryHeader, apply_batch, apply_commit};
+use super::apply::{CommitRoom, EntryHeader, apply_batch, apply_commit};
+use super::events::old_values_bytes_max;
 use super::holds::{BeginHold, HoldChange, NewInputs};
 use super::messaging::MessageTransaction;
+use super::state_write::StateWrite;
 use super::test_model::Model;
-use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredResult};
+use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
 use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::{NoMessages, commit};
 
@@ -343,7 +346,8 @@ proptest! {
             let before = single.clone();
             let mut messages = MessageTransaction::new(&NoMessages, 1, position, 0);
             let mut writes = Vec::new();
-            let reply = apply_commit(&before, &mut messages, commit, true, entry, position, &mut writes);
+            let mut room = CommitRoom { has_outcome_room: true, old_values_bytes: usize::MAX };
+            let reply = apply_commit(&before, &mut messages, commit, &mut room, entry, position, &mut writes);
             single.store(writes);
             prop_assert_eq!(&reply.unwrap(), &replies[position as usize]);
         }
@@ -370,4 +374,72 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn events_stop_listing_fields_at_the_limit_of_old_values() {
+    let half = "v".repeat(old_values_bytes_max(8) / 2);
+    assert_eq!(half.len(), 16 * MIB, "part of the log's meaning");
+    let mut model = Model::default();
+    let entry = |model: &Model, log_version, commits| {
+        let batch = CommitBatch {
+            commits,
+            now_ms: 0,
+            log_version,
+        };
+        let mut messages = MessageTransaction::new(&NoMessages, 1, 1, 0);
+        let (writes, replies) = apply_batch(model, &mut messages, &batch, 1, 1).unwrap();
+        let unlisted = writes.iter().filter_map(|write| match write {
+            StateWrite::AppendEvent(stored) => Some(stored.event.unlisted),
+            _ => None,
+        });
+        assert!(matches!(replies[0], CommitReply::Committed(_)));
+        unlisted.collect::<Vec<_>>()
+    };
+    let tag = Tag {
+        incarnation: 1,
+        version: 1,
+    };
+    for (object, field_generation, value) in [
+        ("a", 1, &half[..]),
+        ("b", 2, &half[..]),
+        ("c", 3, &half[1..]),
+    ] {
+        let head = Head {
+            tag,
+            field_generation,
+        };
+        model.store(vec![
+            StateWrite::SetHead {
+                class: 1,
+                object,
+                head,
+            },
+            StateWrite::SetField {
+                class: 1,
+                object,
+                field_generation,
+                key: "large",
+                value: value.as_bytes(),
+            },
+        ]);
+    }
+    let change = |object| {
+        commit(
+            object,
+            tag,
+            Change::Merge,
+            &[("large", None), ("new", Some("1"))],
+        )
+    };
+    let linked = |object| {
+        vec![CommitRecord {
+            linked: vec![change(object)],
+            ..change("a")
+        }]
+    };
+    assert_eq!(entry(&model, 8, linked("c")), [0, 0]);
+    assert_eq!(entry(&model, 8, linked("b")), [0, 1]);
+    assert_eq!(entry(&model, 7, linked("b")), [0, 0]);
+    assert_eq!(entry(&model, 8, vec![change("a"), change("b")]), [0, 0]);
 }

@@ -11,15 +11,6 @@ pub(crate) trait CommittedState {
     /// An object's version and the place of its fields; `None` if the object does not exist.
     fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError>;
 
-    /// Whether an object has a field in this field generation.
-    fn has_field(
-        &self,
-        class: u64,
-        object: &str,
-        field_generation: u64,
-        key: &str,
-    ) -> Result<bool, OdgmError>;
-
     /// Passes the value of a field to `read`, without a copy; `None` if the object does not have it in this field generation.
     fn read_field<R>(
         &self,

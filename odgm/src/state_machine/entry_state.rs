@@ -191,21 +191,6 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
         }
     }
 
-    fn has_field(
-        &self,
-        class: u64,
-        object: &str,
-        field_generation: u64,
-        key: &str,
-    ) -> Result<bool, OdgmError> {
-        match self.fields.get(&(field_generation, key)) {
-            Some(written) => Ok(written.is_some()),
-            None => self
-                .committed
-                .has_field(class, object, field_generation, key),
-        }
-    }
-
     fn read_field<R>(
         &self,
         class: u64,

@@ -68,16 +68,6 @@ impl CommittedState for RecordedReads<'_> {
         self.model.head(class, object)
     }
 
-    fn has_field(
-        &self,
-        class: u64,
-        object: &str,
-        generation: u64,
-        key: &str,
-    ) -> Result<bool, OdgmError> {
-        self.model.has_field(class, object, generation, key)
-    }
-
     fn read_field<R>(
         &self,
         class: u64,

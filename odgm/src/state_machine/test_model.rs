@@ -85,18 +85,6 @@ impl CommittedState for Model {
         Ok(self.calls.outcome(class, object, invocation))
     }
 
-    fn has_field(
-        &self,
-        class: u64,
-        object: &str,
-        field_generation: u64,
-        key: &str,
-    ) -> Result<bool, OdgmError> {
-        Ok(self
-            .fields
-            .contains_key(&(class, object.to_owned(), field_generation, key.to_owned())))
-    }
-
     fn read_field<R>(
         &self,
         class: u64,

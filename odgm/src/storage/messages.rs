@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use oprc_types::id::ClassName;
 use rocksdb::WriteBatch;
 
-use super::call_pages::PageRange;
+use super::call_pages::{PageRange, count_within};
 use super::group_state::{GroupState, decode};
 use super::records::NumberRecord;
 use super::state_db::scan_through;
@@ -14,12 +14,8 @@ use crate::error::OdgmError;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
     DeadLetterKey, DeadLetterRecord, Message, MessageStore, MessageTransaction, OutboxRecord,
-    ReadyKey, ReadyRecord, Records, Wakeups, message_keys,
+    ReadyKey, ReadyRecord, Records, SettleMessage, Wakeups, message_keys, reads_message,
 };
-
-/// Records that a page reads at once. Pages are cut by size, and large messages should not be read to be
-/// dropped.
-const STEP_ITEMS: usize = 16;
 
 /// A message that may be run.
 #[derive(Debug, Clone, PartialEq)]
@@ -50,22 +46,7 @@ impl MessageStore for GroupState {
     }
 
     fn scan(&self, from: &[u8], within: &[u8], limit: usize) -> Result<Records, OdgmError> {
-        let space = self.space();
-        let skip = space.message_record(&[]).len();
-        let mut stored = self
-            .db
-            .db
-            .raw_iterator_opt(scan_through(space.message_record(within)));
-        stored.seek(space.message_record(from));
-        let mut found = Vec::new();
-        while let Some((key, value)) = stored.item().filter(|_| found.len() < limit) {
-            found.push((key[skip..].to_vec(), value.to_vec()));
-            stored.next();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(found)
+        self.scan_page(from, within, limit, usize::MAX)
     }
 
     fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
@@ -74,6 +55,37 @@ impl MessageStore for GroupState {
 }
 
 impl GroupState {
+    /// Like [`MessageStore::scan`], but reads no further record after their size has reached `bytes`.
+    fn scan_page(
+        &self,
+        from: &[u8],
+        within: &[u8],
+        items: usize,
+        bytes: usize,
+    ) -> Result<Records, OdgmError> {
+        let space = self.space();
+        let skip = space.message_record(&[]).len();
+        let mut stored = self
+            .db
+            .db
+            .raw_iterator_opt(scan_through(space.message_record(within)));
+        stored.seek(space.message_record(from));
+        let mut found = Vec::new();
+        let mut total = 0;
+        while let Some((key, value)) = stored.item().filter(|_| items > 0) {
+            found.push((key[skip..].to_vec(), value.to_vec()));
+            total += value.len();
+            if found.len() == items || total >= bytes {
+                break; // A step would read the next record, which can be large.
+            }
+            stored.next();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok(found)
+    }
+
     /// Calls `visit` with the key and the value of each message record that has this prefix, until it breaks. The scan does
     /// not push other records out of the cache.
     ///
@@ -157,49 +169,24 @@ impl GroupState {
         items: usize,
         bytes: usize,
     ) -> Result<Vec<Vec<u8>>, OdgmError> {
-        let mut page: Vec<Vec<u8>> = Vec::new();
-        let mut total = 0;
-        while page.len() < items && total < bytes {
-            let from = first + page.len() as u64;
-            let step = self.scan(
-                &message_keys::outbox_message(to, from),
-                &message_keys::outbox_messages_prefix(to),
-                STEP_ITEMS.min(items - page.len()),
-            )?;
-            let is_last = step.len() < STEP_ITEMS;
-            for (number, (key, value)) in (from..).zip(step) {
-                if key != message_keys::outbox_message(to, number) {
-                    return Err(OdgmError::corrupt(
-                        "an outbox",
-                        format!("message {number} is missing"),
-                    ));
-                }
-                total += value.len();
-                page.push(value);
+        let from = message_keys::outbox_message(to, first);
+        let stored = self.scan_page(
+            &from,
+            &message_keys::outbox_messages_prefix(to),
+            items,
+            bytes,
+        )?;
+        let mut page = Vec::with_capacity(stored.len());
+        for (number, (key, value)) in (first..).zip(stored) {
+            if key != message_keys::outbox_message(to, number) {
+                return Err(OdgmError::corrupt(
+                    "an outbox",
+                    format!("message {number} is missing"),
+                ));
             }
-            if is_last {
-                break;
-            }
+            page.push(value);
         }
         Ok(page)
-    }
-
-    /// The due time of the first timer that is due at `from_ms` or later.
-    pub(crate) fn first_timer(&self, from_ms: u64) -> Result<Option<u64>, OdgmError> {
-        let Some((key, _)) = self
-            .scan(
-                &message_keys::timers_from(from_ms),
-                &message_keys::timers_prefix(),
-                1,
-            )?
-            .into_iter()
-            .next()
-        else {
-            return Ok(None);
-        };
-        let timer = message_keys::parse_timer(&key)
-            .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
-        Ok(Some(timer.at_ms))
     }
 
     /// The last time of a schedule that was decided; 0 if there is none.
@@ -245,8 +232,7 @@ impl GroupState {
 
     /// A message that may run. `None` if it was settled.
     pub(crate) fn ready_message(&self, key: ReadyKey) -> Result<Option<ReadyMessage>, OdgmError> {
-        let record: Option<ReadyRecord> =
-            self.message_record(&message_keys::ready_message(key), "a message that is ready")?;
+        let record = self.ready_record(key)?;
         let Some(ReadyRecord {
             queue,
             number,
@@ -263,6 +249,23 @@ impl GroupState {
             message,
             attempts,
         }))
+    }
+
+    /// Names the message with this key. `None` if it was settled.
+    pub(crate) fn ready_record(&self, key: ReadyKey) -> Result<Option<ReadyRecord>, OdgmError> {
+        self.message_record(&message_keys::ready_message(key), "a message that is ready")
+    }
+
+    /// Size of the message that each replica reads for a settlement; 0 if they read none.
+    pub(crate) fn settled_bytes(&self, settle: &SettleMessage) -> Result<usize, OdgmError> {
+        match self.ready_record(settle.key)? {
+            Some(ready) if reads_message(settle, &ready) => {
+                let key = message_keys::queued_message(&ready.queue, ready.number);
+                let message = self.db.get(&self.space().message_record(&key))?;
+                Ok(message.map_or(0, |message| message.len()))
+            }
+            _ => Ok(0),
+        }
     }
 
     /// Returns a page of a class's dead letters after `after`, and whether more follow. The page ends at
@@ -293,6 +296,21 @@ impl GroupState {
             letters.push((key, record));
         }
         Ok((letters, page.more))
+    }
+
+    /// How many of these dead letters, from the first one, have up to `bytes` together. At least one, if there is any.
+    pub(crate) fn dead_letters_within(
+        &self,
+        class: &str,
+        letters: &[DeadLetterKey],
+        bytes: usize,
+    ) -> Result<usize, OdgmError> {
+        count_within(letters, bytes, |letter| {
+            let key = self
+                .space()
+                .message_record(&message_keys::dead_letter(class, *letter));
+            Ok(self.db.get(&key)?.map_or(0, |record| record.len()))
+        })
     }
 
     /// Reads and decodes a record of the messaging state machine.

@@ -18,6 +18,18 @@ use crate::failpoint::stored_value;
 use crate::state_machine::{CommittedState, StateWrite};
 
 impl GroupState {
+    /// The head of an object whose fields may be large. `None` if it does not exist, or if it is cached whole.
+    pub(crate) fn head_unless_small(
+        &self,
+        class: u64,
+        object: &str,
+    ) -> Result<Option<Head>, OdgmError> {
+        match self.cached.object(class, object) {
+            Some(cached) => Ok((!cached.is_whole()).then(|| cached.head())),
+            None => self.head(class, object),
+        }
+    }
+
     /// Adds the writes that an entry makes to a partition's state to its batch, except for events (see `append_events`).
     pub(crate) fn put(&self, batch: &mut WriteBatch, writes: &[StateWrite<'_>]) {
         let space = self.space();
@@ -150,24 +162,6 @@ impl CommittedState for GroupState {
             &self.space().head(class, object),
             "an object's head",
         )
-    }
-
-    fn has_field(
-        &self,
-        class: u64,
-        object: &str,
-        field_generation: u64,
-        key: &str,
-    ) -> Result<bool, OdgmError> {
-        if let Some(cached) = self.cached.object(class, object)
-            && let Some(fields) = cached.fields(field_generation)
-        {
-            return Ok(fields.get(key).is_some());
-        }
-        Ok(self
-            .db
-            .get(&self.space().field(class, object, field_generation, key))?
-            .is_some())
     }
 
     fn read_field<R>(

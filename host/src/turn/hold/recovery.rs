@@ -22,7 +22,7 @@ use super::lazy_hold::TurnDurability;
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
-use crate::fairness::{FairPool, Shareholder};
+use crate::fairness::{FairPool, PayloadMemory, Share, Shareholder};
 use crate::journal::{EffectList, Journal};
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
@@ -58,7 +58,10 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
     let Some(mut queue) = turns.holds.unfinished.take_queue() else {
         return;
     };
-    let places = FairPool::new(RUNNING_MAX);
+    let places = RunPlaces {
+        runs: FairPool::new(RUNNING_MAX),
+        memory: PayloadMemory::new(),
+    };
     let tasks = TaskTracker::new();
     let search = odgm.while_leading(
         |partition, _| {
@@ -86,7 +89,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
 async fn search(turns: &TurnExecutor, partition: &Partition) {
     loop {
         if partition.hold_totals().turns > 0
-            && let Err(error) = report_held_turns(turns, partition)
+            && let Err(error) = report_held_turns(turns, partition).await
         {
             tracing::warn!(group = partition.group(), %error, "cannot read the held turns");
         }
@@ -94,7 +97,7 @@ async fn search(turns: &TurnExecutor, partition: &Partition) {
     }
 }
 
-fn report_held_turns(turns: &TurnExecutor, partition: &Partition) -> Result<(), OdgmError> {
+async fn report_held_turns(turns: &TurnExecutor, partition: &Partition) -> Result<(), OdgmError> {
     let mut after = None;
     loop {
         let page = partition.held_turns(after.as_ref(), SEARCH_ITEMS)?;
@@ -107,9 +110,10 @@ fn report_held_turns(turns: &TurnExecutor, partition: &Partition) -> Result<(), 
             }
         }
         after = page.last().cloned();
-        if page.len() < SEARCH_ITEMS {
+        if after.is_none() {
             return Ok(());
         }
+        tokio::task::yield_now().await;
     }
 }
 
@@ -124,7 +128,7 @@ fn key_of(group: u64, held: &HeldObject) -> Result<HeldObjectKey, Problem> {
 }
 
 /// Runs a held turn again until it is finished, or this host no longer leads its partition.
-async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &FairPool) {
+async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &RunPlaces) {
     let key = &unfinished.key;
     let mut pause = PAUSE_MIN;
     loop {
@@ -171,6 +175,40 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &Fair
     }
 }
 
+/// What the held turns that run on this host share.
+#[derive(Clone)]
+struct RunPlaces {
+    runs: FairPool,
+    /// For their calls and inputs.
+    memory: PayloadMemory,
+}
+
+impl RunPlaces {
+    /// Waits for a place and for the memory of the turn that holds an object. The turn is not in memory meanwhile.
+    async fn wait(
+        &self,
+        partition: &Partition,
+        key: &HeldObjectKey,
+    ) -> Result<[Option<Share>; 2], Problem> {
+        let (holder, bytes) = {
+            let Some(held) = partition.held_turn(key.class, &key.object)? else {
+                return Ok([None, None]);
+            };
+            let call = HeldCall::read(&held.turn)?;
+            // A transaction runs no code. A nested turn never waits: its caller may have a place, and wait for it.
+            if call.transaction.is_some() || !call.invoke.chain.is_empty() {
+                return Ok([None, None]);
+            }
+            (
+                Shareholder::new(&key.name, call.class.settings.team()),
+                held.bytes as usize,
+            )
+        };
+        let place = self.runs.wait(&holder).await;
+        Ok([Some(place), self.memory.wait(&holder, bytes).await])
+    }
+}
+
 /// How a run of a held turn ended.
 enum RunEnd {
     /// The object is free.
@@ -206,7 +244,7 @@ async fn run_again(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     unfinished: &UnfinishedTurn,
-    places: &FairPool,
+    places: &RunPlaces,
 ) -> Result<RunEnd, Problem> {
     let key = &unfinished.key;
     let mut ticket = turns
@@ -219,6 +257,7 @@ async fn run_again(
             return Ok(RunEnd::Finished);
         }
     }
+    let _shares = places.wait(partition, key).await?;
     let Some(held) = partition.held_turn(key.class, &key.object)? else {
         return Ok(RunEnd::Finished);
     };
@@ -228,13 +267,6 @@ async fn run_again(
         finish_transaction(turns, partition, key, &ticket, &held, record).await?;
         return Ok(RunEnd::Finished);
     }
-    // A nested turn never waits for a place: its caller may have one, and wait for it.
-    let _place = if call.invoke.chain.is_empty() {
-        let holder = Shareholder::new(&key.name, call.class.settings.team());
-        Some(places.wait(&holder).await)
-    } else {
-        None
-    };
     let runs = unfinished.runs_of(held.id);
     let needs_operator = call.class.settings.on_stuck() == StuckTurnPolicy::Hold;
     if is_too_old(partition, &held) && !runs.repeats_calls {

@@ -1,12 +1,27 @@
 //! Describes a commit as an event.
 
-use oprc_types::limits::EVENT_CHANGES_MAX;
+use oprc_types::limits::{EVENT_CHANGES_MAX, MIB};
 use oprc_types::wire::{Event, FieldAction, FieldChange, FieldWrite, ObjectAction, Tag};
 
 use super::records::StoredEvent;
 use crate::commit::{Change, Head};
 use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
+
+/// Size of the old values that a commit and its linked ones read for their events: the database reads a value even to find
+/// its key. The events only count further fields. This number is part of the log's meaning.
+const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
+/// The log version from which on [`OLD_VALUES_BYTES_MAX`] applies.
+const OLD_VALUES_VERSION: u32 = 8;
+
+/// Size of the old values that a commit and its linked ones may read in an entry of this log version.
+pub(crate) fn old_values_bytes_max(log_version: u32) -> usize {
+    if log_version < OLD_VALUES_VERSION {
+        usize::MAX
+    } else {
+        OLD_VALUES_BYTES_MAX
+    }
+}
 
 /// A commit that takes effect.
 #[derive(Clone, Copy)]
@@ -21,11 +36,12 @@ pub(crate) struct AppliedCommit<'a> {
 
 /// Creates the event of a commit; `None` if the commit neither changed the object nor emitted anything.
 ///
-/// `has_field` tells whether a field existed before the commit, by field generation and key. It is called
-/// only for fields that the event lists.
+/// `old_bytes` returns the size of a field before the commit, by field generation and key; `None` if it did not exist.
+/// These sizes are subtracted from `bytes_left`. At 0, the event lists no further fields that would need such a read.
 pub(crate) fn commit_event(
     applied: AppliedCommit<'_>,
-    has_field: impl Fn(u64, &str) -> Result<bool, OdgmError>,
+    bytes_left: &mut usize,
+    old_bytes: impl Fn(u64, &str) -> Result<Option<usize>, OdgmError>,
 ) -> Result<Option<StoredEvent>, OdgmError> {
     let AppliedCommit {
         commit,
@@ -44,14 +60,17 @@ pub(crate) fn commit_event(
         ObjectAction::Delete | ObjectAction::None => &[],
         _ => &commit.writes,
     };
-    let listed = &writes[..writes.len().min(EVENT_CHANGES_MAX)];
-    let mut changes = Vec::with_capacity(listed.len());
-    for write in listed {
-        let existed = match compared {
-            Some(head) => has_field(head.field_generation, &write.key)?,
-            None => false,
+    let mut changes = Vec::with_capacity(writes.len().min(EVENT_CHANGES_MAX));
+    let mut unlisted = writes.len() as u64;
+    for write in writes.iter().take(EVENT_CHANGES_MAX) {
+        let old = match compared {
+            Some(_) if *bytes_left == 0 => break,
+            Some(head) => old_bytes(head.field_generation, &write.key)?,
+            None => None,
         };
-        if let Some(field) = field_action(action, write, existed) {
+        *bytes_left = bytes_left.saturating_sub(old.unwrap_or(0));
+        unlisted -= 1;
+        if let Some(field) = field_action(action, write, old.is_some()) {
             changes.push(FieldChange {
                 key: write.key.clone(),
                 action: field as i32,
@@ -64,7 +83,7 @@ pub(crate) fn commit_event(
         tag: event_tag(before, after),
         action: action as i32,
         changes,
-        unlisted: (writes.len() - listed.len()) as u64,
+        unlisted,
         emitted: commit.emitted.clone(),
         class: 0,
         values: None,

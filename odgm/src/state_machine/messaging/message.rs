@@ -65,7 +65,7 @@ pub struct Message {
 
 impl Message {
     /// The approximate size, for limits on batches.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let names = [
             &self.id,
             &self.from_class,
@@ -189,6 +189,31 @@ pub struct ReadyKey {
     /// Distinguishes the keys of one entry.
     #[prost(uint32, tag = "3")]
     pub nth: u32,
+}
+
+impl ReadyKey {
+    /// A key after those of all messages and timers.
+    pub(crate) const END: Self = Self {
+        at_ms: u64::MAX,
+        index: u64::MAX,
+        nth: u32::MAX,
+    };
+
+    /// The least key with this time.
+    pub(crate) fn first_at(at_ms: u64) -> Self {
+        Self {
+            at_ms,
+            ..Self::default()
+        }
+    }
+
+    /// The least key after this one.
+    pub(crate) fn successor(self) -> Self {
+        Self {
+            nth: self.nth + 1,
+            ..self
+        }
+    }
 }
 
 /// Decides what happens to a ready message. It is part of the commit of the message's turn.

@@ -62,7 +62,7 @@ pub(crate) use self::records::{
 };
 pub(crate) use self::schedules::purge as purge_schedules;
 pub(crate) use self::send::send;
-pub(crate) use self::settlement::{settle, settle_purged};
+pub(crate) use self::settlement::{reads_message, settle, settle_purged};
 pub(crate) use self::timers::{
     cancel as cancel_timer, cancel_all as cancel_all_timers, has_timer, purge as purge_timers,
     send_parked as send_parked_timers,

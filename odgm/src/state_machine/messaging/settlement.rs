@@ -52,6 +52,15 @@ pub(crate) fn settle(
     }
 }
 
+/// Whether [`settle`] reads the message itself.
+pub(crate) fn reads_message(settle: &SettleMessage, ready: &ReadyRecord) -> bool {
+    match settle.action() {
+        SettleAction::Consumed => message_keys::is_invocation_queue(&ready.queue),
+        SettleAction::Retry | SettleAction::Postpone => settle.problem.is_some(),
+        SettleAction::Forward | SettleAction::Dead => true,
+    }
+}
+
 /// Makes a dead letter of a message whose held turn ends with the purge of its class. Otherwise the next class of this name
 /// would run the message, and repeat its effects. An asynchronous call needs none: it never runs after a purge.
 pub(crate) fn settle_purged(

@@ -160,30 +160,30 @@ pub(crate) async fn list(
         .into_iter()
         .filter(|group| *group >= first_group)
     {
-        loop {
-            if items.len() == page.limit || bytes >= PAGE_BYTES_MAX {
-                more = true;
-                break;
-            }
-            let after_here = after.as_ref().filter(|after| after.group == group);
-            let request = ListHeldTurns {
-                class: class.as_str().to_owned(),
-                group,
-                after: after_here.map_or_else(String::new, |after| after.object.clone()),
-                limit: (page.limit - items.len()) as u32,
-                object: None,
-            };
-            let answer = read(context, Target::Group(group), request).await?;
-            let last = answer.items.last().map(|last| Position {
-                group,
-                object: last.object.clone(),
-            });
-            after = last.or(after);
-            bytes += answer.encoded_len();
-            items.extend(answer.items.into_iter().map(HeldTurnDocument::from));
-            if !answer.more {
-                break;
-            }
+        if items.len() == page.limit || bytes >= PAGE_BYTES_MAX {
+            more = true;
+            break;
+        }
+        let after_here = after.as_ref().filter(|after| after.group == group);
+        let request = ListHeldTurns {
+            class: class.as_str().to_owned(),
+            group,
+            after: after_here.map_or_else(String::new, |after| after.object.clone()),
+            limit: (page.limit - items.len()) as u32,
+            object: None,
+        };
+        let answer = read(context, Target::Group(group), request).await?;
+        let last = answer.items.last().map(|last| Position {
+            group,
+            object: last.object.clone(),
+        });
+        after = last.or(after);
+        bytes += answer.encoded_len();
+        items.extend(answer.items.into_iter().map(HeldTurnDocument::from));
+        // The page is full, or the host has read its limit of large turns.
+        if answer.more {
+            more = true;
+            break;
         }
     }
     let position = |_: &HeldTurnDocument| after.as_ref().map_or_else(String::new, Position::text);

@@ -48,7 +48,7 @@ async fn objects_of_all_partitions_are_listed_once_in_id_order() {
         (1, u64::MAX),
         (7, 1),
         (10, 3),
-        (96, 2),
+        (96, 4),
         (97, u64::MAX),
         (1_000, 5),
     ] {

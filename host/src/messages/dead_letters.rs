@@ -86,6 +86,7 @@ pub(crate) async fn change(
         if !more || after.is_none() {
             return Ok(DeadLettersChanged { count });
         }
+        tokio::task::yield_now().await; // A page of released turns waits for no entry.
     }
 }
 

@@ -9,6 +9,7 @@ use oprc_types::wire::{
     CallListing, CallPage, Consistency, FINGERPRINT_BYTES, InvocationState, ListCalls, ListedCall,
     WaitingCaller,
 };
+use prost::Message as _;
 use tokio::time::Instant;
 
 use super::read_object::page_limit;
@@ -40,11 +41,10 @@ pub(crate) async fn list(
         }
         let partition = turns.locator.partition(list.group)?;
         partition.confirm_leadership(Consistency::Lease).await?;
-        return inbox(
-            &partition,
-            running,
-            partition.inbox_page(&class, None, range)?,
-        );
+        let page = partition.inbox_page(&class, None, range)?;
+        return inbox(page, |call, key| {
+            set_progress(call, &partition, running, key)
+        });
     };
     turns
         .classes
@@ -54,11 +54,12 @@ pub(crate) async fn list(
     let partition = &location.partition;
     partition.confirm_leadership(Consistency::Lease).await?;
     match listing {
-        CallListing::Inbox => inbox(
-            partition,
-            running,
-            partition.inbox_page(&class, Some(&object), range)?,
-        ),
+        CallListing::Inbox => {
+            let page = partition.inbox_page(&class, Some(&object), range)?;
+            inbox(page, |call, key| {
+                set_progress(call, partition, running, key)
+            })
+        }
         CallListing::Mailbox => mailbox(&turns.mailboxes, location.class, &object, range),
         CallListing::Outcomes => {
             let RecordPage { items, more } =
@@ -74,13 +75,17 @@ pub(crate) async fn list(
     }
 }
 
+/// Lists a page of messages. It ends early if `set_progress` has read large results.
 fn inbox(
-    partition: &Partition,
-    running: &RunningInvocations,
     page: RecordPage<Message>,
+    set_progress: impl Fn(&mut ListedCall, &InvocationKey) -> Result<usize, Problem>,
 ) -> Result<CallPage, Problem> {
     let mut items = Vec::with_capacity(page.items.len());
+    let mut read_bytes = 0;
     for (position, message) in page.items {
+        if read_bytes >= PAGE_BYTES_MAX {
+            return Ok(CallPage { items, more: true });
+        }
         let mut call = ListedCall {
             position: position.into(),
             object: Some(message.object.clone()).filter(|object| !object.is_empty()),
@@ -102,7 +107,7 @@ fn inbox(
                 object: message.object,
                 invocation: asynchronous.invocation,
             };
-            set_progress(&mut call, partition, running, &key)?;
+            read_bytes += set_progress(&mut call, &key)?;
             call.invocation = key.invocation;
         }
         items.push(call);
@@ -124,13 +129,13 @@ fn sender(message: &Message) -> Option<WaitingCaller> {
     })
 }
 
-/// Sets the state and the failed attempts of an asynchronous call.
+/// Sets the state and the failed attempts of an asynchronous call. Returns the size of the outcome that it has read.
 fn set_progress(
     call: &mut ListedCall,
     partition: &Partition,
     running: &RunningInvocations,
     key: &InvocationKey,
-) -> Result<(), Problem> {
+) -> Result<usize, Problem> {
     let InvocationKey {
         class,
         object,
@@ -139,7 +144,7 @@ fn set_progress(
     // A cancelled call has an outcome, and stays in its queue until the calls before it are finished.
     if let Some(stored) = partition.stored_outcome(*class, object, invocation)? {
         set_result(call, stored.outcome.result.as_ref());
-        return Ok(());
+        return Ok(stored.outcome.encoded_len());
     }
     if running.is_running(key) {
         call.set_state(InvocationState::Running);
@@ -149,7 +154,7 @@ fn set_progress(
         call.attempts = failure.attempts;
         call.error_code = Some(failure.problem.kind().as_str().to_owned());
     }
-    Ok(())
+    Ok(0)
 }
 
 fn set_result(call: &mut ListedCall, result: Option<&StoredResult>) {
@@ -208,4 +213,27 @@ fn mailbox(
 
 fn invalid(detail: &str) -> Problem {
     Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_odgm::AsyncInvocation;
+
+    use super::*;
+
+    #[test]
+    fn inbox_page_ends_after_large_results() {
+        let call = Message {
+            async_invocation: Some(AsyncInvocation::default()),
+            ..Message::default()
+        };
+        let listed = |result_bytes| {
+            let items = vec![(Vec::new(), call.clone()); 3];
+            let page = inbox(RecordPage { items, more: false }, |_, _| Ok(result_bytes)).unwrap();
+            (page.items.len(), page.more)
+        };
+        assert_eq!(listed(PAGE_BYTES_MAX / 2 - 1), (3, false));
+        assert_eq!(listed(PAGE_BYTES_MAX / 2), (2, true));
+    }
 }

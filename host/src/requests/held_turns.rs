@@ -39,16 +39,7 @@ pub(crate) async fn list(
     let limit = page_limit(list.limit)?;
     let partition = turns.locator.partition(list.group)?;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let after = HeldObject {
-        class,
-        object: list.after.clone(),
-        held: HeldTurn::default(),
-    };
-    // One more than requested: only then it is known whether others follow.
-    let mut found = partition.held_turns(Some(&after), limit + 1)?;
-    found.retain(|held| held.class == class);
-    let more = found.len() > limit;
-    found.truncate(limit);
+    let (found, more) = partition.class_held_turns(class, &list.after, limit)?;
     let status = |HeldObject { object, held, .. }| {
         let object = ObjectId::parse(&object)?;
         operator_actions::status(

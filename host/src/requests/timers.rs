@@ -32,24 +32,31 @@ pub(crate) async fn list(
         .partition
         .confirm_leadership(Consistency::Lease)
         .await?;
-    // One more than requested: only then it is known whether others follow.
-    let timers = location
+    let (timers, more) = location
         .partition
-        .timers(location.class, &object, &list.after, limit + 1)?;
-    let mut items: Vec<Timer> = timers.into_iter().map(timer).collect();
+        .timers(location.class, &object, &list.after, limit)?;
     let catalog = turns.locator.catalog();
-    if let Some(class) = catalog.class(class.as_str()) {
-        let scheduled = scheduled_calls(class, &object, location.partition.now_ms());
-        items.extend(
-            scheduled
-                .into_iter()
-                .filter(|timer| timer.name > list.after),
-        );
+    let mut scheduled = catalog
+        .class(class.as_str())
+        .map_or_else(Vec::new, |class| {
+            scheduled_calls(class, &object, location.partition.now_ms())
+        });
+    scheduled.retain(|timer| timer.name > list.after);
+    let items = timers.into_iter().map(timer).collect();
+    Ok(with_schedules(TimerPage { items, more }, scheduled, limit))
+}
+
+/// Adds the calls of schedules to a page of stored timers.
+fn with_schedules(mut page: TimerPage, mut scheduled: Vec<Timer>, limit: usize) -> TimerPage {
+    // The next page begins after the last item, so no item may follow a timer that was not read.
+    if let Some(last) = page.items.last().filter(|_| page.more) {
+        scheduled.retain(|timer| timer.name < last.name);
     }
-    items.sort_by(|a, b| a.name.cmp(&b.name));
-    let more = items.len() > limit;
-    items.truncate(limit);
-    Ok(TimerPage { items, more })
+    page.items.extend(scheduled);
+    page.items.sort_by(|a, b| a.name.cmp(&b.name));
+    page.more |= page.items.len() > limit;
+    page.items.truncate(limit);
+    page
 }
 
 /// The next call of each schedule that calls this object.
@@ -144,5 +151,26 @@ mod tests {
             method: "m".into(),
         };
         assert_eq!(calls, [expected]);
+    }
+
+    #[test]
+    fn page_that_ends_early_has_no_schedule_after_its_last_timer() {
+        let named = |name: &str| Timer {
+            name: name.into(),
+            ..Timer::default()
+        };
+        let page = |more, limit| {
+            let items = vec![named("b")];
+            let page = with_schedules(
+                TimerPage { items, more },
+                vec![named("a"), named("c")],
+                limit,
+            );
+            let names: String = page.items.into_iter().map(|timer| timer.name).collect();
+            (names, page.more)
+        };
+        assert_eq!(page(true, 3), ("ab".into(), true));
+        assert_eq!(page(false, 3), ("abc".into(), false));
+        assert_eq!(page(false, 2), ("ab".into(), true));
     }
 }

@@ -18,7 +18,7 @@ pub trait ListingItem {
     /// The item's place in the listing.
     fn position(&self) -> &Self::Position;
 
-    /// Size of the values that the item has.
+    /// Size of the values that a host has read for the item.
     fn value_bytes(&self) -> usize {
         0
     }
@@ -40,7 +40,8 @@ impl ListingItem for QueryMatch {
     }
 
     fn value_bytes(&self) -> usize {
-        self.fields.iter().map(|field| field.value.len()).sum()
+        let returned: usize = self.fields.iter().map(|field| field.value.len()).sum();
+        returned + self.omitted_bytes as usize
     }
 }
 

@@ -13,6 +13,8 @@ pub const PARALLEL_QUERIES_MAX: usize = 32;
 /// Number of items that a listing requests from partitions in addition to twice their average share, so that it
 /// rarely needs a second request.
 const SPARE_ITEMS: usize = 8;
+/// Rounds of requests for one merged page. A host ends its page early only after it has read much, so this limits the total.
+pub(super) const ROUNDS_MAX: usize = 32;
 
 /// A page of items, from one host or merged.
 pub struct ItemPage<T> {
@@ -32,7 +34,8 @@ pub struct PartialAnswer<A> {
     pub answer: A,
 }
 
-/// Merges the next `limit` items after a position. The page ends early if the items have values of [`PAGE_BYTES_MAX`].
+/// Merges the next `limit` items after a position. The page ends early if hosts have read values of [`PAGE_BYTES_MAX`] for its
+/// items, or have ended many of their pages early.
 ///
 /// `sets` has each partition once. `fetch` gets a set, the position to begin after, and the maximum of items. It returns a
 /// page of the set, or one for each part of a set that could not be read together.
@@ -55,6 +58,7 @@ where
     let mut staleness = Staleness::default();
     let mut merged = Vec::new();
     let mut value_bytes = 0;
+    let mut rounds = 0;
     while merged.len() < limit && value_bytes < PAGE_BYTES_MAX {
         let missing = match merge.step() {
             MergeStep::End => break,
@@ -63,8 +67,11 @@ where
                 merged.push(item);
                 continue;
             }
+            // Each round yields an item, so the page is not empty.
+            MergeStep::Fetch(_) if rounds == ROUNDS_MAX => break,
             MergeStep::Fetch(missing) => missing,
         };
+        rounds += 1;
         let wanted = limit - merged.len();
         let share = |set: &[u64]| match missing.len() {
             1 => wanted,

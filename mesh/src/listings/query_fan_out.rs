@@ -131,6 +131,7 @@ mod tests {
     use oprc_types::wire::Field;
 
     use super::*;
+    use crate::listings::merged_pages::ROUNDS_MAX;
 
     const PARTITIONS: u64 = 4;
     const OBJECTS: u8 = 40;
@@ -140,6 +141,7 @@ mod tests {
     struct Hosts {
         items: usize,
         value_bytes: usize,
+        omitted_bytes: u32,
         split_at: usize,
         requests: Cell<usize>,
     }
@@ -149,6 +151,7 @@ mod tests {
             Self {
                 items,
                 value_bytes: 0,
+                omitted_bytes: 0,
                 split_at,
                 requests: Cell::new(0),
             }
@@ -167,6 +170,7 @@ mod tests {
                         key: "k".into(),
                         value: vec![0_u8; self.value_bytes].into(),
                     }],
+                    omitted_bytes: self.omitted_bytes,
                     ..QueryMatch::default()
                 });
             let items = self.items.min(query.limit as usize);
@@ -236,6 +240,26 @@ mod tests {
             };
             assert_eq!(hosts.find(9).await, ((0..items).collect(), true));
         }
+    }
+
+    #[tokio::test]
+    async fn omitted_values_count_for_the_size_of_a_page() {
+        let hosts = Hosts {
+            omitted_bytes: PAGE_BYTES_MAX as u32 / 2,
+            ..Hosts::new(1, usize::MAX)
+        };
+        assert_eq!(hosts.find(9).await, (vec![0, 1], true));
+        assert_eq!(hosts.requests.get(), 2);
+    }
+
+    #[tokio::test]
+    async fn page_ends_when_hosts_have_ended_many_pages_early() {
+        let hosts = Hosts::new(1, usize::MAX);
+        assert_eq!(
+            hosts.find(99).await,
+            ((0..ROUNDS_MAX as u8).collect(), true)
+        );
+        assert_eq!(hosts.requests.get(), ROUNDS_MAX);
     }
 
     #[tokio::test]

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
+use oprc_types::limits::MIB;
 
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::partition::handle::Partition;
 use crate::raft::Command;
 use crate::state_machine::messaging::{
-    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, MessageOperation, ReadyKey, message_keys,
+    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, ReadyKey,
 };
 use crate::storage::records::PurgeClass;
 
@@ -31,8 +32,10 @@ const RETRY: Duration = Duration::from_secs(1);
 const TIMERS_PER_ENTRY: usize = 1_024;
 /// Held turns that one entry gives up. It also sends the messages that have waited for them.
 const HELD_PER_ENTRY: usize = 4;
-/// Asynchronous calls that are examined for one entry.
-const INVOCATIONS_PER_ENTRY: usize = 1_024;
+/// Size of these timers or held turns. A single one may be larger.
+const BYTES_PER_ENTRY: usize = MIB;
+/// Asynchronous calls that are examined at once.
+const INVOCATIONS_PER_STEP: usize = 1_024;
 
 /// Purges classes until the future is dropped. Run it only while this host leads the partition.
 pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog) {
@@ -96,7 +99,9 @@ async fn purge_class(partition: &Partition, class: u64, view: &CatalogView) -> R
         .run_command(Command::Purge(step.clone().into()))
         .await?;
     loop {
-        let held = partition.state().held_objects(class, HELD_PER_ENTRY)?;
+        let held = partition
+            .state()
+            .held_objects(class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
         if held.is_empty() {
             break;
         }
@@ -110,10 +115,12 @@ async fn purge_class(partition: &Partition, class: u64, view: &CatalogView) -> R
     }
     // Now no commit takes effect, so no timer is added during the search. Timers that are due are messages that have been sent, and
     // belong to their receivers.
-    let mut next = Some(message_keys::timers_from(partition.now_ms()));
+    let mut next = Some(ReadyKey::first_at(partition.now_ms()));
     while let Some(from) = next {
         let state = partition.state().clone();
-        let scan = blocking(move || state.timers_of_class(class, &from, TIMERS_PER_ENTRY)).await?;
+        let scan =
+            blocking(move || state.timers_of_class(class, from, TIMERS_PER_ENTRY, BYTES_PER_ENTRY))
+                .await?;
         next = scan.next;
         if !scan.found.is_empty() {
             let timers: Vec<ReadyKey> = scan.found;
@@ -140,7 +147,7 @@ async fn delete_dead_invocations(partition: &Partition, class: u64) -> Result<()
     loop {
         let dead = partition
             .state()
-            .dead_invocations(class, INVOCATIONS_PER_ENTRY)?;
+            .dead_invocations(class, INVOCATIONS_PER_STEP)?;
         let Some(first) = dead.first() else {
             return Ok(());
         };
@@ -153,11 +160,7 @@ async fn delete_dead_invocations(partition: &Partition, class: u64) -> Result<()
             letters,
             action: purge,
         };
-        if partition
-            .change_messages(MessageOperation::ChangeDeadLetters(change))
-            .await?
-            == 0
-        {
+        if partition.change_dead_letters(change).await? == 0 {
             return Ok(());
         }
     }

@@ -50,7 +50,7 @@ impl OverdueTimers {
         Self {
             teams: HashMap::new(),
             waiting: BTreeMap::new(),
-            unread: first_key_at(from_ms),
+            unread: ReadyKey::first_at(from_ms),
             fired: HashMap::new(),
         }
     }
@@ -70,7 +70,7 @@ impl OverdueTimers {
         teams: &ClassTeams,
     ) -> Result<Option<Round>, OdgmError> {
         // New timers are due at the clock or later, so none appears in what was read.
-        let end = first_key_at(state.clock_ms()?);
+        let end = ReadyKey::first_at(state.clock_ms()?);
         let rest = search(state, self.unread..end, |timer| {
             let team = self
                 .teams
@@ -115,13 +115,6 @@ impl OverdueTimers {
     }
 }
 
-fn first_key_at(at_ms: u64) -> ReadyKey {
-    ReadyKey {
-        at_ms,
-        ..ReadyKey::default()
-    }
-}
-
 /// Passes timers to `accept` until it returns `false`, or the pages of a round are read. Returns where the rest begins; `None` if
 /// all were accepted.
 async fn search(
@@ -137,10 +130,7 @@ async fn search(
         if let Some(rejected) = page.iter().find(|timer| !accept(timer)) {
             return Ok(Some(rejected.key));
         }
-        keys.start = ReadyKey {
-            nth: last.key.nth + 1,
-            ..last.key
-        };
+        keys.start = last.key.successor();
         yield_now().await;
     }
     Ok(Some(keys.start))

@@ -49,7 +49,8 @@ impl Partition {
         self.state().turn_inputs(class, object.as_str(), held)
     }
 
-    /// Up to `limit` held objects after `after`, ordered by class and id.
+    /// Up to `limit` held objects after `after`, ordered by class and id. The page ends early if their turns are large, so only
+    /// an empty one is the last.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -59,6 +60,19 @@ impl Partition {
         limit: usize,
     ) -> Result<Vec<HeldObject>, OdgmError> {
         self.state().held_turns(after, limit)
+    }
+
+    /// Like [`Self::held_turns`] for one class, after the object `after`. Also returns whether more follow.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn class_held_turns(
+        &self,
+        class: u64,
+        after: &str,
+        limit: usize,
+    ) -> Result<(Vec<HeldObject>, bool), OdgmError> {
+        self.state().class_held_turns(class, after, limit)
     }
 
     /// When the oldest held turn began, by the partition's clock. `None` if there is none.

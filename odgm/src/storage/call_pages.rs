@@ -36,6 +36,22 @@ pub struct ListedOutcome {
     pub stored_ms: Option<u64>,
 }
 
+/// How many of the first items have up to `bytes_max` together. The first one counts even if it is larger.
+pub(super) fn count_within<T>(
+    items: &[T],
+    bytes_max: usize,
+    size: impl Fn(&T) -> Result<usize, OdgmError>,
+) -> Result<usize, OdgmError> {
+    let mut bytes = 0;
+    for (count, item) in items.iter().enumerate() {
+        bytes += size(item)?;
+        if bytes > bytes_max {
+            return Ok(count.max(1));
+        }
+    }
+    Ok(items.len())
+}
+
 impl GroupState {
     /// A page of the messages in the delivery queues of a class, or of one of its objects.
     pub(crate) fn inbox_page(

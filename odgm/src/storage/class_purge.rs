@@ -6,6 +6,7 @@
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
+use super::call_pages::count_within;
 use super::group_state::{GroupState, decode, get};
 use super::key_encoding::prefix_end;
 use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
@@ -15,7 +16,7 @@ use crate::error::OdgmError;
 use crate::state_machine::StateWrite;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
-    DeadLetterKey, InvocationRecord, MessageStore as _, ReadyKey, TimerRecord, message_keys,
+    DeadLetterKey, InvocationRecord, MessageStore as _, ReadyKey, TimerTotals, message_keys,
 };
 
 const CLASS_REVISION: &str = "a class's revision";
@@ -25,7 +26,7 @@ pub(crate) struct TimerScan {
     /// The timers of the class.
     pub(crate) found: Vec<ReadyKey>,
     /// Where to continue; `None` at the end.
-    pub(crate) next: Option<Vec<u8>>,
+    pub(crate) next: Option<ReadyKey>,
 }
 
 /// A dead letter of an asynchronous call.
@@ -113,36 +114,46 @@ impl GroupState {
         Ok(classes)
     }
 
-    /// The ids of up to `limit` objects of a class that are held by turns.
-    pub(crate) fn held_objects(&self, class: u64, limit: usize) -> Result<Vec<String>, OdgmError> {
+    /// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
+    /// `bytes` together, unless there is only one.
+    pub(crate) fn held_objects(
+        &self,
+        class: u64,
+        limit: usize,
+        bytes: usize,
+    ) -> Result<Vec<String>, OdgmError> {
         let keys = self.keys(&self.space().class_held_turns_prefix(class), limit)?;
         let objects = keys.iter().map(|key| match StateKey::parse(key) {
             Some((_, StateKey::HeldTurn { object, .. })) => Ok(object),
             _ => Err(OdgmError::corrupt("a held turn", "its key")),
         });
-        objects.collect()
+        let mut objects = objects.collect::<Result<Vec<_>, _>>()?;
+        let count = count_within(&objects, bytes, |object| {
+            let turn_bytes = self
+                .held_turn(class, object)?
+                .map_or(0, |held| held.turn.len());
+            let key = message_keys::timer_totals(class, object);
+            let timers: Option<TimerTotals> = self.message_record(&key, "the totals of timers")?;
+            Ok(turn_bytes + timers.unwrap_or_default().bytes as usize)
+        })?;
+        objects.truncate(count);
+        Ok(objects)
     }
 
-    /// Searches up to `limit` timers, from `from` on, for those that objects of `class` have set.
+    /// Searches a page of [`Self::timer_entries`], from `from` on, for the timers that objects of `class` have set.
     pub(crate) fn timers_of_class(
         &self,
         class: u64,
-        from: &[u8],
-        limit: usize,
+        from: ReadyKey,
+        items: usize,
+        bytes: usize,
     ) -> Result<TimerScan, OdgmError> {
-        let timers = self.scan(from, &message_keys::timers_prefix(), limit)?;
-        let next = timers
-            .last()
-            .filter(|_| timers.len() == limit)
-            .map(|(key, _)| [key, &[0][..]].concat());
-        let mut found = Vec::new();
-        for (key, value) in timers {
-            if decode::<TimerRecord>(&value, "a timer")?.class == class {
-                let key = message_keys::parse_timer(&key);
-                found.push(key.ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?);
-            }
-        }
-        Ok(TimerScan { found, next })
+        let timers = self.timer_entries(from..ReadyKey::END, items, bytes)?;
+        let of_class = timers.iter().filter(|timer| timer.class == class);
+        Ok(TimerScan {
+            found: of_class.map(|timer| timer.key).collect(),
+            next: timers.last().map(|last| last.key.successor()),
+        })
     }
 
     /// The classes with asynchronous calls that wait or are dead letters.

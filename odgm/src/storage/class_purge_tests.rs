@@ -115,7 +115,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         ..PurgeClass::default()
     };
     purge(&group, 2, &step);
-    assert_eq!(group.held_objects(2, 9).unwrap(), ["a"]);
+    assert_eq!(group.held_objects(2, 9, usize::MAX).unwrap(), ["a"]);
     applied(
         &group,
         3,
@@ -164,14 +164,22 @@ fn only_timers_of_the_class_are_deleted() {
         }
     });
     let mut found = Vec::new();
-    let mut next = Some(message_keys::timers_prefix());
+    let mut next = Some(ReadyKey::default());
     while let Some(from) = next {
-        let scan = group.timers_of_class(2, &from, 3).unwrap();
+        let scan = group.timers_of_class(2, from, 3, usize::MAX).unwrap();
         assert!(scan.found.len() <= 3);
         found.extend(scan.found);
         next = scan.next;
     }
     assert_eq!(found.len(), 5);
+    let first = group
+        .timers_of_class(2, ReadyKey::default(), 99, 1)
+        .unwrap();
+    assert_eq!(first.found, [], "a timer of class 1 uses up the size");
+    let second = group
+        .timers_of_class(2, first.next.unwrap(), 99, 1)
+        .unwrap();
+    assert_eq!(second.found, found[..1]);
     let all = group
         .scan(
             &message_keys::timers_prefix(),
@@ -198,9 +206,31 @@ fn only_timers_of_the_class_are_deleted() {
     );
     assert_eq!(
         group
-            .timers_of_class(2, &message_keys::timers_prefix(), 99)
+            .timers_of_class(2, ReadyKey::default(), 99, usize::MAX)
             .unwrap()
             .found,
         []
     );
+}
+
+#[test]
+fn held_turns_of_one_entry_have_a_limited_size_with_their_timers() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for (id, object) in (1..).zip(["a", "b", "c"]) {
+        let hold = Some(HoldChange::Begin(BeginHold {
+            id,
+            turn: vec![0; 100].into(),
+            ..BeginHold::default()
+        }));
+        let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
+        applied(&group, id, CommitRecord { hold, ..unchanged });
+    }
+    let count = |bytes| group.held_objects(1, 9, bytes).unwrap().len();
+    assert_eq!([300, 299, 1].map(count), [3, 2, 1]);
+    message_entry(&group, 4, 1_000, |messages| {
+        messages.log_version = crate::raft::LOG_VERSION;
+        send(messages, 1, &OutgoingMessage::expiry("C", "c", 1, 9_000)).unwrap();
+    });
+    assert_eq!(count(300), 2);
 }

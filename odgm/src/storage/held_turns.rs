@@ -1,11 +1,12 @@
 //! The held turns of a group in the state database, with what `apply` asks for each commit in memory.
 
 use bytes::Bytes;
+use oprc_types::limits::PAGE_BYTES_MAX;
 use rocksdb::WriteBatch;
 
+use super::call_pages::PageRange;
 use super::group_state::{GroupState, decode, get};
 use super::hold_index::HoldIndex;
-use super::state_db::scan_through;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
 use crate::state_machine::StateWrite;
@@ -77,37 +78,58 @@ impl GroupState {
         self.holds.has_invocation(invocation)
     }
 
-    /// Up to `limit` held objects after `after`, ordered by class and id.
+    /// Up to `limit` held objects after `after`, ordered by class and id. The page ends early if their turns are large.
     pub(crate) fn held_turns(
         &self,
         after: Option<&HeldObject>,
         limit: usize,
     ) -> Result<Vec<HeldObject>, OdgmError> {
         let space = self.space();
-        let prefix = space.held_turns_prefix();
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
-        match after {
-            Some(HeldObject { class, object, .. }) => {
-                stored.seek([space.held_turn(*class, object), vec![0]].concat());
-            }
-            None => stored.seek(&prefix),
-        }
-        let mut found = Vec::new();
-        while let Some((key, value)) = stored.item().filter(|_| found.len() < limit) {
-            let Some((_, StateKey::HeldTurn { class, object })) = StateKey::parse(key) else {
+        let after = after.map(|after| space.held_turn(after.class, &after.object));
+        Ok(self
+            .held_page(&space.held_turns_prefix(), after.as_deref(), limit)?
+            .0)
+    }
+
+    /// Like [`Self::held_turns`] for one class, after the object `after`. Also returns whether more follow.
+    pub(crate) fn class_held_turns(
+        &self,
+        class: u64,
+        after: &str,
+        limit: usize,
+    ) -> Result<(Vec<HeldObject>, bool), OdgmError> {
+        let space = self.space();
+        let after = space.held_turn(class, after);
+        self.held_page(&space.class_held_turns_prefix(class), Some(&after), limit)
+    }
+
+    /// A page of the held turns whose keys begin with `prefix`, as the key `after` does.
+    fn held_page(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        items: usize,
+    ) -> Result<(Vec<HeldObject>, bool), OdgmError> {
+        let range = PageRange {
+            after: after.map_or(&[], |key| &key[prefix.len()..]),
+            items,
+            bytes: PAGE_BYTES_MAX,
+        };
+        let page = self.record_page(prefix, range, |value| decode(value, "a held turn"))?;
+        let mut found = Vec::with_capacity(page.items.len());
+        for (position, held) in page.items {
+            let Some((_, StateKey::HeldTurn { class, object })) =
+                StateKey::parse(&[prefix, &position].concat())
+            else {
                 return Err(OdgmError::corrupt("a state key", "not a held turn"));
             };
             found.push(HeldObject {
                 class,
                 object,
-                held: decode(value, "a held turn")?,
+                held,
             });
-            stored.next();
         }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(found)
+        Ok((found, page.more))
     }
 
     /// The stored inputs of a held turn, in order.
@@ -172,6 +194,7 @@ impl GroupState {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use oprc_types::wire::Tag;
 
@@ -207,5 +230,39 @@ mod tests {
         let totals = |group: &GroupState| [1, TEAM, 2].map(|share| group.share_hold_totals(share));
         assert_eq!(totals(&group).map(|totals| totals.turns), [1, 2, 0]);
         assert_eq!(totals(&dir.group(1)), totals(&group));
+    }
+
+    #[test]
+    fn page_of_held_turns_ends_at_its_size_and_stays_in_its_class() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        for (id, (class, object)) in (1..).zip([(1, "a"), (1, "b"), (1, "c"), (2, "a")]) {
+            let hold = Some(HoldChange::Begin(BeginHold {
+                id,
+                turn: vec![0; PAGE_BYTES_MAX / 2].into(),
+                ..BeginHold::default()
+            }));
+            let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
+            applied(
+                &group,
+                id,
+                CommitRecord {
+                    class,
+                    hold,
+                    ..unchanged
+                },
+            );
+        }
+        let ids = |page: &[HeldObject]| page.iter().map(|held| held.held.id).collect::<Vec<_>>();
+        let of_class = |class, after| {
+            let (page, more) = group.class_held_turns(class, after, 9).unwrap();
+            (ids(&page), more)
+        };
+        assert_eq!(of_class(1, ""), (vec![1, 2], true));
+        assert_eq!(of_class(1, "b"), (vec![3], false));
+        assert_eq!(of_class(2, ""), (vec![4], false));
+        let first = group.held_turns(None, 9).unwrap();
+        assert_eq!(ids(&first), [1, 2]);
+        assert_eq!(ids(&group.held_turns(first.last(), 9).unwrap()), [3, 4]);
     }
 }

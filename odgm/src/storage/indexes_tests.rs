@@ -263,6 +263,10 @@ fn query_returns_the_requested_fields_up_to_their_limit() {
     );
     query.is_reversed = true;
     assert_eq!(page(&query), (vec![object("b", "x", "y")], true));
+    let last = QueryReader::snapshot(&group, &[])
+        .query(1, &query, 1)
+        .unwrap();
+    assert_eq!(last.unwrap().0[0].omitted_bytes as usize, large.len());
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
         }
         let bytes: usize = batch.iter().map(Vec::len).sum();
         assert!(
-            batch.len() <= 512 && bytes <= 64 * 1024 + 16 * 300,
+            batch.len() <= 512 && bytes <= 64 * 1024 + 300,
             "{} messages, {bytes} bytes",
             batch.len()
         );
@@ -176,5 +176,22 @@ fn memory_does_not_grow_with_a_backlog_of_a_million_messages() {
     assert!(
         after < before + 256,
         "{before} MiB before, {after} MiB after"
+    );
+}
+
+#[test]
+fn batch_of_an_outbox_ends_with_the_message_that_reaches_its_size() {
+    let dir = TestDataDir::new();
+    let group = dir.group(GROUP);
+    message_entry(&group, 1, 1, |transaction| {
+        for n in 0..5 {
+            send(transaction, 1, &outgoing(n, 6, 0)).unwrap();
+        }
+    });
+    let batch = |bytes| group.outbox_messages(6, 1, 9, bytes).unwrap();
+    let first = batch(1)[0].len();
+    assert_eq!(
+        [first, first + 1, usize::MAX].map(|bytes| batch(bytes).len()),
+        [1, 2, 5]
     );
 }

@@ -150,6 +150,7 @@ impl Reader {
             read_bytes += value.len();
             if value.len() > left {
                 found.omitted.push(key.clone());
+                found.omitted_bytes += value.len() as u32;
             } else {
                 left -= value.len();
                 found.fields.push(Field {

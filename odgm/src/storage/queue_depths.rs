@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 
 use oprc_types::access::ClassPatterns;
+use oprc_types::limits::MIB;
 
 use super::group_state::{GroupState, decode};
 use super::team_usage::distinct_patterns;
@@ -11,6 +12,9 @@ use crate::error::OdgmError;
 use crate::state_machine::messaging::{
     MessageStore as _, OutboxRecord, QueueRecord, ReadyKey, message_keys,
 };
+
+/// Size after which a count of one kind ends. The database reads the values too, and one can have 16 MiB.
+const COUNTED_BYTES_MAX: usize = 8 * MIB;
 
 /// Numbers of stored messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,8 +48,8 @@ impl QueueDepths {
 }
 
 impl GroupState {
-    /// Counts the group's messages. `counted_max` bounds the inbox, the timers and the dead letters, each on
-    /// its own.
+    /// Counts the group's messages. `counted_max` and [`COUNTED_BYTES_MAX`] bound the inbox, the timers and the dead letters,
+    /// each on its own.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -105,10 +109,12 @@ impl GroupState {
 
     fn count(&self, prefix: &[u8], counted_max: u64) -> Result<u64, OdgmError> {
         let mut count = 0;
-        self.visit_message_records(prefix, |_, _| {
-            if count == counted_max {
+        let mut bytes = 0;
+        self.visit_message_records(prefix, |_, value| {
+            if count == counted_max || bytes >= COUNTED_BYTES_MAX {
                 return Ok(ControlFlow::Break(()));
             }
+            bytes += value.len();
             count += 1;
             Ok(ControlFlow::Continue(()))
         })?;
@@ -193,5 +199,19 @@ mod tests {
             ..bounded
         });
         assert_eq!((both.inbox, both.dead, both.ready_ms), (4, 2, Some(1)));
+    }
+
+    #[test]
+    fn count_of_large_messages_ends_at_their_size() {
+        let dir = TestDataDir::new();
+        let group = dir.group(GROUP);
+        let mut large = outgoing(GROUP, "r", 0);
+        large.message.payload = vec![0; COUNTED_BYTES_MAX / 2].into();
+        message_entry(&group, 1, 1_000, |messages| {
+            for outgoing in [&large, &large, &outgoing(GROUP, "r", 0)] {
+                send(messages, 1, outgoing).unwrap();
+            }
+        });
+        assert_eq!(group.queue_depths(9).unwrap().inbox, 2);
     }
 }

@@ -52,10 +52,7 @@ impl GroupState {
         stored.seek(space.message_record(&message_keys::timer(keys.start)));
         let mut entries = Vec::new();
         let mut total = 0;
-        while let Some((key, value)) = stored
-            .item()
-            .filter(|_| entries.len() < items && total < bytes)
-        {
+        while let Some((key, value)) = stored.item() {
             let key = message_keys::parse_timer(&key[skip..])
                 .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
             if key >= keys.end {
@@ -68,12 +65,22 @@ impl GroupState {
                 bytes: value.len(),
             });
             total += value.len();
+            if entries.len() >= items || total >= bytes {
+                break; // A step would read the next timer, which can be large.
+            }
             stored.next();
         }
         stored
             .status()
             .map_err(OdgmError::database("read the state"))?;
         Ok(entries)
+    }
+
+    /// The due time of the first timer that is due at `from_ms` or later.
+    pub(crate) fn first_timer(&self, from_ms: u64) -> Result<Option<u64>, OdgmError> {
+        let first =
+            self.timer_entries(ReadyKey::first_at(from_ms)..ReadyKey::END, 1, usize::MAX)?;
+        Ok(first.first().map(|timer| timer.key.at_ms))
     }
 
     /// The size of the record of an object's timer; 0 if it has none of this name. Parked timers have 0 too: only the end of
@@ -92,15 +99,17 @@ impl GroupState {
         Ok(self.db.get(&key)?.map_or(0, |record| record.len()))
     }
 
-    /// Up to `limit` timers of an object whose names follow `after`, ordered by name. Timers that delete the
-    /// object or a field are not listed: names of others do not begin with a zero byte.
+    /// Returns up to `limit` timers of an object whose names follow `after`, ordered by name, and whether more follow. The page
+    /// ends when the size of their messages has reached `bytes`. Timers that delete the object or a field are not listed: names
+    /// of others do not begin with a zero byte.
     pub(crate) fn timers_of_object(
         &self,
         class: u64,
         object: &str,
         after: &str,
         limit: usize,
-    ) -> Result<Vec<NamedTimer>, OdgmError> {
+        bytes: usize,
+    ) -> Result<(Vec<NamedTimer>, bool), OdgmError> {
         let prefix = message_keys::timer_names_prefix(class, object);
         let from = if after.is_empty() {
             [&prefix[..], &[1]].concat()
@@ -108,7 +117,16 @@ impl GroupState {
             [&prefix, after.as_bytes(), &[0]].concat()
         };
         let mut timers = Vec::new();
-        for (key, value) in self.scan(&from, &prefix, limit)? {
+        let mut total = 0;
+        // One more than requested: only then it is known whether others follow.
+        for (position, (key, value)) in self
+            .scan(&from, &prefix, limit + 1)?
+            .into_iter()
+            .enumerate()
+        {
+            if position == limit || total >= bytes {
+                return Ok((timers, true));
+            }
             let name = String::from_utf8(key[prefix.len()..].to_vec())
                 .map_err(|error| OdgmError::corrupt("the name of a timer", error))?;
             let at: ReadyKey = decode(&value, "the name of a timer")?;
@@ -119,14 +137,17 @@ impl GroupState {
                 Some(timer) => Some(timer),
                 None => self.message_record(&parked, "a timer")?,
             };
-            // it may have fired since its name was read
-            timers.extend(timer.map(|timer| NamedTimer {
+            let Some(timer) = timer else {
+                continue; // It has fired since its name was read.
+            };
+            total += timer.outgoing.message.bytes();
+            timers.push(NamedTimer {
                 name,
                 due_ms: at.at_ms,
                 message: timer.outgoing.message,
-            }));
+            });
         }
-        Ok(timers)
+        Ok((timers, false))
     }
 }
 
@@ -172,7 +193,7 @@ mod tests {
             .unwrap();
             send(messages, 1, &outgoing("o", 9_000, Some("k"))).unwrap();
         });
-        let timers = group.timers_of_object(1, "o", "", 9).unwrap();
+        let (timers, _) = group.timers_of_object(1, "o", "", 9, usize::MAX).unwrap();
         assert_eq!(
             timers
                 .iter()
@@ -208,5 +229,24 @@ mod tests {
         );
         assert_eq!(group.waiting_senders("C", "o", 1).unwrap(), 1);
         assert_eq!(group.waiting_senders("C", "other", 9).unwrap(), 0);
+    }
+
+    #[test]
+    fn page_of_an_objects_timers_ends_at_its_number_or_size() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        message_entry(&group, 1, 1_000, |messages| {
+            for name in ["a", "b", "c"] {
+                send(messages, 1, &outgoing("o", 9_000, Some(name))).unwrap();
+            }
+        });
+        let page = |after, limit, bytes| {
+            let (timers, more) = group.timers_of_object(1, "o", after, limit, bytes).unwrap();
+            (timers.len(), more)
+        };
+        assert_eq!(page("", 3, usize::MAX), (3, false));
+        assert_eq!(page("", 2, usize::MAX), (2, true));
+        assert_eq!(page("", 3, 1), (1, true));
+        assert_eq!(page("b", 3, 1), (1, false));
     }
 }

@@ -407,3 +407,34 @@ async fn messages_are_delivered_while_hosts_stop_and_start() {
         stop(&network, host).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_dead_letters_are_retried_with_an_entry_each() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let payload = "x".repeat(600 * 1024);
+    let sends = ["a", "b", "c"].map(|to| outgoing("s", to, partition.group(), &payload));
+    committed(&partition, with(&partition, "s", sending(sends.into()))).await;
+    let term = partition.leader_term().unwrap();
+    let ready = || partition.ready_entries(ReadyKey::default(), 9).unwrap();
+    for ReadyEntry { key, .. } in ready() {
+        let settle = SettleMessage {
+            key,
+            action: SettleAction::Dead as i32,
+            ..SettleMessage::default()
+        };
+        partition.settle(term, settle).await.unwrap();
+    }
+    let (letters, _) = partition.dead_letters("R", None, 9, usize::MAX).unwrap();
+    let retry = ChangeDeadLetters {
+        class: "R".into(),
+        letters: letters.iter().map(|(key, _)| *key).collect(),
+        action: DeadLetterAction::Retry as i32,
+    };
+    assert_eq!(partition.change_dead_letters(retry).await.unwrap(), 3);
+    let mut entries: Vec<u64> = ready().iter().map(|ready| ready.key.index).collect();
+    entries.dedup();
+    assert_eq!(entries.len(), 3);
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}

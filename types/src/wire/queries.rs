@@ -116,6 +116,9 @@ pub struct QueryMatch {
     /// Keys of requested fields that exceed [`crate::limits::QUERY_VALUES_BYTES_MAX`] together with the others.
     #[prost(string, repeated, tag = "4")]
     pub omitted: Vec<String>,
+    /// Size of the omitted values. The host has read them, so they count for the size of a page.
+    #[prost(uint32, tag = "5")]
+    pub omitted_bytes: u32,
 }
 
 /// The number of objects that a query has found.

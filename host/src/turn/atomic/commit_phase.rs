@@ -64,7 +64,7 @@ async fn wait_until_free(
         partition
             .confirm_leadership(Consistency::Linearizable)
             .await?;
-        let held = held_objects(&partition, &transaction.id)?;
+        let held = held_objects(&partition, &transaction.id).await?;
         if held.is_empty() {
             return Ok(());
         }

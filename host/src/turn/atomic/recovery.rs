@@ -136,7 +136,7 @@ pub(crate) async fn read_decision(
 ///
 /// # Errors
 /// The database cannot be read.
-pub(super) fn held_objects(
+pub(super) async fn held_objects(
     partition: &Partition,
     transaction: &str,
 ) -> Result<Vec<HeldObjectKey>, Problem> {
@@ -162,10 +162,11 @@ pub(super) fn held_objects(
                 });
             }
         }
-        if page.len() < PAGE_ITEMS {
+        after = page.last().cloned();
+        if after.is_none() {
             break;
         }
-        after = page.last().cloned();
+        tokio::task::yield_now().await;
     }
     Ok(found)
 }

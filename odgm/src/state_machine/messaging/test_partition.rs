@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use prost::Message as _;
@@ -19,6 +20,8 @@ pub(super) struct TestPartition {
     pub(super) sequences_after: u64,
     /// A turn holds every object.
     pub(super) is_held: bool,
+    /// Number of records that scans have returned.
+    pub(super) scanned: Cell<usize>,
 }
 
 impl MessageStore for TestPartition {
@@ -33,6 +36,7 @@ impl MessageStore for TestPartition {
             .take_while(|(key, _)| key.starts_with(prefix));
         Ok(rest
             .take(limit)
+            .inspect(|_| self.scanned.set(self.scanned.get() + 1))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect())
     }

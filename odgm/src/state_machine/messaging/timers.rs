@@ -12,8 +12,6 @@ use crate::error::OdgmError;
 
 /// Size of the timers that one entry fires. A single timer may be larger.
 const FIRED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Timers that are read at once. Each may have 1 MiB.
-const TIMERS_PER_SCAN: usize = 16;
 /// The log version from which on a deleted object loses its timers, and the timers of each object are counted.
 const OBJECT_TIMERS_VERSION: u32 = 8;
 
@@ -184,27 +182,24 @@ pub(super) fn fire(
     let mut from = message_keys::timers_from(fire.from_ms);
     let mut fired = 0;
     let mut bytes = 0;
-    loop {
-        let step = (fire.limit as usize - fired).min(TIMERS_PER_SCAN);
-        let timers = messages.scan_stored(&from, &prefix, step)?;
-        let Some((last, _)) = timers.last() else {
-            return Ok(fired as u64);
-        };
-        from.clone_from(last);
-        from.push(0); // the next key
-        for (key, record) in timers {
-            let at = message_keys::parse_timer(&key)
-                .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
-            bytes += record.len();
-            if at.at_ms > now_ms || (bytes > FIRED_BYTES_MAX && fired > 0) {
-                return Ok(fired as u64);
-            }
-            let timer = TimerRecord::decode(&*record)
-                .map_err(|error| OdgmError::corrupt("a timer", error))?;
-            fire_one(messages, key, at, &timer)?;
-            fired += 1;
+    // One at a time: the following timers can be large, and not due for years.
+    while fired < fire.limit
+        && let Some((key, record)) = messages.scan_stored(&from, &prefix, 1)?.pop()
+    {
+        let at = message_keys::parse_timer(&key)
+            .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
+        bytes += record.len();
+        if at.at_ms > now_ms || (bytes > FIRED_BYTES_MAX && fired > 0) {
+            break;
         }
+        let timer =
+            TimerRecord::decode(&*record).map_err(|error| OdgmError::corrupt("a timer", error))?;
+        from.clone_from(&key);
+        from.push(0); // the next key
+        fire_one(messages, key, at, &timer)?;
+        fired += 1;
     }
+    Ok(u64::from(fired))
 }
 
 /// Like [`fire`], for those of these timers that exist and are due.

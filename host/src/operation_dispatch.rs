@@ -149,6 +149,7 @@ impl Server {
             | Op::RemoveClass(_)
             | Op::SetHost(_)
             | Op::SplitLog(_)
+            | Op::MergeLogs(_)
             | Op::ChangeKey(_)
             | Op::ChangeConfig(_)
             | Op::ChangeSuspension(_)) => {
@@ -300,9 +301,10 @@ impl Server {
             let problem = Problem::new(Code::Unavailable, "this host has not joined a cluster yet");
             return Err(problem.with_execution(Execution::NotRun));
         }
+        let selected = read.select(&self.odgm.catalog().view());
         Ok(CatalogRead {
-            catalog: read.select(&self.odgm.catalog().view()),
             leaderships: self.odgm.leadership().borrow().clone(),
+            ..selected
         })
     }
 
@@ -413,6 +415,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::RecordOperation(operation) => ("record", operation.name.clone()),
         Op::ReadAuditLog(_) => ("read", "the audit log".to_owned()),
         Op::SplitLog(split) => ("split", format!("log {}", split.log)),
+        Op::MergeLogs(merge) => ("merge", format!("logs {:?}", merge.logs)),
         Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
         Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
         // requests between hosts: the part that sends them names the operation

@@ -272,8 +272,10 @@ fn list_visible(view: &CatalogView, caller: &Caller, page: Page) -> Result<ApiRe
         |class: &Class| ClassName::parse(&class.name).is_ok_and(|name| caller.can_see(&name));
     let mut matching = view
         .classes
-        .iter()
-        .filter(|class| class.name > after && class.name.starts_with(&prefix) && is_visible(class));
+        .starting_at(after.as_str().max(&prefix))
+        .map(|class| &**class)
+        .take_while(|class| class.name.starts_with(&prefix))
+        .filter(|class| class.name > after && is_visible(class));
     let items: Vec<ClassSummary> = matching
         .by_ref()
         .take(limit)

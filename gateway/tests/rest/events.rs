@@ -200,7 +200,7 @@ async fn replays_of_one_caller_take_turns_to_read() {
             .filter(|op| matches!(op, Op::ReadEvents(read) if read.exact))
             .count()
     };
-    let ahead = EventCursor::single(server.host.view().classes[0].id, 1, 1);
+    let ahead = EventCursor::single(server.host.view().classes.iter().next().unwrap().id, 1, 1);
     let resumed = format!("{}?since={}", path(&object), ahead.id());
     let start = Instant::now();
     let mut streams = Vec::new();
@@ -343,7 +343,7 @@ async fn connection_of_a_stalled_client_is_closed() {
 #[tokio::test]
 async fn shutdown_ends_replaying_streams() {
     let server = start().await;
-    let ahead = EventCursor::single(server.host.view().classes[0].id, 1, 999);
+    let ahead = EventCursor::single(server.host.view().classes.iter().next().unwrap().id, 1, 999);
     let mut stream = EventStream::open(
         &server,
         &format!("{}?since={}", path(&object()), ahead.id()),

@@ -10,11 +10,13 @@ use std::time::Duration;
 use oprc_odgm::Odgm;
 use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassAccess, ClassSettings, merge_config};
+use oprc_types::catalog::{
+    CatalogView, Class, ClassAccess, ClassList, ClassSettings, merge_config,
+};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, MethodName};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::fetch::ComponentFetcher;
@@ -77,6 +79,8 @@ pub(crate) struct ClassRegistry {
     fetcher: ComponentFetcher,
     secret_keys: SecretKeys,
     loaded: RwLock<HashMap<ClassName, Vec<Arc<ClassDefinition>>>>,
+    /// The deployed classes at the last load. They include all of `loaded`.
+    deployed: Mutex<ClassList>,
 }
 
 impl ClassRegistry {
@@ -93,6 +97,7 @@ impl ClassRegistry {
             fetcher,
             secret_keys,
             loaded: RwLock::default(),
+            deployed: Mutex::default(),
         }
     }
 
@@ -171,9 +176,17 @@ impl ClassRegistry {
         let revision = class.revision;
         let version = class.version;
         let loaded = self.load_component(name, class).await?;
-        let view = self.odgm.catalog().view();
         let mut classes = self.loaded.write();
-        classes.retain(|name, _| view.class(name.as_str()).is_some());
+        let view = self.odgm.catalog().view();
+        let before = std::mem::replace(&mut *self.deployed.lock(), view.classes.clone());
+        for old in view.classes.changes_since(&before).old {
+            if view.class(&old.name).is_none() {
+                classes.remove(&ClassName::parse(&old.name)?);
+            }
+        }
+        if view.class(name.as_str()).is_none() {
+            return Ok(loaded);
+        }
         let variants = classes.entry(name.clone()).or_default();
         if variants
             .iter()

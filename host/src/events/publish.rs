@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use oprc_mesh::EventPublisher;
 use oprc_odgm::{EventFilter, Odgm, OdgmError, Partition};
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::events::{EventCursor, document};
 use oprc_types::wire::{Event, Leadership};
 use tokio::task::{AbortHandle, JoinSet};
@@ -17,6 +18,28 @@ const ALL_EVENTS: EventFilter<'static> = EventFilter {
     prefix: "",
     exact: false,
 };
+
+/// The classes that events have named by their numbers. The catalog finds a number only by reading all classes.
+#[derive(Default)]
+struct ClassesByNumber {
+    revision: u64,
+    found: HashMap<u64, Option<Arc<Class>>>,
+}
+
+impl ClassesByNumber {
+    fn get(&mut self, view: &CatalogView, number: u64) -> Option<&Class> {
+        if std::mem::replace(&mut self.revision, view.revision) != view.revision {
+            self.found.clear();
+        }
+        let find = || {
+            view.classes
+                .iter()
+                .find(|class| class.id == number)
+                .cloned()
+        };
+        self.found.entry(number).or_insert_with(find).as_deref()
+    }
+}
 
 /// Publishes events until the mesh or the grid shuts down.
 pub(crate) async fn publish(publisher: EventPublisher, odgm: Arc<Odgm>) {
@@ -82,9 +105,10 @@ async fn publish_partition(
 ) {
     let mut newest = partition.follow_events();
     let mut after = *newest.borrow_and_update();
+    let mut classes = ClassesByNumber::default();
     while newest.changed().await.is_ok() {
         newest.borrow_and_update();
-        match publish_after(&publisher, &odgm, &partition, after).await {
+        match publish_after(&publisher, &odgm, &partition, &mut classes, after).await {
             Ok(last) => after = last,
             Err(error) => {
                 return tracing::warn!(group = partition.group(), %error, "stopped publishing the events of a partition");
@@ -98,6 +122,7 @@ async fn publish_after(
     publisher: &EventPublisher,
     odgm: &Odgm,
     partition: &Partition,
+    classes: &mut ClassesByNumber,
     mut after: u64,
 ) -> Result<u64, OdgmError> {
     loop {
@@ -105,7 +130,7 @@ async fn publish_after(
         let view = odgm.catalog().view();
         for event in &page.items {
             // the name of a removed class is unknown
-            if let Some(class) = view.classes.iter().find(|class| class.id == event.class) {
+            if let Some(class) = classes.get(&view, event.class) {
                 publish_one(publisher, partition.group(), &class.name, event);
             }
         }

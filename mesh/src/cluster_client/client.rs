@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use oprc_types::catalog::CatalogView;
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::catalog_refresh::CatalogRefresher;
 use super::host_selection::{Route, Target, route};
 use super::retry::{AttemptError, Idempotency, RetryDecision, RetryState, no_host};
-use super::shared_class::SharedClass;
 use crate::cluster_directory::Directory;
 use crate::mesh::Mesh;
 
@@ -159,10 +158,11 @@ impl<S: RequestSender> ClusterClient<S> {
         &self,
         name: &ClassName,
         deadline: Instant,
-    ) -> Result<(Arc<CatalogView>, SharedClass), Problem> {
+    ) -> Result<(Arc<CatalogView>, Arc<Class>), Problem> {
         let find = || {
             let view = self.directory().catalog();
-            SharedClass::find(&view, name.as_str()).map(|class| (view, class))
+            let class = view.classes.get(name.as_str())?.clone();
+            Some((view, class))
         };
         if let Some(found) = find() {
             return Ok(found);

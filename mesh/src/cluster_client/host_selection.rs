@@ -212,11 +212,12 @@ mod tests {
                 replicas: 2,
                 partitions,
             }],
-            classes: vec![Class {
+            classes: [Class {
                 name: "Counter".into(),
                 grid: "default".into(),
                 ..Class::default()
-            }],
+            }]
+            .into(),
             ..CatalogView::default()
         }
     }

@@ -8,9 +8,7 @@ mod catalog_refresh;
 mod client;
 mod host_selection;
 mod retry;
-mod shared_class;
 
 pub use client::{ClusterClient, ClusterRequest, RequestSender};
 pub use host_selection::Target;
 pub use retry::Idempotency;
-pub use shared_class::SharedClass;

@@ -23,7 +23,7 @@ use crate::transport::session::MeshSession;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, CatalogRead, Op, ReadCatalog, Reply, Request, VERSION};
+use oprc_types::wire::{Answer, Op, ReadCatalog, Reply, Request, VERSION};
 
 /// The state that all parts of [`crate::Mesh`] share.
 pub(crate) struct MeshNode {
@@ -141,25 +141,33 @@ impl MeshNode {
 
     /// Reads the catalog and the known leaders from `node`.
     pub(crate) async fn read_catalog_from(&self, node: NodeId, deadline: Instant) -> CatalogSource {
-        let known_revision = self.directory.catalog().revision;
-        let read = Op::ReadCatalog(ReadCatalog { known_revision });
-        match self.call(node, read, deadline).await {
-            Ok(Answer::Catalog(CatalogRead {
-                catalog,
-                leaderships,
-            })) => {
-                if !self.directory.update_catalog(Arc::new(catalog)) {
-                    return CatalogSource::OtherCluster;
+        let known = self.directory.catalog();
+        for accepts_changes in [true, false] {
+            let read = Op::ReadCatalog(ReadCatalog {
+                known_revision: known.revision,
+                accepts_changes,
+            });
+            let read = match self.call(node, read, deadline).await {
+                Ok(Answer::Catalog(read)) => read,
+                Ok(_) => {
+                    tracing::warn!(%node, "a host answered another operation than reading the catalog");
+                    break;
                 }
-                for leadership in leaderships {
-                    self.directory.update_leader(leadership);
+                Err(problem) => {
+                    tracing::debug!(%node, %problem, "reading the catalog failed");
+                    break;
                 }
-                return CatalogSource::OwnCluster;
+            };
+            let Some(catalog) = read.whole_catalog(&known) else {
+                continue;
+            };
+            if !self.directory.update_catalog(Arc::new(catalog)) {
+                return CatalogSource::OtherCluster;
             }
-            Ok(_) => {
-                tracing::warn!(%node, "a host answered another operation than reading the catalog");
+            for leadership in read.leaderships {
+                self.directory.update_leader(leadership);
             }
-            Err(problem) => tracing::debug!(%node, %problem, "reading the catalog failed"),
+            return CatalogSource::OwnCluster;
         }
         CatalogSource::Silent
     }

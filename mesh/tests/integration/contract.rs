@@ -46,6 +46,7 @@ impl OperationHandler for Host {
                         ..Default::default()
                     },
                     leaderships: vec![LEADERSHIP],
+                    classes_checksum: None,
                 })),
                 _ => {
                     self.unanswered.fetch_add(1, Ordering::SeqCst);

@@ -4,6 +4,8 @@
 //! One limit is for the cluster, and a smaller one for the classes of a caller that cannot deploy all. A deployment that
 //! needs more space than there is deletes old versions, repeatedly the oldest one of the largest class.
 
+use std::ops::Bound;
+
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -34,17 +36,24 @@ pub(super) fn make_space(
         return Ok(accepted);
     }
     let entry = entry_after(state.classes.get(name), &accepted.writes);
+    let mut limits = Vec::new();
+    if let Some(deployable) = deployable(change) {
+        check_partitions(state, deployable, &accepted.writes)?;
+        limits.push(SpaceLimit::of_team(deployable));
+    }
+    limits.push(SpaceLimit::OF_CLUSTER);
+    if limits.iter().all(|limit| limit.is_far(state, &entry)) {
+        return Ok(accepted);
+    }
     let others = state
         .classes
         .values()
         .filter(|other| other.record.name != name);
     let mut classes: Vec<_> = others.chain([&entry]).map(ClassSpace::new).collect();
     let mut deleted = Vec::new();
-    if let Some(deployable) = deployable(change) {
-        check_partitions(state, deployable, &accepted.writes)?;
-        SpaceLimit::of_team(deployable).apply(state, &mut classes, &mut deleted)?;
+    for limit in limits {
+        limit.apply(state, &mut classes, &mut deleted)?;
     }
-    SpaceLimit::OF_CLUSTER.apply(state, &mut classes, &mut deleted)?;
     accepted.writes.extend(deleted);
     Ok(accepted)
 }
@@ -171,6 +180,26 @@ impl<'c> SpaceLimit<'c> {
 
     fn covers(&self, class: &str) -> bool {
         self.classes.is_none_or(|classes| classes.contain(class))
+    }
+
+    /// Whether `entry` would fit as a further class, so that [`Self::apply`] would do nothing. This check does not read all
+    /// classes. For a team it may count too many: for each pattern, all whose names begin with it.
+    fn is_far(&self, state: &CatalogState, entry: &ClassEntry) -> bool {
+        let fits = |classes: usize, bytes: u64| {
+            classes < self.classes_max && bytes + entry.total_bytes() <= self.bytes_max
+        };
+        let Some(team) = self.classes else {
+            return fits(state.classes.len(), state.class_bytes);
+        };
+        let covered = team.patterns.iter().flat_map(|pattern| {
+            let first = pattern.strip_suffix('*').unwrap_or(pattern);
+            let later = state
+                .classes
+                .range::<str, _>((Bound::Included(first), Bound::Unbounded));
+            later.take_while(move |(name, _)| name.starts_with(first))
+        });
+        let sizes: Vec<u64> = covered.map(|(_, entry)| entry.total_bytes()).collect();
+        fits(sizes.len(), sizes.iter().sum())
     }
 
     /// Checks the limit for `classes`, which are those after the deployment. `state` is the one before it. Deletes old

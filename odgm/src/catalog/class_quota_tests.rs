@@ -65,6 +65,7 @@ fn add_class(catalog: &mut TestCatalog, name: &str, bytes: u64) {
         removed: true,
         ..ClassRecord::default()
     };
+    catalog.state.class_bytes += bytes;
     catalog.state.classes.insert(
         name.into(),
         ClassEntry {

@@ -6,7 +6,7 @@ use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::catalog::Class;
 
 /// The teams of one revision of the catalog.
-#[derive(Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ClassTeams {
     by_class: HashMap<u64, Team>,
     patterns: HashMap<Team, ClassPatterns>,
@@ -17,16 +17,26 @@ impl ClassTeams {
     pub(crate) fn new<'c>(classes: impl Iterator<Item = &'c Class>) -> Self {
         let mut teams = Self::default();
         for class in classes {
-            if let Some(patterns) = class.settings.team_classes() {
-                let team = Team::of(patterns);
-                teams.by_class.insert(class.id, team);
-                teams
-                    .patterns
-                    .entry(team)
-                    .or_insert_with(|| patterns.clone());
-            }
+            teams.set(class.id, class.settings.team_classes());
         }
         teams
+    }
+
+    /// Sets the team of a class by the classes that the team can deploy. `None` for no team, or a purged class.
+    pub(super) fn set(&mut self, class: u64, patterns: Option<&ClassPatterns>) {
+        let before = self.by_class.remove(&class);
+        if let Some(patterns) = patterns {
+            let team = Team::of(patterns);
+            self.by_class.insert(class, team);
+            self.patterns
+                .entry(team)
+                .or_insert_with(|| patterns.clone());
+        }
+        if let Some(before) = before.filter(|before| self.of(class) != Some(*before))
+            && !self.by_class.values().any(|team| *team == before)
+        {
+            self.patterns.remove(&before);
+        }
     }
 
     /// The team of a class, if it has one.

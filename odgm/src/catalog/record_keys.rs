@@ -34,6 +34,19 @@ pub(crate) enum CatalogWrite {
     Delete(CatalogKey),
 }
 
+impl CatalogWrite {
+    /// The class whose record or current version the write may change. A deleted version is an old one, unless the class is
+    /// deleted too.
+    pub(super) fn class(&self) -> Option<&String> {
+        match self {
+            Self::Put(CatalogItem::Class(record)) => Some(&record.name),
+            Self::Put(CatalogItem::Version(class)) => Some(&class.name),
+            Self::Delete(CatalogKey::Class(name)) => Some(name),
+            _ => None,
+        }
+    }
+}
+
 impl CatalogKey {
     /// The key of a record.
     pub(crate) fn of(item: &CatalogItem) -> Self {

@@ -1,5 +1,6 @@
 //! A host's copy of the catalog in memory. Applied log entries change it, and all other components read it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use oprc_types::access::Team;
@@ -53,8 +54,12 @@ impl SharedCatalog {
                 || OdgmError::corrupt("a catalog record", "this build does not know its kind");
             state.apply(CatalogWrite::Put(record.item.ok_or_else(unknown)?));
         }
+        let view = Arc::new(state.view());
+        let classes = state.classes.values();
+        let teams = ClassTeams::new(classes.filter_map(|entry| entry.versions.last()));
         *self.state.write() = state;
-        self.publish();
+        *self.teams.write() = Arc::new(teams);
+        self.view.send_replace(view);
         Ok(())
     }
 
@@ -90,27 +95,35 @@ impl SharedCatalog {
         if writes.is_empty() {
             return;
         }
-        {
-            let mut state = self.state.write();
-            for write in writes {
-                state.apply(write);
-            }
+        // Only these are copied. Otherwise the replay of the log at a start would take quadratic time.
+        let changed: BTreeSet<String> = writes
+            .iter()
+            .filter_map(CatalogWrite::class)
+            .cloned()
+            .collect();
+        let before = self.view();
+        let mut state = self.state.write();
+        let known = changed.iter().filter_map(|name| state.classes.get(name));
+        let numbers: Vec<u64> = known.map(|entry| entry.record.id).collect();
+        for write in writes {
+            state.apply(write);
         }
-        self.publish();
+        let view = Arc::new(state.view_after(&before, &changed));
+        // first, so that a turn that sees a class also sees its team
+        self.update_teams(&state, &changed, &state.purged(numbers));
+        drop(state);
+        self.view.send_replace(view);
     }
 
-    fn publish(&self) {
-        let state = self.state.read();
-        let view = Arc::new(state.view());
-        let newest = state
-            .classes
-            .values()
-            .filter_map(|entry| entry.versions.last());
-        let teams = Arc::new(ClassTeams::new(newest));
-        drop(state);
-        // first, so that a turn that sees a class also sees its team
-        *self.teams.write() = teams;
-        self.view.send_replace(view);
+    fn update_teams(&self, state: &CatalogState, changed: &BTreeSet<String>, purged: &[u64]) {
+        let mut teams = self.teams.write();
+        for class in purged {
+            Arc::make_mut(&mut teams).set(*class, None);
+        }
+        let newest = |name| state.classes.get::<String>(name)?.versions.last();
+        for class in changed.iter().filter_map(newest) {
+            Arc::make_mut(&mut teams).set(class.id, class.settings.team_classes());
+        }
     }
 
     /// The current teams of all classes.
@@ -138,6 +151,11 @@ impl SharedCatalog {
         self.state.read().purged(classes)
     }
 
+    /// A number that each purge of a class increases.
+    pub(crate) fn purged_count(&self) -> u64 {
+        self.state.read().purged_count()
+    }
+
     /// The current content.
     pub(crate) fn view(&self) -> Arc<CatalogView> {
         self.view.borrow().clone()
@@ -146,5 +164,66 @@ impl SharedCatalog {
     /// Follows the content.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<CatalogView>> {
         self.view.subscribe()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::catalog::ClassSettings;
+
+    use super::*;
+    use crate::storage::records::{CatalogCommand, DeployRecord, RemoveRecord};
+
+    /// Applies a command, and compares view and teams with those that a start would build.
+    fn run(catalog: &SharedCatalog, command: CatalogCommand) {
+        let index = catalog.view().revision + 1;
+        let outcome = catalog.decide(&command.into(), index).unwrap();
+        outcome.reply.unwrap();
+        catalog.apply(outcome.writes);
+        let state = catalog.with(CatalogState::clone);
+        assert_eq!(*catalog.view(), state.view());
+        let classes = state.classes.values();
+        let teams = ClassTeams::new(classes.filter_map(|entry| entry.versions.last()));
+        assert_eq!(*catalog.teams(), teams);
+    }
+
+    fn deploy(class: &str, team: &str) -> CatalogCommand {
+        CatalogCommand::Deploy(DeployRecord {
+            class: class.into(),
+            settings: ClassSettings::of_team(team),
+            ..DeployRecord::default()
+        })
+    }
+
+    fn remove(class: &str, purge: bool) -> CatalogCommand {
+        CatalogCommand::Remove(RemoveRecord {
+            class: class.into(),
+            purge,
+            keeps_suspended: false,
+        })
+    }
+
+    #[test]
+    fn change_copies_only_its_class() {
+        let catalog = SharedCatalog::new();
+        run(&catalog, deploy("Red1", "Red*"));
+        let first = catalog.view().classes.get("Red1").unwrap().clone();
+        for (command, is_purge) in [
+            (deploy("Red2", "Red*"), false),
+            (deploy("Blue", "Blue*"), false),
+            (deploy("Blue", "B*"), false),
+            (remove("Blue", false), false),
+            (remove("Blue", true), true),
+            (remove("Red2", true), true),
+        ] {
+            let purges_before = catalog.purged_count();
+            run(&catalog, command);
+            assert!(Arc::ptr_eq(
+                &first,
+                catalog.view().classes.get("Red1").unwrap()
+            ));
+            assert_eq!(catalog.purged_count(), purges_before + u64::from(is_purge));
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! commands.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::access::ApiKey;
@@ -27,6 +28,10 @@ pub(crate) struct CatalogState {
     pub(super) nodes: BTreeMap<u64, Node>,
     pub(super) grids: BTreeMap<String, Grid>,
     pub(super) classes: BTreeMap<String, ClassEntry>,
+    /// The keys of `classes`, by the numbers of the classes.
+    class_names: BTreeMap<u64, String>,
+    /// The sum of their [`ClassEntry::total_bytes`].
+    pub(super) class_bytes: u64,
     pub(super) api_keys: BTreeMap<String, ApiKey>,
 }
 
@@ -104,6 +109,8 @@ impl Default for CatalogState {
             nodes: BTreeMap::new(),
             grids: BTreeMap::new(),
             classes: BTreeMap::new(),
+            class_names: BTreeMap::new(),
+            class_bytes: 0,
             api_keys: BTreeMap::new(),
         }
     }
@@ -132,13 +139,13 @@ impl CatalogState {
                 self.api_keys.insert(key.name.clone(), key);
             }
             CatalogItem::Class(record) => {
-                let entry = self.classes.entry(record.name.clone()).or_default();
-                entry.record = record;
+                let name = record.name.clone();
+                self.class_names.insert(record.id, name.clone());
+                self.classes.entry(name.clone()).or_default();
+                self.change_class(&name, |entry| entry.record = record);
             }
             CatalogItem::Version(class) => {
-                if let Some(entry) = self.classes.get_mut(&class.name) {
-                    entry.put_version(class);
-                }
+                self.change_class(&class.name.clone(), |entry| entry.put_version(class));
             }
         }
     }
@@ -156,14 +163,24 @@ impl CatalogState {
                 self.api_keys.remove(name);
             }
             CatalogKey::Class(name) => {
-                self.classes.remove(name);
-            }
-            CatalogKey::Version { class, version } => {
-                let mut entries = self.classes.values_mut();
-                if let Some(entry) = entries.find(|entry| entry.record.id == *class) {
-                    entry.delete_version(*version);
+                if let Some(entry) = self.classes.remove(name) {
+                    self.class_names.remove(&entry.record.id);
+                    self.class_bytes -= entry.total_bytes();
                 }
             }
+            CatalogKey::Version { class, version } => {
+                if let Some(name) = self.class_names.get(class).cloned() {
+                    self.change_class(&name, |entry| entry.delete_version(*version));
+                }
+            }
+        }
+    }
+
+    fn change_class(&mut self, name: &str, change: impl FnOnce(&mut ClassEntry)) {
+        if let Some(entry) = self.classes.get_mut(name) {
+            self.class_bytes -= entry.total_bytes();
+            change(entry);
+            self.class_bytes += entry.total_bytes();
         }
     }
 
@@ -188,23 +205,35 @@ impl CatalogState {
 
     /// The content that other components see: sorted by name and id, without removed classes.
     pub(super) fn view(&self) -> CatalogView {
+        self.view_after(&CatalogView::default(), self.classes.keys())
+    }
+
+    /// The same as [`Self::view`], if only the classes `changed` differ from `before`. It shares all others with `before`.
+    pub(super) fn view_after<'n>(
+        &self,
+        before: &CatalogView,
+        changed: impl IntoIterator<Item = &'n String>,
+    ) -> CatalogView {
+        let mut classes = before.classes.clone();
+        let mut suspensions = before.suspensions.clone();
+        for name in changed {
+            let entry = self.classes.get(name);
+            match entry.and_then(ClassEntry::current) {
+                Some(class) => classes.put(Arc::new(class.clone())),
+                None => drop(classes.remove(name)),
+            }
+            let first = suspensions.partition_point(|other| other.class < *name);
+            let end = suspensions.partition_point(|other| other.class <= *name);
+            suspensions.splice(first..end, entry.and_then(ClassEntry::suspension));
+        }
         CatalogView {
             revision: self.counters.revision,
             nodes: self.nodes.values().cloned().collect(),
             grids: self.grids.values().cloned().collect(),
-            classes: self
-                .classes
-                .values()
-                .filter_map(ClassEntry::current)
-                .cloned()
-                .collect(),
+            classes,
             founding: self.founding,
             keys: self.api_keys.values().cloned().collect(),
-            suspensions: self
-                .classes
-                .values()
-                .filter_map(ClassEntry::suspension)
-                .collect(),
+            suspensions,
         }
     }
 
@@ -258,18 +287,18 @@ impl CatalogState {
     ///
     /// Returns `false` for a number that this copy of the catalog does not know yet.
     pub(crate) fn is_purged(&self, class: u64) -> bool {
-        class < self.counters.next_class
-            && !self.classes.values().any(|entry| entry.record.id == class)
+        class < self.counters.next_class && !self.class_names.contains_key(&class)
     }
 
-    /// Those of the numbers for which [`Self::is_purged`] holds. It reads the classes once, and not once for each number.
+    /// Those of the numbers for which [`Self::is_purged`] holds.
     pub(super) fn purged(&self, mut classes: Vec<u64>) -> Vec<u64> {
-        if !classes.is_empty() {
-            let existing: BTreeSet<u64> =
-                self.classes.values().map(|entry| entry.record.id).collect();
-            classes.retain(|class| *class < self.counters.next_class && !existing.contains(class));
-        }
+        classes.retain(|class| self.is_purged(*class));
         classes
+    }
+
+    /// How many numbers [`Self::is_purged`] holds for. Each purge increases it.
+    pub(super) fn purged_count(&self) -> u64 {
+        self.counters.next_class - self.class_names.len() as u64
     }
 
     /// Whether the Raft group or partition with this number was deleted with its grid, so that its data can be deleted.
@@ -281,6 +310,15 @@ impl CatalogState {
             && !self
                 .partitions()
                 .any(|info| info.group == group || info.uses_log(group))
+    }
+
+    /// Whether no host needs the log with this number any more, because it was merged, or deleted with its grid. Like
+    /// [`Self::is_group_deleted`], but a partition can outlast the log that had its number.
+    pub(crate) fn is_log_deleted(&self, log: u64) -> bool {
+        (1..self.counters.next_group).contains(&log)
+            && !self
+                .partitions()
+                .any(|info| info.uses_log(log) || info.merged_log() == Some(log))
     }
 
     /// All partitions of all grids.

@@ -84,6 +84,12 @@ impl TestCatalog {
         self.index += 1;
         let command = change.command.as_ref().unwrap();
         let Accepted { writes, reply } = apply_change(&self.state, change, command, self.index)?;
+        let before = self.stored.is_some().then(|| self.view());
+        let classes: Vec<_> = writes
+            .iter()
+            .filter_map(CatalogWrite::class)
+            .cloned()
+            .collect();
         for write in writes {
             if let Some(stored) = &mut self.stored {
                 match &write {
@@ -101,6 +107,9 @@ impl TestCatalog {
                 loaded.apply(CatalogWrite::Put(item.clone()));
             }
             assert_eq!(loaded, self.state);
+        }
+        if let Some(before) = before {
+            assert_eq!(self.state.view_after(&before, &classes), self.view());
         }
         Ok(reply)
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use oprc_types::catalog::{INDEXES_VERSION, Index};
+use oprc_types::catalog::{ClassList, INDEXES_VERSION, Index};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::ObjectEntry;
 
@@ -37,12 +37,13 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
         tokio::time::sleep(RETRY).await;
     };
     let mut views = catalog.watch();
+    let mut known = ClassList::default();
     let mut is_changed = true;
     let mut refused_steps = 0;
     loop {
         if is_changed {
             views.mark_unchanged();
-            follow_catalog(&mut rotation, partition, catalog);
+            follow_catalog(&mut rotation, &mut known, partition, catalog);
         }
         let Some((class, pending)) = rotation.next_class() else {
             if views.changed().await.is_err() {
@@ -75,8 +76,13 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
     }
 }
 
-/// Passes the current classes of the partition to the rotation.
-fn follow_catalog(rotation: &mut IndexRotation, partition: &Partition, catalog: &SharedCatalog) {
+/// Passes the classes of the partition that have changed since `known` to the rotation.
+fn follow_catalog(
+    rotation: &mut IndexRotation,
+    known: &mut ClassList,
+    partition: &Partition,
+    catalog: &SharedCatalog,
+) {
     let view = catalog.view();
     if view.log_version() < INDEXES_VERSION {
         return;
@@ -84,7 +90,13 @@ fn follow_catalog(rotation: &mut IndexRotation, partition: &Partition, catalog: 
     let Some(grid) = view.grid_of(partition.group()) else {
         return;
     };
-    rotation.update(view.classes.iter().filter(|class| class.grid == grid.name));
+    let changed = view.classes.changes_since(known).new.into_iter();
+    rotation.update(
+        changed
+            .map(|class| &**class)
+            .filter(|class| class.grid == grid.name),
+    );
+    known.clone_from(&view.classes);
     rotation.forget(|classes| catalog.purged(classes));
 }
 

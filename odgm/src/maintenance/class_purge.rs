@@ -41,8 +41,10 @@ const INVOCATIONS_PER_STEP: usize = 1_024;
 pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut is_reported = false;
+    // A search reads a record for each class of the partition, so other changes of the catalog must not cause one.
+    let cause = |view: &CatalogView| (catalog.purged_count(), view.log_version());
     loop {
-        views.mark_unchanged();
+        let before = cause(&catalog.view());
         let pause = match purge_all(partition, catalog, &mut is_reported).await {
             Ok(()) => INTERVAL,
             Err(problem) => {
@@ -50,8 +52,8 @@ pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog
                 RETRY
             }
         };
-        // The catalog changes often during moves, and a search is cheap.
-        let _ = tokio::time::timeout(pause, views.changed()).await;
+        let has_cause = views.wait_for(|view| cause(view) != before);
+        let _ = tokio::time::timeout(pause, has_cause).await;
     }
 }
 

@@ -51,7 +51,7 @@ impl IndexRotation {
         }
     }
 
-    /// Takes over the current classes of the partition's grid. Only those with a new revision get further steps.
+    /// Takes over classes of the partition's grid. Only those with a new revision get further steps.
     pub(super) fn update<'c>(&mut self, classes: impl Iterator<Item = &'c Class>) {
         for class in classes {
             let is_current = match self.revisions.get(&class.id) {

@@ -5,8 +5,9 @@
 //! turn together.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use oprc_types::catalog::{Class, Schedule};
+use oprc_types::catalog::{Class, ClassList, Schedule};
 use oprc_types::schedules::Timetable;
 
 use crate::share_rotation::{ShareRotation, WaitingClass};
@@ -23,15 +24,15 @@ pub(super) struct ScheduleAgenda {
     /// By the numbers of the classes.
     classes: BTreeMap<u64, ClassSchedules>,
     rotation: ShareRotation,
+    /// The classes of the last update.
+    known: ClassList,
 }
 
 /// The schedules of one revision of a class that the partition runs.
 struct ClassSchedules {
-    revision: u64,
+    class: Arc<Class>,
     /// See [`Class::share_number`].
     share: u64,
-    /// Position of the class in the list of the last [`ScheduleAgenda::update`].
-    position: usize,
     schedules: Vec<PlannedSchedule>,
 }
 
@@ -52,30 +53,34 @@ impl ScheduleAgenda {
     /// within a revision, because partitions keep their slots.
     pub(super) fn update(
         &mut self,
-        classes: &[Class],
+        classes: &ClassList,
         is_here: impl Fn(&Class, &Schedule) -> bool,
     ) {
-        let mut before = std::mem::take(&mut self.classes);
-        for (position, class) in classes.iter().enumerate() {
+        let known = std::mem::replace(&mut self.known, classes.clone());
+        let changes = classes.changes_since(&known);
+        let old = changes.old.iter();
+        let mut before: BTreeMap<_, _> = old
+            .filter_map(|class| self.classes.remove_entry(&class.id))
+            .collect();
+        for class in changes.new {
             if class.settings.schedules.is_empty() {
                 continue;
             }
             let schedules = match before.remove(&class.id) {
-                Some(known) if known.revision == class.revision => known.schedules,
+                Some(known) if known.class.revision == class.revision => known.schedules,
                 _ => plan(class, &is_here),
             };
             let planned = ClassSchedules {
-                revision: class.revision,
+                class: class.clone(),
                 share: class.share_number(),
-                position,
                 schedules,
             };
             self.classes.insert(class.id, planned);
         }
     }
 
-    /// The next schedules to decide, at most one of each class. Each comes with the position of its class.
-    pub(super) fn next_due(&mut self, now_ms: u64) -> Vec<(usize, &mut PlannedSchedule)> {
+    /// The next schedules to decide, at most one of each class. Each comes with its class.
+    pub(super) fn next_due(&mut self, now_ms: u64) -> Vec<(&Class, &mut PlannedSchedule)> {
         let has_due =
             |class: &ClassSchedules| class.schedules.iter().any(|planned| planned.is_due(now_ms));
         let due = self.classes.iter().filter(|(_, class)| has_due(class));
@@ -100,7 +105,7 @@ impl ScheduleAgenda {
                     .iter_mut()
                     .filter(|planned| planned.is_due(now_ms));
                 let first = due.min_by_key(|planned| planned.due_ms);
-                next.extend(first.map(|planned| (class.position, planned)));
+                next.extend(first.map(|planned| (&*class.class, planned)));
             }
         }
         next
@@ -168,6 +173,7 @@ mod tests {
         };
         Class {
             id: id as u64,
+            name: format!("C{id}"),
             revision,
             settings,
             schedule_starts_ms: vec![0; schedules],
@@ -175,11 +181,11 @@ mod tests {
         }
     }
 
-    /// Decides the next schedules. Returns the positions of their classes.
-    fn decide(agenda: &mut ScheduleAgenda) -> Vec<usize> {
-        let wait = |(class, planned): (usize, &mut PlannedSchedule)| {
+    /// Decides the next schedules. Returns the numbers of their classes.
+    fn decide(agenda: &mut ScheduleAgenda) -> Vec<u64> {
+        let wait = |(class, planned): (&Class, &mut PlannedSchedule)| {
             planned.wait_until(Some(60_000));
-            class
+            class.id
         };
         agenda.next_due(0).into_iter().map(wait).collect()
     }
@@ -192,12 +198,15 @@ mod tests {
             true
         };
         let mut agenda = ScheduleAgenda::default();
-        agenda.update(&[class(1, 1, 1), class(2, 1, 1)], is_here);
-        assert_eq!((located.take(), decide(&mut agenda)), (2, vec![0, 1]));
-        agenda.update(&[class(3, 1, 0), class(1, 1, 1), class(2, 2, 1)], is_here);
+        agenda.update(&[class(1, 1, 1), class(2, 1, 1)].into(), is_here);
+        assert_eq!((located.take(), decide(&mut agenda)), (2, vec![1, 2]));
+        agenda.update(
+            &[class(3, 1, 0), class(1, 1, 1), class(2, 2, 1)].into(),
+            is_here,
+        );
         assert_eq!((located.take(), decide(&mut agenda)), (1, vec![2]));
         assert_eq!(agenda.next_ms(), Some(60_000));
-        agenda.update(&[], is_here);
+        agenda.update(&ClassList::default(), is_here);
         assert_eq!(agenda.next_ms(), None);
     }
 
@@ -206,13 +215,13 @@ mod tests {
         let classes = |revision| {
             (1..=CONCURRENT_MAX + 1)
                 .map(|id| class(id, revision, 32))
-                .collect::<Vec<_>>()
+                .collect::<ClassList>()
         };
         let mut agenda = ScheduleAgenda::default();
         agenda.update(&classes(1), |_, _| true);
-        assert_eq!(decide(&mut agenda), [0, 1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(decide(&mut agenda), [1, 2, 3, 4, 5, 6, 7, 8]);
         agenda.update(&classes(2), |_, _| true);
-        assert_eq!(decide(&mut agenda), [0, 1, 2, 3, 4, 5, 6, 8]);
+        assert_eq!(decide(&mut agenda), [1, 2, 3, 4, 5, 6, 7, 9]);
     }
 
     #[test]
@@ -233,8 +242,8 @@ mod tests {
             class.settings.access = ClassSettings::of_team(team).access;
         }
         let mut agenda = ScheduleAgenda::default();
-        agenda.update(&classes, |_, _| true);
-        assert_eq!(decide(&mut agenda), [0, 1, 2, 3, 4, 5, 6, 99]);
-        assert_eq!(decide(&mut agenda), [7, 8, 9, 10, 11, 12, 13, 99]);
+        agenda.update(&classes.into_iter().collect(), |_, _| true);
+        assert_eq!(decide(&mut agenda), [1, 2, 3, 4, 5, 6, 7, 100]);
+        assert_eq!(decide(&mut agenda), [8, 9, 10, 11, 12, 13, 14, 100]);
     }
 }

@@ -35,7 +35,7 @@ pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog
             });
         }
         loop {
-            let pause = run_due(partition, &view, &mut agenda).await;
+            let pause = run_due(partition, &mut agenda).await;
             tokio::select! {
                 biased;
                 changed = views.changed() => if changed.is_ok() { break } else { return },
@@ -48,16 +48,12 @@ pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog
 }
 
 /// Decides about some of the schedules that are due. Returns the time until the next call; `None` if the partition has no
-/// schedules. `view` is that of the agenda's last update.
-async fn run_due(
-    partition: &Partition,
-    view: &CatalogView,
-    agenda: &mut ScheduleAgenda,
-) -> Option<Duration> {
+/// schedules.
+async fn run_due(partition: &Partition, agenda: &mut ScheduleAgenda) -> Option<Duration> {
     let now_ms = partition.now_ms();
     let mut runs = Vec::new();
     for (class, planned) in agenda.next_due(now_ms) {
-        runs.push(run_or_delay(partition, &view.classes[class], planned));
+        runs.push(run_or_delay(partition, class, planned));
     }
     if !join_all(runs).await.is_empty() {
         return Some(Duration::ZERO);
@@ -73,7 +69,7 @@ fn is_run_by(group: u64, view: &CatalogView, class: &Class, schedule: &Schedule)
 /// The schedules that a partition runs, with their classes and the times from which they apply.
 fn schedules_of(group: u64, view: &CatalogView) -> Vec<(&Class, &Schedule, u64)> {
     let mut schedules = Vec::new();
-    for class in &view.classes {
+    for class in view.classes.iter() {
         for (schedule, start_ms) in class
             .settings
             .schedules
@@ -81,7 +77,7 @@ fn schedules_of(group: u64, view: &CatalogView) -> Vec<(&Class, &Schedule, u64)>
             .zip(&class.schedule_starts_ms)
         {
             if is_run_by(group, view, class, schedule) {
-                schedules.push((class, schedule, *start_ms));
+                schedules.push((&**class, schedule, *start_ms));
             }
         }
     }

@@ -27,9 +27,14 @@ impl DenseDeletions {
         let before = skipped_keys();
         seek(iterator);
         if skipped_keys() - before > SKIPPED_KEYS_MAX {
-            *self.range.lock() = Some(range(iterator));
-            self.found.notify_one();
+            self.report(range(iterator));
         }
+    }
+
+    /// Lets `range` be compacted later.
+    pub(super) fn report(&self, range: Range<Vec<u8>>) {
+        *self.range.lock() = Some(range);
+        self.found.notify_one();
     }
 
     /// Waits until reads have found a range.
@@ -43,6 +48,6 @@ impl DenseDeletions {
 }
 
 /// The deleted keys that iterators of this thread have stepped over. `RocksDB` counts them by default.
-fn skipped_keys() -> u64 {
+pub(super) fn skipped_keys() -> u64 {
     PerfContext::default().metric(PerfMetric::InternalDeleteSkippedCount)
 }

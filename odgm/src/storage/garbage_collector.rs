@@ -10,12 +10,17 @@ use rocksdb::WriteBatch;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::group_state::GroupState;
+use super::key_encoding::prefix_end;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
 
 /// Records that one batch deletes. Other work gets its turn between two batches.
 const BATCH_RECORDS: usize = 2_000;
+/// From this number on, the fields of an object are deleted as one range. One by one it would take quadratic time, because each
+/// batch steps over the keys of the earlier ones. Many small ranges would slow down all reads.
+const RANGE_FIELDS_MIN: usize = SKIPPED_KEYS_MAX as usize;
 /// Delay before a pass, so that a busy partition's garbage is collected in few passes.
 const DELAY: Duration = Duration::from_millis(100);
 
@@ -71,6 +76,17 @@ fn delete_orphans(group: &GroupState, limit: usize) -> Result<bool, OdgmError> {
         let left = limit.saturating_sub(batch.len());
         let keys = group.keys(&fields, left)?;
         let is_emptied = keys.len() < left;
+        if !is_emptied
+            && group.keys(&fields, RANGE_FIELDS_MIN)?.len() == RANGE_FIELDS_MIN
+            && let Some(end) = prefix_end(fields.clone())
+        {
+            batch.delete_range(&fields, &end);
+            batch.delete(marker);
+            group.db.write(batch)?;
+            // Frees the space. Until then, a listing of objects may step over these keys.
+            group.db.dense_deletions.report(fields..end);
+            return Ok(true);
+        }
         for key in &keys {
             batch.delete(key);
         }

@@ -9,6 +9,7 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::Change;
 use crate::storage::Reader;
+use crate::storage::dense_deletions::skipped_keys;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::AppliedRecord;
 use crate::testing::{TestDataDir, applied, commit, fields, pairs};
@@ -59,6 +60,46 @@ fn orphaned_fields_are_deleted_in_batches() {
     let reader = Reader::newest(group);
     assert_eq!(fields(&reader, "a"), pairs(&[("f1", "new")]));
     assert_eq!(tag.version, 2);
+}
+
+#[test]
+fn fields_of_a_large_object_are_deleted_as_one_range() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let keys: Vec<_> = (0..RANGE_FIELDS_MIN).map(|n| format!("f{n}")).collect();
+    let writes: Vec<_> = keys.iter().map(|key| (&**key, Some("old"))).collect();
+    let tag = applied(
+        &group,
+        1,
+        commit("a", Tag::default(), Change::Merge, &writes),
+    );
+    applied(
+        &group,
+        2,
+        commit("a", tag, Change::Replace, &[("f1", Some("new"))]),
+    );
+    let skipped_before = skipped_keys();
+    while delete_orphans(&group, BATCH_RECORDS).unwrap() {}
+    let skipped = skipped_keys() - skipped_before;
+    assert!(skipped < 10, "stepped over {skipped} deleted keys");
+    assert!(group.db.dense_deletions.take().is_some());
+    assert_eq!(records(&group, 1), 2);
+    assert_eq!(group.orphans(9).unwrap(), vec![]);
+    assert_eq!(fields(&Reader::newest(group), "a"), pairs(&[("f1", "new")]));
+}
+
+#[test]
+fn many_deleted_markers_are_compacted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let prefix = group.space().class_orphans_prefix(1);
+    let mut batch = WriteBatch::default();
+    for number in 0..=SKIPPED_KEYS_MAX {
+        batch.delete([&prefix[..], &number.to_be_bytes()].concat());
+    }
+    group.db().write(batch).unwrap();
+    assert!(!delete_orphans(&group, BATCH_RECORDS).unwrap());
+    assert!(group.db.dense_deletions.take().unwrap().contains(&prefix));
 }
 
 #[tokio::test]

@@ -18,6 +18,7 @@ use super::cached_state::CachedState;
 use super::database_snapshot::DatabaseSnapshot;
 use super::event_notify::EventNotify;
 use super::hold_index::HoldIndex;
+use super::key_encoding::prefix_end;
 use super::key_layout::KeySpace;
 use super::message_notify::MessageNotify;
 use super::records::{AppliedRecord, FORMAT, GenerationRecord, LogPartitions, NumberRecord};
@@ -302,7 +303,12 @@ impl GroupState {
         let mut options = scan_through(prefix.to_vec());
         options.fill_cache(false);
         let mut stored = self.db.db.raw_iterator_opt(options);
-        stored.seek(prefix);
+        // Each deleted object leaves a deleted marker, which each later pass of the garbage collector steps over.
+        self.db.dense_deletions.watch(
+            &mut stored,
+            |stored| stored.seek(prefix),
+            |_| prefix.to_vec()..prefix_end(prefix.to_vec()).unwrap_or_default(),
+        );
         let mut keys = Vec::new();
         while let Some(key) = stored.key().filter(|_| keys.len() < limit) {
             keys.push(key.to_vec());

@@ -254,7 +254,7 @@ impl Usage {
         self.revision = view.revision;
         self.team_by_class.clear();
         self.class_by_name.clear();
-        for class in &view.classes {
+        for class in view.classes.iter() {
             if let Some(team) = class.settings.team() {
                 self.team_by_class.insert(class.id, team);
                 self.class_by_name.insert(class.name.clone(), class.id);

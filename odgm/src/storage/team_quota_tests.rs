@@ -42,11 +42,12 @@ fn deployable(pattern: &str) -> ClassPatterns {
 fn quotas(bytes: u64) -> (TeamQuotas, watch::Sender<Arc<CatalogView>>) {
     let catalog = watch::Sender::new(Arc::new(CatalogView {
         revision: 1,
-        classes: vec![
+        classes: [
             class(1, "ShopOrder", "deploy:Shop*"),
             class(2, "PayAccount", "deploy:Pay*"),
             class(3, "ShopAudit", "deploy"),
-        ],
+        ]
+        .into(),
         ..CatalogView::default()
     }));
     let quotas = TeamQuotas::default();
@@ -200,7 +201,7 @@ fn new_class_is_refused_before_the_next_measurement() {
     assert!(quotas.check_class(4).is_ok());
     catalog.send_replace(Arc::new(CatalogView {
         revision: 2,
-        classes: vec![class(4, "ShopNew", "deploy:Shop*")],
+        classes: [class(4, "ShopNew", "deploy:Shop*")].into(),
         ..CatalogView::default()
     }));
     assert!(quotas.check_class(4).is_err());

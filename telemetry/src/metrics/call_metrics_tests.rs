@@ -68,7 +68,7 @@ fn class(name: &str, methods: usize, revision: u64) -> Class {
 fn view(revision: u64, classes: Vec<Class>) -> CatalogView {
     CatalogView {
         revision,
-        classes,
+        classes: classes.into_iter().collect(),
         ..CatalogView::default()
     }
 }
@@ -175,7 +175,7 @@ async fn generic_class_has_series_for_methods_of_its_manifest() {
 async fn methods_beyond_the_limit_are_counted_as_overflow() {
     let calls = Arc::new(CallMetrics::new(SERIES_LIMITS));
     let all = view(1, vec![class("A", SERIES_LIMITS.methods + 1, 1)]);
-    let methods = all.classes[0].methods.clone();
+    let methods = all.class("A").unwrap().methods.clone();
     for method in &methods {
         record(&calls, &all, "A", &method.name);
     }
@@ -209,7 +209,7 @@ async fn methods_beyond_the_limit_are_counted_as_overflow() {
 async fn outcomes_beyond_the_limit_are_counted_as_overflow() {
     let calls = Arc::new(CallMetrics::new(SERIES_LIMITS));
     let all = view(1, vec![class("A", SERIES_LIMITS.methods, 1)]);
-    let methods = all.classes[0].methods.clone();
+    let methods = all.class("A").unwrap().methods.clone();
     let mut sent = 0;
     for code in [None]
         .into_iter()
@@ -243,7 +243,7 @@ async fn sizes_of_classes_beyond_the_limit_are_counted_as_overflow() {
         .map(|at| class(&format!("C{at}"), 0, 1))
         .collect();
     let all = view(1, classes);
-    for class in &all.classes {
+    for class in all.classes.iter() {
         calls.record_size(&all, &class.name, 1 << 20);
     }
     let series = samples(&calls, &all, "sizes_count").await;

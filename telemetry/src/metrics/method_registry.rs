@@ -8,13 +8,15 @@ use std::sync::{Arc, OnceLock};
 use super::cardinality_limit::{OVERFLOW, SeriesBudget};
 use super::histogram::Histogram;
 use super::method_metrics::{MethodMetrics, SizeMetrics};
-use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::catalog::{CatalogView, Class, ClassList};
 
 /// The classes of one revision, by name.
 #[derive(Debug, Default)]
 pub(super) struct MethodRegistry {
     pub(super) revision: u64,
-    classes: HashMap<Box<str>, Arc<ClassEntry>>,
+    /// The classes of that revision, to find those that the next one changes.
+    deployed: ClassList,
+    classes: HashMap<Arc<str>, Arc<ClassEntry>>,
 }
 
 /// The metrics of one class.
@@ -39,19 +41,23 @@ pub(super) struct MethodEntry {
 impl MethodRegistry {
     /// Creates the registry of `view`, with the metrics of the registry before.
     pub(super) fn from_catalog(view: &CatalogView, previous: &Self) -> Self {
-        let classes = view.classes.iter().map(|class| {
+        let changes = view.classes.changes_since(&previous.deployed);
+        let mut classes = previous.classes.clone();
+        for class in changes.old {
+            classes.remove(class.name.as_str());
+        }
+        for class in changes.new {
+            let name = class.name.as_str();
             let previous = previous
                 .classes
-                .get(class.name.as_str())
+                .get(name)
                 .filter(|entry| entry.id == class.id);
-            (
-                class.name.as_str().into(),
-                ClassEntry::from_class(class, previous),
-            )
-        });
+            classes.insert(name.into(), ClassEntry::from_class(class, previous));
+        }
         Self {
             revision: view.revision,
-            classes: classes.collect(),
+            deployed: view.classes.clone(),
+            classes,
         }
     }
 

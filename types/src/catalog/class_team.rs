@@ -1,8 +1,8 @@
 //! The team of a class, whose shares of hosts and logs the class uses.
 
+use super::class::Class;
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
-use super::view::Class;
 use crate::access::{ClassPatterns, ClassReach, Team};
 
 impl ClassAccess {

@@ -78,7 +78,7 @@ mod tests {
         let shop = ["deploy:Shop*", "invoke:Pay*"];
         let pay = ["deploy:Pay*"];
         let view = CatalogView {
-            classes: vec![
+            classes: [
                 class(
                     "PayClosed",
                     "callers = []\natomic_callers = [\"Shop*\"]",
@@ -89,7 +89,8 @@ mod tests {
                 class("Shop", "", &shop),
                 class("ShopStock", "", &shop),
                 class("Tool", "", &["deploy"]),
-            ],
+            ]
+            .into(),
             ..CatalogView::default()
         };
         let check = |from: &str, to: &str, kind| {

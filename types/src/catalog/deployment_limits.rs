@@ -1,8 +1,8 @@
 //! Limits what a class may reach to what the key reaches that deploys it.
 
+use super::class::Class;
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
-use super::view::Class;
 use crate::access::{Action, ClassPattern, ClassPatterns, ClassReach, Scopes};
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};

@@ -3,8 +3,10 @@
 //! The catalog's Raft group in `odgm` decides about changes; all hosts and gateways hold a copy. The types
 //! are sent and stored as protobuf, so their tags never change.
 
+mod class;
 mod class_access;
 mod class_config;
+mod class_list;
 mod class_team;
 mod class_use;
 mod deployment_limits;
@@ -14,13 +16,16 @@ mod settings;
 mod supported_settings;
 mod suspension;
 mod view;
+mod view_encoding;
 
+pub use class::{Canary, Class, Method, Param};
 pub use class_access::{ClassAccess, ClassUse};
 pub use class_config::{
     ConfigEntry, ConfigValue, EncryptedSecret, check_new_values, check_total, merge_config,
 };
+pub use class_list::{ClassChanges, ClassList};
 pub use deployment_limits::MissingScope;
-pub use partition_logs::SHARED_LOGS_VERSION;
+pub use partition_logs::{MERGED_LOGS_VERSION, SHARED_LOGS_VERSION};
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, MissedRuns, OwnGrid, Schedule, SocketMethods,
@@ -33,6 +38,6 @@ pub use supported_settings::{
 };
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
-    AUDIT_LOG_VERSION, CATALOG_GROUP, Canary, CatalogView, Class, Founding, Grid, HostStart,
-    Method, Node, NodeState, Param, PartitionInfo, Suspension,
+    AUDIT_LOG_VERSION, CATALOG_GROUP, CatalogView, Founding, Grid, HostStart, LogMerge, Node,
+    NodeState, PartitionInfo, Suspension,
 };

@@ -1,8 +1,10 @@
 //! One revision of the catalog, and how to find the partition of an object in it.
 
-use super::settings::{ClassSettings, Colocation, Schedule};
+use super::class::Class;
+use super::class_list::ClassList;
+use super::settings::Schedule;
 use crate::access::ApiKey;
-use crate::id::{ClassName, NodeId, ObjectId, function_call_slot, prefix_slot, slot};
+use crate::id::{ClassName, NodeId, ObjectId, function_call_slot};
 
 /// The version of log entries that has records of the audit log.
 pub const AUDIT_LOG_VERSION: u32 = 6;
@@ -10,29 +12,22 @@ pub const AUDIT_LOG_VERSION: u32 = 6;
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: u64 = 0;
 
-/// One revision of the catalog.
-#[derive(Clone, PartialEq, prost::Message)]
+/// One revision of the catalog. `view_encoding.rs` has the tags of its fields.
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct CatalogView {
     /// The index in the catalog's log after which it had this content; increases with each change.
-    #[prost(uint64, tag = "1")]
     pub revision: u64,
     /// Sorted by id.
-    #[prost(message, repeated, tag = "2")]
     pub nodes: Vec<Node>,
     /// Sorted by name.
-    #[prost(message, repeated, tag = "3")]
     pub grids: Vec<Grid>,
     /// The deployed classes, sorted by name.
-    #[prost(message, repeated, tag = "4")]
-    pub classes: Vec<Class>,
+    pub classes: ClassList,
     /// How the cluster was founded; absent before that.
-    #[prost(message, optional, tag = "5")]
     pub founding: Option<Founding>,
     /// API keys, sorted by name.
-    #[prost(message, repeated, tag = "6")]
     pub keys: Vec<ApiKey>,
     /// What is suspended, sorted by class.
-    #[prost(message, repeated, tag = "7")]
     pub suspensions: Vec<Suspension>,
 }
 
@@ -171,128 +166,26 @@ pub struct PartitionInfo {
     /// The log that the partition moves to while its log is split; otherwise 0.
     #[prost(uint64, tag = "10")]
     pub next_log: u64,
+    /// Present while its log is merged with others.
+    #[prost(message, optional, tag = "11")]
+    pub merge: Option<LogMerge>,
 }
 
-/// One revision of a deployed class.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Class {
-    /// Its number, never used for another class; part of every storage key.
+/// A merge of logs that has not ended.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LogMerge {
+    /// The log that replaces the merged ones. No host runs it until the merge has ended.
     #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Its name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// The grid that stores its objects.
-    #[prost(string, tag = "3")]
-    pub grid: String,
-    /// The revision of the catalog that deployed this component and these settings, or changed the configuration.
-    #[prost(uint64, tag = "4")]
-    pub revision: u64,
-    /// Counts the deployments of the class from 1.
-    #[prost(uint64, tag = "5")]
-    pub version: u64,
-    /// SHA-256 of the component.
-    #[prost(bytes = "bytes", tag = "6")]
-    pub digest: bytes::Bytes,
-    /// The settings of the manifest.
-    #[prost(message, required, tag = "7")]
-    pub settings: ClassSettings,
-    /// The exported methods, sorted by name; empty if [`Class::generic`] is set.
-    #[prost(message, repeated, tag = "8")]
-    pub methods: Vec<Method>,
-    /// The component exports `oprc:odgm/handler`, which accepts any method name.
-    #[prost(bool, tag = "9")]
-    pub generic: bool,
-    /// When it was deployed, in milliseconds since the Unix epoch, by the clock of the deploying host.
-    #[prost(uint64, tag = "10")]
-    pub deployed_at_ms: u64,
-    /// A version that serves some of the objects, at the same revision; see [`crate::canary`].
-    #[prost(message, optional, boxed, tag = "11")]
-    pub canary: Option<Box<Canary>>,
-    /// Since when each of the schedules in the settings has its times, in their order and in milliseconds since
-    /// the Unix epoch. Earlier times do not count as missed.
-    #[prost(uint64, repeated, tag = "12")]
-    pub schedule_starts_ms: Vec<u64>,
-    /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests itself.
-    #[prost(bool, tag = "79")]
-    pub serves_http: bool,
-}
-
-/// A version of a class that serves a percentage of its objects.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Canary {
-    /// 1 to [`crate::canary::CANARY_PERCENT_MAX`].
-    #[prost(uint32, tag = "1")]
-    pub percent: u32,
-    /// The class as these objects see it. Id, name, grid and revision are those of the class; the version is
-    /// its own.
-    #[prost(message, required, tag = "2")]
-    pub class: Class,
-}
-
-/// An exported method or function.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Method {
-    /// Its exported name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// Its parameters in order.
-    #[prost(message, repeated, tag = "2")]
-    pub params: Vec<Param>,
-    /// The WIT type of its result, such as `result<u64, string>`; empty if it has none.
-    #[prost(string, tag = "3")]
-    pub result: String,
-    /// The manifest lists it as read-only.
-    #[prost(bool, tag = "4")]
-    pub readonly: bool,
-}
-
-/// A parameter.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Param {
-    /// Its name in WIT.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// Its WIT type, with named types written out.
-    #[prost(string, tag = "2")]
-    pub ty: String,
-}
-
-impl Class {
-    /// The slot of one of the class's objects. `name` is the parsed name of the class.
-    fn slot(&self, name: &ClassName, object: &ObjectId) -> u16 {
-        let shared = match self.settings.colocate() {
-            Colocation::None => None,
-            Colocation::Prefix => prefix_slot(object),
-        };
-        shared.unwrap_or_else(|| slot(name, object))
-    }
-}
-
-impl Method {
-    /// The signature in WIT: `increment: func(by: u64) -> u64`.
-    pub fn signature(&self) -> String {
-        let params: Vec<_> = self
-            .params
-            .iter()
-            .map(|param| format!("{}: {}", param.name, param.ty))
-            .collect();
-        let result = if self.result.is_empty() {
-            String::new()
-        } else {
-            format!(" -> {}", self.result)
-        };
-        format!("{}: func({}){result}", self.name, params.join(", "))
-    }
+    pub new_log: u64,
+    /// The hosts that have durably closed all merged logs, sorted by id.
+    #[prost(uint64, repeated, tag = "2")]
+    pub ready_nodes: Vec<u64>,
 }
 
 impl CatalogView {
     /// The deployed class with this name.
     pub fn class(&self, name: &str) -> Option<&Class> {
-        self.classes
-            .binary_search_by(|class| class.name.as_str().cmp(name))
-            .ok()
-            .map(|at| &self.classes[at])
+        self.classes.get(name).map(|class| &**class)
     }
 
     /// The grid with this name.

@@ -1,6 +1,7 @@
 //! Lookups in the catalog: owners of slots, replicas, log versions and signatures.
 
 use super::*;
+use crate::catalog::{ClassSettings, Colocation, Method, Param};
 use crate::limits::SLOTS;
 
 fn grid_of(partitions: u32) -> Grid {

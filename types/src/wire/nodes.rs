@@ -1,7 +1,9 @@
 //! State of hosts, leaders and the catalog.
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::{QuarantinedReplica, TeamStorage, Verification};
-use crate::catalog::{CatalogView, NodeState};
+use crate::catalog::{CatalogView, ClassList, NodeState};
 
 /// Reads the catalog and the leaders.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -9,19 +11,30 @@ pub struct ReadCatalog {
     /// The revision that the reader has; 0 for none. Older hosts ignore it.
     #[prost(uint64, tag = "1")]
     pub known_revision: u64,
+    /// The answer may leave out the classes that have not changed since that revision.
+    #[prost(bool, tag = "2")]
+    pub accepts_changes: bool,
 }
 
 impl ReadCatalog {
-    /// The catalog for the answer. If the reader has `view` already, it has the revision 0 and only names the cluster. Each request
-    /// for an unknown class causes a read, and a catalog can have many megabytes.
-    pub fn select(self, view: &CatalogView) -> CatalogView {
-        if view.revision > self.known_revision {
-            return view.clone();
+    /// The answer, without leaders. If the reader has `view` already, its catalog has the revision 0 and only names the cluster.
+    /// Each request for an unknown class causes a read, and a catalog can have many megabytes.
+    pub fn select(self, view: &CatalogView) -> CatalogRead {
+        let mut read = CatalogRead::default();
+        if view.revision <= self.known_revision {
+            read.catalog.founding = view.founding;
+            return read;
         }
-        CatalogView {
-            founding: view.founding,
-            ..CatalogView::default()
+        read.catalog = view.clone();
+        if self.accepts_changes {
+            let changed = view
+                .classes
+                .iter()
+                .filter(|class| class.revision > self.known_revision);
+            read.catalog.classes = changed.cloned().collect();
+            read.classes_checksum = Some(checksum(&view.classes));
         }
+        read
     }
 }
 
@@ -34,6 +47,30 @@ pub struct CatalogRead {
     /// The groups that the answering host leads.
     #[prost(message, repeated, tag = "2")]
     pub leaderships: Vec<Leadership>,
+    /// Present if the catalog has only the changed classes: the checksum of the names and revisions of all classes.
+    #[prost(fixed64, optional, tag = "3")]
+    pub classes_checksum: Option<u64>,
+}
+
+impl CatalogRead {
+    /// The catalog with all classes. `known` is the catalog whose revision the request named. Returns `None` if the reader must
+    /// read all classes, for example because one was removed.
+    pub fn whole_catalog(&self, known: &CatalogView) -> Option<CatalogView> {
+        let mut catalog = self.catalog.clone();
+        let Some(expected) = self.classes_checksum else {
+            return Some(catalog);
+        };
+        catalog.classes = known.classes.clone();
+        catalog.classes.extend(self.catalog.classes.iter().cloned());
+        (checksum(&catalog.classes) == expected).then_some(catalog)
+    }
+}
+
+fn checksum(classes: &ClassList) -> u64 {
+    let hashes = classes
+        .iter()
+        .map(|class| xxh3_64_with_seed(class.name.as_bytes(), class.revision));
+    hashes.fold(0, u64::wrapping_add)
 }
 
 /// Changes the desired state of a host.
@@ -57,6 +94,14 @@ pub struct SplitLog {
     /// repeated.
     #[prost(uint64, tag = "2")]
     pub partitions: u64,
+}
+
+/// Replaces logs of one grid that are on the same hosts by a new one.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct MergeLogs {
+    /// The numbers of the logs. Nothing happens if none of them exists any longer, so that the request can be repeated.
+    #[prost(uint64, repeated, tag = "1")]
+    pub logs: Vec<u64>,
 }
 
 /// A node leads a group. Leaders announce this.
@@ -211,10 +256,43 @@ mod tests {
         };
         let view = CatalogView {
             revision: 5,
-            classes: vec![Class::default()],
+            classes: [Class::default()].into(),
             ..founded.clone()
         };
-        assert_eq!(ReadCatalog { known_revision: 4 }.select(&view), view);
-        assert_eq!(ReadCatalog { known_revision: 5 }.select(&view), founded);
+        let read = |known_revision| ReadCatalog {
+            known_revision,
+            accepts_changes: false,
+        };
+        assert_eq!(read(4).select(&view).catalog, view);
+        assert_eq!(read(5).select(&view).catalog, founded);
+    }
+
+    #[test]
+    fn only_changed_classes_are_sent_and_a_removal_is_noticed() {
+        let view = |revision, classes: &[(&str, u64)]| {
+            let class = |&(name, revision): &(&str, u64)| Class {
+                name: name.to_owned(),
+                revision,
+                ..Class::default()
+            };
+            CatalogView {
+                revision,
+                classes: classes.iter().map(class).collect(),
+                ..CatalogView::default()
+            }
+        };
+        let known = view(5, &[("A", 4), ("B", 5), ("D", 3)]);
+        let read = ReadCatalog {
+            known_revision: 5,
+            accepts_changes: true,
+        };
+        let deployed = view(7, &[("A", 6), ("B", 5), ("C", 7), ("D", 3)]);
+        let answer = read.select(&deployed);
+        assert_eq!(answer.catalog, view(7, &[("A", 6), ("C", 7)]));
+        assert_eq!(answer.whole_catalog(&known), Some(deployed));
+        let removed = view(7, &[("A", 4), ("B", 5), ("C", 7)]);
+        assert_eq!(read.select(&removed).whole_catalog(&known), None);
+        let other_history = view(7, &[("A", 2), ("B", 5), ("D", 3)]);
+        assert_eq!(read.select(&other_history).whole_catalog(&known), None);
     }
 }

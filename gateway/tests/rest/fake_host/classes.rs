@@ -19,10 +19,11 @@ impl FakeHost {
         let changed = {
             let mut view = self.view.lock().unwrap();
             view.revision += 1;
-            let class = view.classes.iter_mut().find(|class| class.name == name);
-            let class = class.ok_or_else(|| Problem::new(Code::NotFound, "no such class"))?;
-            change(class);
-            class.clone()
+            let class = view.class(name).cloned();
+            let mut class = class.ok_or_else(|| Problem::new(Code::NotFound, "no such class"))?;
+            change(&mut class);
+            view.classes.put(class.clone().into());
+            class
         };
         self.announce();
         Ok(changed)
@@ -75,9 +76,7 @@ impl FakeHost {
     pub(super) fn remove_class(&self, name: &str) -> Result<Revision, Problem> {
         let revision = {
             let mut view = self.view.lock().unwrap();
-            let before = view.classes.len();
-            view.classes.retain(|class| class.name != name);
-            if view.classes.len() == before {
+            if view.classes.remove(name).is_none() {
                 return Err(Problem::new(Code::NotFound, "no such class"));
             }
             view.revision += 1;
@@ -181,9 +180,7 @@ impl FakeHost {
             canary: None,
             schedule_starts_ms: Vec::new(),
         };
-        view.classes.retain(|class| class.name != name);
-        view.classes.push(class.clone());
-        view.classes.sort_by(|a, b| a.name.cmp(&b.name));
+        view.classes.put(class.clone().into());
         self.history.lock().unwrap().push(class.clone());
         Deployed {
             class,

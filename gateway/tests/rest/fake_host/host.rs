@@ -320,7 +320,7 @@ impl FakeHost {
             }),
             Op::ReadCatalog(_) => Answer::Catalog(CatalogRead {
                 catalog: self.view(),
-                leaderships: Vec::new(),
+                ..CatalogRead::default()
             }),
             Op::ChangeKey(_) => Answer::KeyChanged(revision()),
             Op::VerifyReplicas(begin) => verifications(&begin),
@@ -331,6 +331,7 @@ impl FakeHost {
             Op::ReadConfig(_) => Answer::Config(config()),
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
             Op::SplitLog(_) => Answer::LogSplit(revision()),
+            Op::MergeLogs(_) => Answer::LogMerge(revision()),
             Op::Peer(_)
             | Op::WithdrawCall(_)
             | Op::Transaction(_)

@@ -139,7 +139,7 @@ impl ExternalAccess {
         let versions = self.client.stored_versions(&callee.class).into_iter().rev();
         let outgoing = versions
             .map(|version| CatalogView {
-                classes: vec![version],
+                classes: [version].into(),
                 ..CatalogView::default()
             })
             .find_map(|catalog| call_in(&catalog))?;

@@ -32,7 +32,7 @@ fn catalog() -> CatalogView {
     };
     class.settings.readonly = vec!["value".into()];
     CatalogView {
-        classes: vec![class],
+        classes: [class].into(),
         ..CatalogView::default()
     }
 }

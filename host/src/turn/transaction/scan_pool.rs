@@ -76,11 +76,12 @@ mod tests {
             ..Class::default()
         };
         let catalog = CatalogView {
-            classes: vec![
+            classes: [
                 class("Blue", "Blue*"),
                 class("Red1", "Red*"),
                 class("Red2", "Red*"),
-            ],
+            ]
+            .into(),
             ..CatalogView::default()
         };
         let pool = ScanPool::default();

@@ -1,0 +1,117 @@
+//! A deployed class and its methods.
+
+use super::settings::{ClassSettings, Colocation};
+use crate::id::{ClassName, ObjectId, prefix_slot, slot};
+
+/// One revision of a deployed class.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Class {
+    /// Its number, never used for another class; part of every storage key.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The grid that stores its objects.
+    #[prost(string, tag = "3")]
+    pub grid: String,
+    /// The revision of the catalog that deployed this component and these settings, or changed the configuration.
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    /// Counts the deployments of the class from 1.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    /// SHA-256 of the component.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub digest: bytes::Bytes,
+    /// The settings of the manifest.
+    #[prost(message, required, tag = "7")]
+    pub settings: ClassSettings,
+    /// The exported methods, sorted by name; empty if [`Class::generic`] is set.
+    #[prost(message, repeated, tag = "8")]
+    pub methods: Vec<Method>,
+    /// The component exports `oprc:odgm/handler`, which accepts any method name.
+    #[prost(bool, tag = "9")]
+    pub generic: bool,
+    /// When it was deployed, in milliseconds since the Unix epoch, by the clock of the deploying host.
+    #[prost(uint64, tag = "10")]
+    pub deployed_at_ms: u64,
+    /// A version that serves some of the objects, at the same revision; see [`crate::canary`].
+    #[prost(message, optional, boxed, tag = "11")]
+    pub canary: Option<Box<Canary>>,
+    /// Since when each of the schedules in the settings has its times, in their order and in milliseconds since
+    /// the Unix epoch. Earlier times do not count as missed.
+    #[prost(uint64, repeated, tag = "12")]
+    pub schedule_starts_ms: Vec<u64>,
+    /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests itself.
+    #[prost(bool, tag = "79")]
+    pub serves_http: bool,
+}
+
+/// A version of a class that serves a percentage of its objects.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Canary {
+    /// 1 to [`crate::canary::CANARY_PERCENT_MAX`].
+    #[prost(uint32, tag = "1")]
+    pub percent: u32,
+    /// The class as these objects see it. Id, name, grid and revision are those of the class; the version is
+    /// its own.
+    #[prost(message, required, tag = "2")]
+    pub class: Class,
+}
+
+/// An exported method or function.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Method {
+    /// Its exported name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its parameters in order.
+    #[prost(message, repeated, tag = "2")]
+    pub params: Vec<Param>,
+    /// The WIT type of its result, such as `result<u64, string>`; empty if it has none.
+    #[prost(string, tag = "3")]
+    pub result: String,
+    /// The manifest lists it as read-only.
+    #[prost(bool, tag = "4")]
+    pub readonly: bool,
+}
+
+/// A parameter.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Param {
+    /// Its name in WIT.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its WIT type, with named types written out.
+    #[prost(string, tag = "2")]
+    pub ty: String,
+}
+
+impl Class {
+    /// The slot of one of the class's objects. `name` is the parsed name of the class.
+    pub(super) fn slot(&self, name: &ClassName, object: &ObjectId) -> u16 {
+        let shared = match self.settings.colocate() {
+            Colocation::None => None,
+            Colocation::Prefix => prefix_slot(object),
+        };
+        shared.unwrap_or_else(|| slot(name, object))
+    }
+}
+
+impl Method {
+    /// The signature in WIT: `increment: func(by: u64) -> u64`.
+    pub fn signature(&self) -> String {
+        let params: Vec<_> = self
+            .params
+            .iter()
+            .map(|param| format!("{}: {}", param.name, param.ty))
+            .collect();
+        let result = if self.result.is_empty() {
+            String::new()
+        } else {
+            format!(" -> {}", self.result)
+        };
+        format!("{}: func({}){result}", self.name, params.join(", "))
+    }
+}

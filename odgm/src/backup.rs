@@ -100,7 +100,7 @@ impl HostBackup {
     /// [`Self::expire`].
     ///
     /// # Errors
-    /// The pause has ended already; this host no longer leads one of the logs; a log is being split.
+    /// The pause has ended already; this host no longer leads one of the logs; a log is being split or merged.
     pub(crate) async fn keep_states(&self, number: u64) -> Result<KeptStates, Problem> {
         let (states, views) = self.end_pause(number).await?;
         *self.current.lock() = Some(Backup {
@@ -262,8 +262,8 @@ fn kept_catalog(view: &StateView, time_ms: u64) -> Result<KeptCatalog, Problem> 
     let catalog = SharedCatalog::new();
     catalog.load(view.catalog_records()?)?;
     let view = catalog.view();
-    if view.partitions().any(|info| info.next_log != 0) {
-        return Err(unavailable("a log is being split"));
+    if view.partitions().any(PartitionInfo::is_changing_log) {
+        return Err(unavailable("a log is being split or merged"));
     }
     let logs = view
         .partitions()

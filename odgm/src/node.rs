@@ -91,7 +91,7 @@ impl Odgm {
         }
         self.partitions.set_catalog_current();
         let view = self.catalog.view();
-        self.partitions.reconcile(&view).await?;
+        self.partitions.reconcile().await?;
         if view.nodes.iter().all(|node| node.id == self.node_id().0) {
             let partitions = view
                 .partitions()

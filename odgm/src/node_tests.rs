@@ -223,9 +223,8 @@ async fn after_a_shutdown_commits_are_rejected_and_no_entry_needs_replay() {
 async fn catalog_change_during_the_shutdown_starts_no_partition() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), u64::MAX).await;
-    let view = odgm.catalog().view();
     odgm.shutdown().await;
-    odgm.partitions.reconcile(&view).await.unwrap();
+    odgm.partitions.reconcile().await.unwrap();
     assert!(odgm.partitions().is_empty());
 }
 

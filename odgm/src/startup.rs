@@ -21,7 +21,8 @@ use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals}
 use crate::downgrade_check::{check_log_version, record_log_version};
 use crate::error::OdgmError;
 use crate::maintenance::{
-    LoadMonitor, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls, purge_classes,
+    LoadMonitor, LogMerger, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls,
+    purge_classes,
 };
 use crate::node::{Odgm, led_groups};
 use crate::outbox_relay::{
@@ -283,6 +284,13 @@ fn spawn_catalog_followers(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, cli
         shared_catalog.clone(),
         odgm.stop.clone(),
     ));
+    let merger = LogMerger {
+        me: odgm.node_id(),
+        partitions: odgm.partitions.clone(),
+        catalog: odgm.catalog.clone(),
+        shared_catalog: shared_catalog.clone(),
+    };
+    odgm.tasks.spawn(merger.run(odgm.stop.clone()));
     odgm.tasks.spawn(repeat_log_version(
         odgm.catalog.clone(),
         odgm.node_id(),
@@ -412,8 +420,8 @@ async fn follow_catalog(
     stop: CancellationToken,
 ) {
     loop {
-        let view = views.borrow_and_update().clone();
-        let reconciled = partitions.reconcile(&view).await;
+        views.mark_unchanged();
+        let reconciled = partitions.reconcile().await;
         let Some(deleted) = stop
             .run_until_cancelled(partitions.delete_leftovers(&peers))
             .await

@@ -27,6 +27,7 @@ mod indexes;
 mod key_revocation;
 mod leak_workload;
 mod linearizable;
+mod log_merge;
 mod log_split;
 mod long_turns;
 mod maintenance;

@@ -10,7 +10,7 @@ use rand::Rng as _;
 
 use crate::fault_injection::{Fault, hold};
 use crate::indexed_objects::IndexedObjects;
-use crate::maintenance::{LogSplit, check_replicas, rebuild};
+use crate::maintenance::{LogMerge, LogSplit, check_replicas, rebuild};
 use crate::run_in_turn;
 
 /// The history is checked after this many faults, so that a long run is checked in pieces.
@@ -59,6 +59,7 @@ fn soak() {
                 banks.push(bank);
             }
             let mut split = None;
+            let mut merge = None;
             for number in 0..FAULTS_PER_ROUND {
                 indexed.progress(50).await;
                 registers.progress(100).await;
@@ -66,7 +67,9 @@ fn soak() {
                 for bank in &banks {
                     bank.progress(20).await;
                 }
-                if number == 0 {
+                if number == 0 && round % 3 == 1 {
+                    merge = LogMerge::begin(&cluster, &mut rng).await;
+                } else if number == 0 {
                     split = LogSplit::begin(&cluster, &mut rng).await;
                 }
                 let fault = Fault::any(&mut rng, HOSTS, GATEWAYS);
@@ -80,6 +83,9 @@ fn soak() {
             }
             if let Some(split) = split {
                 split.ended(&cluster).await;
+            }
+            if let Some(merge) = merge {
+                merge.ended(&cluster).await;
             }
             rebuild(&cluster, rng.random_range(0..HOSTS)).await;
             registers.progress(100).await;

@@ -196,7 +196,7 @@ pub(crate) enum Command {
     ///
     /// The hosts also do this by themselves. A replica that differs from the majority is rebuilt.
     Verify(VerifyArgs),
-    /// Divide the load of a partition's log
+    /// Split or merge the logs of partitions
     Partition(PartitionArgs),
     /// Drain a host, take it back, or remove it from the cluster
     Node(NodeArgs),
@@ -206,7 +206,7 @@ pub(crate) enum Command {
     ///
     /// Calls and writes of objects are not recorded. With `--output json`, each line is one record.
     Audit(AuditArgs),
-    /// Measure a running server against a bare HTTP handler
+    /// Measure a running server against a bare HTTP handler or other systems
     Bench(BenchArgs),
     /// Print a shell completion script
     ///

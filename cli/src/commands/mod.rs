@@ -27,7 +27,7 @@ pub(crate) mod method_table;
 pub(crate) mod new;
 pub(crate) mod node;
 pub(crate) mod pagination;
-pub(crate) mod partition_split;
+pub(crate) mod partition_logs;
 mod point_in_time_restore;
 pub(crate) mod promote;
 pub(crate) mod ready;

@@ -75,6 +75,7 @@ pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Perm
             | Resource::Verify
             | Resource::AuditLog
             | Resource::Split
+            | Resource::Merge
             | Resource::Backup
             | Resource::Archive
             | Resource::Node(..)

@@ -144,7 +144,7 @@ struct PartitionDocument {
     index: usize,
     /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
     group: u64,
-    /// The Raft group of the log that it moves to; absent unless its log is being split.
+    /// The Raft group of the log that it moves to; absent unless its log is being split or merged.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "u64")]
     next_group: Option<u64>,
@@ -237,7 +237,9 @@ fn cluster_document(
             let hosts = info.replica_hosts();
             let log = info.log_number();
             let status = group_document(log, hosts, replica, reported, known_leader(info.group));
-            let next_group = Some(info.next_log).filter(|log| *log != 0);
+            let next_group = Some(info.next_log)
+                .filter(|log| *log != 0)
+                .or(info.merged_log());
             partitions.push(PartitionDocument {
                 grid: grid.name.clone(),
                 index,

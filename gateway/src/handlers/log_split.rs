@@ -29,11 +29,7 @@ pub(crate) async fn split(context: &RequestContext<'_>) -> Result<ApiResponse, A
     let query = Query::parse(context.query(), &["partition"])?;
     let name = query.one("partition")?.unwrap_or_default();
     let view = context.state.catalog();
-    let absent = || {
-        ApiError::new(Code::NotFound, format!("there is no partition {name:?}"))
-            .hint("name it like `oprc status` does, such as default/3")
-    };
-    let log = find_partition(&view, name).ok_or_else(absent)?.log_number();
+    let log = find_partition(&view, name)?.log_number();
     let partitions = view
         .partitions()
         .filter(|info| info.log_number() == log)
@@ -50,9 +46,20 @@ pub(crate) async fn split(context: &RequestContext<'_>) -> Result<ApiResponse, A
 }
 
 /// The partition with a name such as `default/3`.
-fn find_partition<'v>(view: &'v CatalogView, name: &str) -> Option<&'v PartitionInfo> {
-    let (grid, index) = name.split_once('/')?;
-    view.grid(grid)?
-        .partitions
-        .get(index.parse::<usize>().ok()?)
+///
+/// # Errors
+/// `not-found`
+pub(super) fn find_partition<'v>(
+    view: &'v CatalogView,
+    name: &str,
+) -> Result<&'v PartitionInfo, ApiError> {
+    let found = name.split_once('/').and_then(|(grid, index)| {
+        view.grid(grid)?
+            .partitions
+            .get(index.parse::<usize>().ok()?)
+    });
+    found.ok_or_else(|| {
+        ApiError::new(Code::NotFound, format!("there is no partition {name:?}"))
+            .hint("name it like `oprc status` does, such as default/3")
+    })
 }

@@ -34,6 +34,7 @@ pub(crate) mod index_status;
 pub(crate) mod invocation_request;
 pub(crate) mod invoke;
 pub(crate) mod live_query;
+pub(crate) mod log_merge;
 pub(crate) mod log_split;
 pub(crate) mod logs;
 pub(crate) mod manifest_params;

@@ -226,6 +226,7 @@ const fn rest_route(resource: &Resource) -> Option<&'static str> {
         Resource::Cluster => "/api/v1/cluster",
         Resource::Verify => "/api/v1/cluster/verify",
         Resource::Split => "/api/v1/cluster/split",
+        Resource::Merge => "/api/v1/cluster/merge",
         Resource::Backup => "/api/v1/cluster/backup",
         Resource::Archive => "/api/v1/cluster/archive",
         Resource::Node(..) => "/api/v1/cluster/nodes/{node}/{action}",

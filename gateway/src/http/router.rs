@@ -38,6 +38,8 @@ pub(crate) enum Resource {
     Verify,
     /// Split of a partition's log.
     Split,
+    /// Merge of the logs of partitions.
+    Merge,
     Backup,
     /// The entries of the logs, for an archiver.
     Archive,
@@ -239,6 +241,7 @@ fn parse_api_path(segments: &[&str]) -> Result<Resource, ApiError> {
         ["cluster"] => Resource::Cluster,
         ["cluster", "verify"] => Resource::Verify,
         ["cluster", "split"] => Resource::Split,
+        ["cluster", "merge"] => Resource::Merge,
         ["cluster", "backup"] => Resource::Backup,
         ["cluster", "archive"] => Resource::Archive,
         ["cluster", "nodes", n, action] => {
@@ -295,6 +298,7 @@ impl Resource {
             Self::CancelInvocation(..) => &[(Verb::Post, "cancel invocation")],
             Self::Verify => &[(Verb::Post, "verify replicas of")],
             Self::Split => &[(Verb::Post, "split partitions of")],
+            Self::Merge => &[(Verb::Post, "merge logs of")],
             Self::Backup => &[
                 (Verb::Get, "read backup of"),
                 (Verb::Post, "create backup of"),
@@ -397,6 +401,7 @@ impl fmt::Display for Resource {
             Self::Cluster
             | Self::Verify
             | Self::Split
+            | Self::Merge
             | Self::Backup
             | Self::Archive
             | Self::AuditLog

@@ -22,6 +22,7 @@ fn documented_paths_support_their_methods() {
         ("/api/v1/cluster", "GET, HEAD"),
         ("/api/v1/cluster/verify", "POST"),
         ("/api/v1/cluster/split", "POST"),
+        ("/api/v1/cluster/merge", "POST"),
         ("/api/v1/cluster/backup", "GET, HEAD, POST"),
         ("/api/v1/cluster/archive", "GET, HEAD, PUT, POST"),
         ("/api/v1/cluster/nodes/00000000000000ab/drain", "POST"),

@@ -11,7 +11,7 @@ use super::wit_schemas::{self, BASE64_PATTERN};
 use crate::handlers::{
     api_keys, async_invocations, audit, backup, backup_archive, call_listings, class_config,
     class_statistics, classes, cluster_status, dead_letters, deploy_result, deployment_preview,
-    deployment_status, health, held_turns, invoke, log_split, logs, nodes, object_count,
+    deployment_status, health, held_turns, invoke, log_merge, log_split, logs, nodes, object_count,
     object_listing, objects, page_json, replica_verification, rollback, timers,
 };
 use crate::http::api_error;
@@ -41,6 +41,7 @@ fn response_schemas() -> Map<String, Value> {
     add::<nodes::NodeStateDocument>(generator);
     add::<replica_verification::BegunVerificationsDocument>(generator);
     add::<log_split::BegunSplitDocument>(generator);
+    add::<log_merge::BegunMergeDocument>(generator);
     add::<backup::BackupDocument>(generator);
     add::<backup::MarkDocument>(generator);
     add::<async_invocations::InvocationDocument<'_>>(generator);

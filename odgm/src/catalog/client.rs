@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::{ChangeKey, ClassPatterns};
-use oprc_types::catalog::{
-    CatalogView, Class, ConfigEntry, Founding, Node, NodeState, SHARED_LOGS_VERSION,
-};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Node, NodeState};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
-    Promotion, Propose, Proposed, ReadAuditLog, SplitLog,
+    Promotion, Propose, Proposed, ReadAuditLog,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -33,7 +31,6 @@ use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{
     CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
-    SplitLogCommand,
 };
 
 /// Time for a new voter of the catalog to fetch the components of all classes. Components that it has by then
@@ -297,30 +294,6 @@ impl Catalog {
         changed(&reply.map_err(|problem| problem.on(name, node))?)
     }
 
-    /// Lets half of the partitions that share a log move to a new one on the same hosts. Returns the new revision of the
-    /// catalog; the partitions move after it.
-    ///
-    /// # Errors
-    /// `not-found`; `conflict` if the log cannot be split now, with the reason; `not-leader`, `no-quorum` or
-    /// `unavailable`.
-    pub async fn split_log(
-        &self,
-        split: SplitLog,
-        operation: &AuditedOperation,
-    ) -> Result<u64, Problem> {
-        if self.view().log_version() < SHARED_LOGS_VERSION {
-            let detail = "some hosts run an older version, whose partitions have logs of their own";
-            return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
-        }
-        let SplitLog { log, partitions } = split;
-        let command = CatalogCommand::SplitLog(SplitLogCommand {
-            log,
-            partitions,
-            ..SplitLogCommand::default()
-        });
-        changed(&self.run_requested(command, operation).await?)
-    }
-
     /// Creates, rotates, confirms or revokes an API key. Returns the new revision of the catalog.
     ///
     /// # Errors
@@ -398,7 +371,7 @@ impl Catalog {
     }
 
     /// Runs a command that an administrator or deployer has requested.
-    async fn run_requested(
+    pub(super) async fn run_requested(
         &self,
         command: CatalogCommand,
         operation: &AuditedOperation,
@@ -475,7 +448,7 @@ fn deployed(reply: CatalogReply) -> Result<Deployed, Problem> {
     }
 }
 
-fn changed(reply: &CatalogReply) -> Result<u64, Problem> {
+pub(super) fn changed(reply: &CatalogReply) -> Result<u64, Problem> {
     match reply {
         CatalogReply::Changed(revision) => Ok(*revision),
         CatalogReply::Deployed(_) => Err(unexpected_reply()),

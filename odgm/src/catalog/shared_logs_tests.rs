@@ -20,7 +20,7 @@ fn host(id: u64, log_version: u32) -> Node {
 }
 
 /// A cluster of three hosts with these log versions, whose partitions should share two logs.
-fn founded(log_versions: [u32; 3]) -> TestCatalog {
+pub(super) fn founded(log_versions: [u32; 3]) -> TestCatalog {
     let mut catalog = TestCatalog::default();
     let founding = Founding {
         cluster: 7,
@@ -37,7 +37,7 @@ fn founded(log_versions: [u32; 3]) -> TestCatalog {
     catalog
 }
 
-fn report(catalog: &mut TestCatalog, log: u64) {
+pub(super) fn report(catalog: &mut TestCatalog, log: u64) {
     let placed = catalog.view().log(log).unwrap().placement_version;
     let members = MembersReport {
         group: log,
@@ -50,7 +50,7 @@ fn report(catalog: &mut TestCatalog, log: u64) {
 }
 
 /// The partitions of each log.
-fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
+pub(super) fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
     let mut users: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for info in catalog.view().partitions() {
         users.entry(info.log_number()).or_default().push(info.group);

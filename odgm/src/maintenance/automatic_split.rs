@@ -80,7 +80,7 @@ impl Candidate {
 /// Returns the split that the host `me` should request. There is one if all of this is true:
 /// - The machine of `me` is busy, and that of another replica is idle.
 /// - At least two partitions of the log have traffic.
-/// - No log is being split, and the last split was at least [`INTERVAL_MIN`] ago.
+/// - No log is being split or merged, and the last split was at least [`INTERVAL_MIN`] ago.
 ///
 /// Of several logs, the one with the most commits is split.
 pub(super) fn choose_split(
@@ -90,7 +90,7 @@ pub(super) fn choose_split(
 ) -> Option<SplitLogCommand> {
     let is_due = load.since_last_split >= INTERVAL_MIN
         && view.log_version() >= LOAD_SPLIT_VERSION
-        && view.partitions().all(|info| info.next_log == 0);
+        && !view.partitions().any(PartitionInfo::is_changing_log);
     if !is_due || !load.is_busy() {
         return None;
     }

@@ -101,5 +101,8 @@ impl LocalLog {
         self.stop.cancel();
         self.finished.cancelled().await;
         self.group.shutdown().await;
+        // The state machine ends after the group, and with it this channel. Until then it may write.
+        let mut partitions = self.group.watch_partitions();
+        while partitions.changed().await.is_ok() {}
     }
 }

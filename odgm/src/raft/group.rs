@@ -40,6 +40,7 @@ use super::types::{ReadError, TypeConfig};
 use crate::clock::PartitionClock;
 use crate::error::OdgmError;
 use crate::storage::failure_latch::Poison;
+use crate::storage::records::ClosedLog;
 use crate::storage::{GroupState, PartitionStates};
 
 /// How long a new replica waits for its leader before it counts as started without one.
@@ -281,12 +282,23 @@ impl Group {
         self.partitions.clone()
     }
 
+    /// The mark of this log, if it is closed for a merge.
+    pub(crate) fn closed_log(&self) -> Option<ClosedLog> {
+        if !self.partitions.borrow().is_empty() {
+            return None;
+        }
+        // If the database cannot be read, the host stops anyway.
+        self.state.closed_log().ok().flatten()
+    }
+
     /// Follows the leader of the group.
     pub(crate) fn watch_leader(&self) -> LeaderWatch {
         LeaderWatch {
             server: self.raft.server_metrics(),
             applied_term: self.applied_term.clone(),
             quarantine: self.state.watch_quarantine(),
+            partitions: self.partitions.clone(),
+            partition: None,
         }
     }
 
@@ -309,7 +321,14 @@ impl Group {
             VoterRole::NonVoter => false,
             VoterRole::SoleVoter => true,
             VoterRole::OneOfSeveral => acked.is_some_and(|acked| {
-                leader_lease::holds(|| TypeConfig::now() - acked.into_inner())
+                // openraft matches replies by their last entry. So it takes a late reply for that of a later request
+                // without entries too, which the follower may never get. Its time alone would make the lease too long.
+                let voters = server.membership_config.membership().get_joint_config();
+                let reached_at = self.peers.majority_reached_at(voters, self.node);
+                reached_at.is_some_and(|reached_at| {
+                    let reported_age = || TypeConfig::now() - acked.into_inner();
+                    leader_lease::holds(|| reported_age().max(reached_at.elapsed()))
+                })
             }),
         }
     }

@@ -5,6 +5,7 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::watch;
 
+use super::shared_log::LogStates;
 use super::types::TypeConfig;
 
 /// The leader of a group at one time.
@@ -24,14 +25,36 @@ pub(crate) struct LeaderWatch {
     pub(super) applied_term: watch::Receiver<u64>,
     /// See [`crate::storage::GroupState::watch_quarantine`].
     pub(super) quarantine: watch::Receiver<Option<u64>>,
+    pub(super) partitions: watch::Receiver<LogStates>,
+    /// See [`Self::of_partition`].
+    pub(super) partition: Option<u64>,
 }
 
 impl LeaderWatch {
+    /// Follows the leader of one of the log's partitions, which has none here after it has left the log.
+    ///
+    /// Gateways remember the highest term of a partition. After a later term of the old log, they would ignore the leader
+    /// of the new one.
+    pub(crate) fn of_partition(self, partition: u64) -> Self {
+        Self {
+            partition: Some(partition),
+            ..self
+        }
+    }
+
     /// The current leader.
     pub(crate) fn status(&mut self) -> LeaderStatus {
         let server = self.server.borrow_watched();
         let term = server.vote.leader_id.term;
         let has_applied_own_entry = *self.applied_term.borrow_and_update() == term;
+        // After the term: the partitions of an entry are published before the term of the next one.
+        let partitions = self.partitions.borrow_and_update().clone();
+        if self
+            .partition
+            .is_some_and(|partition| !partitions.contains_key(&partition))
+        {
+            return LeaderStatus::default();
+        }
         let is_quarantined = self.quarantine.borrow_and_update().is_some();
         let leads = server.state.is_leader();
         let may_serve = leads && server.vote.committed && has_applied_own_entry && !is_quarantined;
@@ -49,6 +72,7 @@ impl LeaderWatch {
             server = self.server.changed() => server.is_ok(),
             applied = self.applied_term.changed() => applied.is_ok(),
             quarantine = self.quarantine.changed() => quarantine.is_ok(),
+            partitions = self.partitions.changed() => partitions.is_ok(),
         }
     }
 }

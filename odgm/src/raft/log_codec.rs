@@ -9,6 +9,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId as _;
+use oprc_types::catalog::MERGED_LOGS_VERSION;
 use prost::Message;
 
 use super::types::{Command, LogId, Membership, RaftEntry, RaftVote, StoredMembership};
@@ -17,7 +18,7 @@ use crate::state_machine::messaging::MessageCommand;
 use crate::storage::StoredEntry;
 use crate::storage::records::{
     AppliedRecord, CatalogChange, CommitBatch, FORMAT, IndexChange, LogIdRecord, MembershipRecord,
-    PurgeClass, SharedEntry, SharedOperation, VerifyReplicas, VoteRecord, VoterSet,
+    MergeStep, PurgeClass, SharedEntry, SharedOperation, VerifyReplicas, VoteRecord, VoterSet,
 };
 
 const ENTRY_FORMAT: u8 = FORMAT as u8;
@@ -38,7 +39,7 @@ const HEADER_BYTES: usize = 10;
 /// | 5 | no new kind, but settings of classes that limit which classes they may use |
 /// | 6 | kind 12: catalog commands with a record of the audit log |
 /// | 7 | kind 13: entries of logs that several partitions share |
-/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
+/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
 pub const LOG_VERSION: u32 = 8;
 
 /// Returns the log version that this process reports and accepts: [`LOG_VERSION`].
@@ -75,6 +76,7 @@ const KIND_SHARED: u8 = 13;
 /// A catalog command with limits for its caller. An older build would keep other records and classes.
 const KIND_LIMITED_CATALOG: u8 = 14;
 const KIND_INDEXES: u8 = 15;
+const KIND_MERGE: u8 = 16;
 
 pub(super) fn log_id(record: LogIdRecord) -> LogId {
     let leader = leader_id_std::LeaderId::new(record.term, 0).to_committed();
@@ -182,6 +184,7 @@ pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
         EntryPayload::Normal(Command::Indexes(_)) => KIND_INDEXES,
         EntryPayload::Normal(Command::Verify(_)) => KIND_VERIFY,
         EntryPayload::Normal(Command::Shared(_)) => KIND_SHARED,
+        EntryPayload::Normal(Command::Merge(_)) => KIND_MERGE,
     });
     bytes.extend_from_slice(&entry.log_id.leader_id.term.to_be_bytes());
     match &entry.payload {
@@ -196,6 +199,7 @@ pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
         EntryPayload::Normal(Command::Indexes(change)) => change.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Verify(step)) => step.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Shared(shared)) => shared.encode_raw(&mut bytes),
+        EntryPayload::Normal(Command::Merge(step)) => step.encode_raw(&mut bytes),
     }
     StoredEntry {
         index: entry.log_id.index,
@@ -265,6 +269,10 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             let step = VerifyReplicas::decode(body).map_err(invalid)?;
             EntryPayload::Normal(Command::Verify(Arc::new(step)))
         }
+        KIND_MERGE => {
+            let step = MergeStep::decode(body).map_err(invalid)?;
+            EntryPayload::Normal(Command::Merge(Arc::new(step)))
+        }
         KIND_SHARED => {
             let shared = SharedEntry::decode(body).map_err(invalid)?;
             if shared.operation.is_none() {
@@ -306,6 +314,7 @@ fn log_version(command: &Command) -> u32 {
                 .unwrap_or(0),
             _ => 0,
         },
+        Command::Merge(_) => MERGED_LOGS_VERSION,
         Command::Messages(_) | Command::Purge(_) | Command::Indexes(_) | Command::Verify(_) => 0,
     }
 }

@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use rocksdb::WriteBatch;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::log_codec;
 use super::partition_applier::PartitionApplier;
 use super::snapshot::SnapshotTarget;
-use super::types::{LogId, Reply, StoredMembership};
+use super::types::{Command, LogId, Reply, StoredMembership};
 use crate::commit::{CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::state_machine::messaging::MessageReply;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{
-    AppliedRecord, GenerationRecord, LogPartitions, NO_LOG, NumberRecord, SharedCommits,
-    SharedEntry, SharedOperation, SplitLog,
+    AppliedRecord, CommitBatch, LogPartitions, NO_LOG, NumberRecord, SharedCommits, SharedEntry,
+    SharedOperation, SplitLog,
 };
-use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, StateView};
+use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, StateView, put_generation};
 
 /// The states of the partitions that use a log, by number.
 pub(crate) type LogStates = Arc<BTreeMap<u64, Arc<GroupState>>>;
@@ -35,7 +35,6 @@ pub(super) struct SharedLog {
     partitions: BTreeMap<u64, PartitionApplier>,
     /// What the current entry changes once it is stored.
     pending: Option<PartitionsChange>,
-    published: watch::Sender<LogStates>,
     garbage: Arc<Notify>,
 }
 
@@ -57,7 +56,6 @@ impl SharedLog {
             states: states.clone(),
             partitions: BTreeMap::new(),
             pending: None,
-            published: watch::Sender::new(LogStates::default()),
             garbage: garbage.clone(),
         };
         let LogPartitions { numbers, new_log } = log.log_partitions(log.space())?;
@@ -68,9 +66,13 @@ impl SharedLog {
         Ok(shared)
     }
 
-    /// Follows the partitions that use the log. There are none until the first ones are added.
-    pub(super) fn watch(&self) -> watch::Receiver<LogStates> {
-        self.published.subscribe()
+    /// The partitions that use the log. There are none until the first ones are added.
+    pub(super) fn states(&self) -> LogStates {
+        let states = self
+            .partitions
+            .iter()
+            .map(|(number, applier)| (*number, applier.state().clone()));
+        Arc::new(states.collect())
     }
 
     /// Opens the states of the partitions that use the log now.
@@ -80,16 +82,7 @@ impl SharedLog {
             let applier = PartitionApplier::open(&self.states.state(*number)?, &self.garbage)?;
             self.partitions.insert(*number, applier);
         }
-        self.publish_partitions();
         Ok(())
-    }
-
-    fn publish_partitions(&self) {
-        let states = self
-            .partitions
-            .iter()
-            .map(|(number, applier)| (*number, applier.state().clone()));
-        self.published.send_replace(Arc::new(states.collect()));
     }
 
     /// The state that other replicas may get: that before a split until the new log has a majority. `None` if there is
@@ -161,11 +154,7 @@ impl SharedLog {
             if let Some(partition) = self.partitions.get_mut(&commits.partition) {
                 replies.extend(partition.apply_commits(batch, &commits.batch, at)?);
             } else {
-                // The partition has moved to another log, whose terms are later.
-                let moved = CommitReply::Rejected(Rejection::Term {
-                    current: at.leader_id.term + 1,
-                });
-                replies.extend(std::iter::repeat_n(moved, commits.batch.commits.len()));
+                replies.extend(reject_moved(&commits.batch, at));
             }
         }
         Ok(replies)
@@ -259,16 +248,17 @@ impl SharedLog {
         self.pending = Some(PartitionsChange::Split(split.clone(), self.log.view()));
     }
 
-    /// Lets others see the changes of an entry, once they are stored.
-    pub(super) fn publish(&mut self) -> Result<(), OdgmError> {
+    /// Lets others see the changes of an entry, once they are stored. Returns whether the log has other partitions now.
+    pub(super) fn publish(&mut self) -> Result<bool, OdgmError> {
         self.partitions
             .values_mut()
             .for_each(PartitionApplier::publish);
         match self.pending.take() {
-            None => Ok(()),
+            None => Ok(false),
             Some(PartitionsChange::Add(spaces)) => {
                 self.use_generations(&spaces)?;
-                self.reload(&spaces.iter().map(|space| space.group).collect::<Vec<_>>())
+                self.reload(&spaces.iter().map(|space| space.group).collect::<Vec<_>>())?;
+                Ok(true)
             }
             Some(PartitionsChange::Split(split, before)) => {
                 self.states
@@ -276,8 +266,7 @@ impl SharedLog {
                 self.states.pass_on(&split.partitions, split.new_log);
                 self.partitions
                     .retain(|number, _| !split.partitions.contains(number));
-                self.publish_partitions();
-                Ok(())
+                Ok(true)
             }
         }
     }
@@ -332,19 +321,33 @@ impl SharedLog {
     }
 }
 
+/// The replies to commits whose partition has left the log. The terms of its next log are later.
+fn reject_moved(batch: &CommitBatch, at: &LogId) -> impl Iterator<Item = CommitReply> {
+    let moved = CommitReply::Rejected(Rejection::Term {
+        current: at.leader_id.term + 1,
+    });
+    std::iter::repeat_n(moved, batch.commits.len())
+}
+
+/// The reply to a command for partitions that has no effect, because the log is closed for a merge.
+pub(super) fn reject_closed(command: &Command, at: &LogId) -> Reply {
+    match command {
+        Command::Commits(batch) => Reply::Commits(reject_moved(batch, at).collect()),
+        Command::Messages(_) => Reply::Messages(MessageReply::StaleTerm),
+        Command::Shared(entry) => match &entry.operation {
+            Some(SharedOperation::Commits(commits)) => {
+                let partitions = commits.partitions.iter();
+                let replies = partitions.flat_map(|commits| reject_moved(&commits.batch, at));
+                Reply::Commits(replies.collect())
+            }
+            Some(SharedOperation::Messages(_)) => Reply::Messages(MessageReply::StaleTerm),
+            _ => Reply::None,
+        },
+        _ => Reply::None,
+    }
+}
+
 /// Whether there are numbers, in order and each of them once.
 fn is_ascending(numbers: &[u64]) -> bool {
     !numbers.is_empty() && numbers.is_sorted_by(|left, right| left < right)
-}
-
-/// Stores which log changes a partition, and where the partition's data is.
-fn put_generation(batch: &mut WriteBatch, space: KeySpace, log: u64) {
-    let current = GenerationRecord {
-        generation: space.generation,
-        log: Some(log),
-    };
-    batch.put(
-        KeySpace::generation_pointer(space.group),
-        current.encode_to_vec(),
-    );
 }

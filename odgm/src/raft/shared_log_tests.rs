@@ -25,10 +25,10 @@ use crate::storage::records::{
 };
 use crate::testing::{TestDataDir, commit, fields, pairs};
 
-const LOG: u64 = 8;
-const NEW_LOG: u64 = 9;
+pub(super) const LOG: u64 = 8;
+pub(super) const NEW_LOG: u64 = 9;
 
-fn open(dir: &TestDataDir, log: u64) -> EntryApplier {
+pub(super) fn open(dir: &TestDataDir, log: u64) -> EntryApplier {
     let kind = GroupKind::SharedLog(dir.store.partitions.clone());
     EntryApplier::open(&dir.group(log), kind, &dir.poison, &Arc::default()).unwrap()
 }
@@ -57,7 +57,7 @@ fn run(machine: &mut EntryApplier, index: u64, operation: SharedOperation) -> Re
 }
 
 /// One entry that creates an object in each of the partitions.
-fn create(
+pub(super) fn create(
     machine: &mut EntryApplier,
     index: u64,
     partitions: &[u64],
@@ -92,7 +92,7 @@ fn create(
 }
 
 /// A log with the partitions 1, 2 and 3, which have the object `a`. Its last entry is the third one.
-fn three_partitions(dir: &TestDataDir) -> EntryApplier {
+pub(super) fn three_partitions(dir: &TestDataDir) -> EntryApplier {
     let mut log = open(dir, LOG);
     let members = Membership::new_with_defaults(vec![BTreeSet::from([1])], []);
     apply(&mut log, 1, EntryPayload::Membership(members));
@@ -122,19 +122,19 @@ fn split(log: &mut EntryApplier, index: u64, partitions: &[u64]) {
     run(log, index, SharedOperation::Split(split));
 }
 
-fn numbers(log: &EntryApplier) -> Vec<u64> {
+pub(super) fn numbers(log: &EntryApplier) -> Vec<u64> {
     log.watch_partitions().borrow().keys().copied().collect()
 }
 
 /// The value of an object in a partition; empty if there is no such object.
-fn value(dir: &TestDataDir, partition: u64, object: &str) -> Vec<(String, String)> {
+pub(super) fn value(dir: &TestDataDir, partition: u64, object: &str) -> Vec<(String, String)> {
     fields(
         &Reader::newest(dir.store.partitions.state(partition).unwrap()),
         object,
     )
 }
 
-fn flush(dir: &TestDataDir) {
+pub(super) fn flush(dir: &TestDataDir) {
     dir.store
         .state
         .flush_through(dir.store.state.sequence())
@@ -229,7 +229,11 @@ async fn crash_undoes_a_split_as_a_whole_until_it_is_durable() {
 }
 
 /// Copies the state of a log to another host, in small pieces.
-async fn send(from: &TestDataDir, to: &TestDataDir, log: &mut EntryApplier) -> Result<(), String> {
+pub(super) async fn send(
+    from: &TestDataDir,
+    to: &TestDataDir,
+    log: &mut EntryApplier,
+) -> Result<(), String> {
     let group = to.group(LOG);
     let receiver = SnapshotReceiver::new(&group, &to.store.partitions);
     let mut target = receiver.new_generation().await.unwrap();

@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use prost::Message as _;
+use rocksdb::WriteBatch;
 
 use super::group_state::{GroupState, StateView, get};
 use super::key_layout::KeySpace;
@@ -98,6 +100,11 @@ impl PartitionStates {
                 claim.log = log;
             }
         }
+    }
+
+    /// Claims a partition that had a log of its own, after that is stored. `state` is its state, if that is open.
+    pub(super) fn adopt(&self, partition: u64, log: u64, state: Weak<GroupState>) {
+        self.claims.lock().insert(partition, Claim { log, state });
     }
 
     /// Gives up all partitions of a log except for `kept`, because its state was replaced or deleted.
@@ -183,12 +190,21 @@ impl PartitionStates {
     }
 }
 
+/// Stores which log changes a partition, and where the partition's data is.
+pub(crate) fn put_generation(batch: &mut WriteBatch, space: KeySpace, log: u64) {
+    let current = GenerationRecord {
+        generation: space.generation,
+        log: Some(log),
+    };
+    batch.put(
+        KeySpace::generation_pointer(space.group),
+        current.encode_to_vec(),
+    );
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use prost::Message as _;
-    use rocksdb::WriteBatch;
-
     use super::*;
     use crate::testing::TestDataDir;
 

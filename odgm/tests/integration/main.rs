@@ -13,6 +13,7 @@ mod fences;
 mod group_commit;
 mod indexes;
 mod kill;
+mod log_merge;
 mod messages;
 mod no_lost_update;
 mod old_copies;

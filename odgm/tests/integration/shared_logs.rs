@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
+pub(crate) fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
     OdgmConfig {
         joining,
         logs: 1,
@@ -30,10 +30,24 @@ fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
 
 /// Three hosts whose partitions share one log, and their directories.
 async fn three_hosts(network: &LocalNetwork) -> (Vec<Arc<Odgm>>, Vec<TempDir>) {
+    hosts_with_logs(network, 1).await
+}
+
+/// Three hosts and their directories. With 0 logs, each partition has its own.
+pub(crate) async fn hosts_with_logs(
+    network: &LocalNetwork,
+    logs: u32,
+) -> (Vec<Arc<Odgm>>, Vec<TempDir>) {
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-    let started = dirs
-        .iter()
-        .map(|dir| start(network, config(dir.path(), JoinConfig::Expect(3))));
+    let started = dirs.iter().map(|dir| {
+        start(
+            network,
+            OdgmConfig {
+                logs,
+                ..config(dir.path(), JoinConfig::Expect(3))
+            },
+        )
+    });
     let hosts = join_all(started).await;
     for ready in join_all(hosts.iter().map(|host| timeout(TIMEOUT, host.ready()))).await {
         ready.unwrap().unwrap();
@@ -41,7 +55,7 @@ async fn three_hosts(network: &LocalNetwork) -> (Vec<Arc<Odgm>>, Vec<TempDir>) {
     (hosts, dirs)
 }
 
-async fn wait_for(
+pub(crate) async fn wait_for(
     host: &Odgm,
     what: &str,
     condition: impl Fn(&CatalogView) -> bool,
@@ -56,20 +70,20 @@ async fn wait_for(
     view.unwrap().clone()
 }
 
-fn logs(view: &CatalogView) -> BTreeSet<u64> {
+pub(crate) fn logs(view: &CatalogView) -> BTreeSet<u64> {
     view.partitions().map(PartitionInfo::log_number).collect()
 }
 
 /// Whether no partition moves, neither between hosts nor between logs.
-fn is_settled(view: &CatalogView) -> bool {
+pub(crate) fn is_settled(view: &CatalogView) -> bool {
     !view.grids.is_empty()
         && view
             .partitions()
-            .all(|info| info.is_settled() && info.next_log == 0)
+            .all(|info| info.is_settled() && !info.is_changing_log())
 }
 
 /// Splits a log, and waits until the partitions have moved.
-async fn split(hosts: &[Arc<Odgm>], log: u64) {
+pub(crate) async fn split(hosts: &[Arc<Odgm>], log: u64) {
     let view = wait_for(&hosts[0], "settled", is_settled).await;
     let before = logs(&view).len();
     let partitions = view
@@ -89,14 +103,14 @@ async fn split(hosts: &[Arc<Odgm>], log: u64) {
 
 /// Increments the version of one object in each partition until it is stopped. Each increment has an id, and is repeated
 /// under this id until it has an outcome.
-struct Writers {
+pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     /// The number of increments of each partition's object.
     tasks: BTreeMap<u64, JoinHandle<u64>>,
 }
 
 impl Writers {
-    fn start(hosts: &[Arc<Odgm>]) -> Self {
+    pub(crate) fn start(hosts: &[Arc<Odgm>]) -> Self {
         let stop = Arc::<AtomicBool>::default();
         let view = hosts[0].catalog().view();
         let write = |partition: u64| {
@@ -119,7 +133,7 @@ impl Writers {
     }
 
     /// Stops, and checks that each increment took effect once.
-    async fn finish(self, hosts: &[Arc<Odgm>]) {
+    pub(crate) async fn finish(self, hosts: &[Arc<Odgm>]) {
         self.stop.store(true, Ordering::Relaxed);
         for (partition, task) in self.tasks {
             let count = timeout(TIMEOUT, task).await.unwrap().unwrap();

@@ -8,6 +8,8 @@ use super::view::{CatalogView, PartitionInfo};
 
 /// The version of log entries that has logs of several partitions; see [`CatalogView::log_version`].
 pub const SHARED_LOGS_VERSION: u32 = 7;
+/// The version of log entries that can merge logs.
+pub const MERGED_LOGS_VERSION: u32 = 8;
 
 impl PartitionInfo {
     /// The number of the partition's log.
@@ -18,6 +20,25 @@ impl PartitionInfo {
     /// Whether the partition uses the log with this number, or moves to it.
     pub fn uses_log(&self, log: u64) -> bool {
         self.log_number() == log || (self.next_log == log && log != 0)
+    }
+
+    /// The log that replaces the partition's log, while that is merged with others.
+    pub fn merged_log(&self) -> Option<u64> {
+        self.merge.as_ref().map(|merge| merge.new_log)
+    }
+
+    /// Whether the partition moves to another log, by a split or a merge.
+    pub fn is_changing_log(&self) -> bool {
+        self.next_log != 0 || self.merge.is_some()
+    }
+
+    /// Whether a majority of the partition's hosts is ready for the merge of its log.
+    pub fn is_majority_ready(&self) -> bool {
+        let ready = self
+            .merge
+            .as_ref()
+            .map_or(0, |merge| merge.ready_nodes.len());
+        ready * 2 > self.desired_nodes.len()
     }
 
     /// Whether other partitions may use the same log.

@@ -87,6 +87,7 @@ pub(super) fn operations() -> Vec<Operation> {
             &[],
         )
         .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound, Code::Conflict]]),
+        merge_logs(),
         change("/api/v1/cluster/nodes/{node}/drain", "drainHost", drain),
         change(
             "/api/v1/cluster/nodes/{node}/undrain",
@@ -199,4 +200,29 @@ fn archive() -> [Operation; 3] {
         )
         .errors(&[&[Code::Conflict]]);
     [mark, pin, read]
+}
+
+fn merge_logs() -> Operation {
+    let mut partitions = query_parameter(
+        "partition",
+        json!({ "type": "array", "items": { "type": "string" } }),
+        "A partition of each log, such as `default/3`. The name of a grid stands for all its partitions.",
+    );
+    partitions["required"] = true.into();
+    Operation::new(
+        Post,
+        "/api/v1/cluster/merge",
+        "mergeLogs",
+        "Replace the logs of partitions by one new log",
+    )
+    .tag("cluster")
+    .own_parameter(partitions)
+    .parameters(TIMEOUT)
+    .response(
+        202,
+        "The partitions move within moments.",
+        json_content(&schema("BegunMerge")),
+        &[],
+    )
+    .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound, Code::Conflict]])
 }

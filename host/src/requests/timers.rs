@@ -166,8 +166,8 @@ mod tests {
                 vec![named("a"), named("c")],
                 limit,
             );
-            let names: String = page.items.into_iter().map(|timer| timer.name).collect();
-            (names, page.more)
+            let listed: String = page.items.into_iter().map(|timer| timer.name).collect();
+            (listed, page.more)
         };
         assert_eq!(page(true, 3), ("ab".into(), true));
         assert_eq!(page(false, 3), ("abc".into(), false));

@@ -120,7 +120,9 @@ async fn objects_outlast_a_restart_or_a_recovery_at_each_step() {
             }
             odgm
         };
-        let odgm = timeout(Duration::from_mins(1), started).await.expect(&case);
+        let odgm = timeout(Duration::from_mins(1), started)
+            .await
+            .unwrap_or_else(|_| panic!("timed out: {case}"));
         for (number, log) in LOGS.into_iter().zip(expected) {
             let partition = odgm.partition(number).unwrap();
             assert_eq!(partition.raft().id(), log, "{case}");

@@ -63,7 +63,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(TIMEOUT, holds).await.expect(what);
+    assert!(timeout(TIMEOUT, holds).await.is_ok(), "timed out: {what}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

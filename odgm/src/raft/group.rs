@@ -43,6 +43,8 @@ use crate::storage::failure_latch::Poison;
 use crate::storage::records::ClosedLog;
 use crate::storage::{GroupState, PartitionStates};
 
+/// How often a read asks a majority, if only replies to earlier requests arrive.
+const CONFIRMATIONS_MAX: usize = 4;
 /// How long a new replica waits for its leader before it counts as started without one.
 const STARTING: Duration = Duration::from_secs(5);
 
@@ -321,8 +323,6 @@ impl Group {
             VoterRole::NonVoter => false,
             VoterRole::SoleVoter => true,
             VoterRole::OneOfSeveral => acked.is_some_and(|acked| {
-                // openraft matches replies by their last entry. So it takes a late reply for that of a later request
-                // without entries too, which the follower may never get. Its time alone would make the lease too long.
                 let voters = server.membership_config.membership().get_joint_config();
                 let reached_at = self.peers.majority_reached_at(voters, self.node);
                 reached_at.is_some_and(|reached_at| {
@@ -388,6 +388,22 @@ impl Group {
     /// It does not lead, or does not reach a majority.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), ReadError> {
         self.hibernation.wake();
+        let start = tokio::time::Instant::now();
+        for _ in 0..CONFIRMATIONS_MAX {
+            self.read_index().await?;
+            let server = self.server.borrow_watched();
+            let voters = server.membership_config.membership().get_joint_config();
+            if VoterRole::of(&server.membership_config, self.node) == VoterRole::SoleVoter
+                || self.peers.majority_reached_at(voters, self.node) >= Some(start)
+            {
+                return Ok(());
+            }
+        }
+        Err(ReadError::NoQuorum)
+    }
+
+    /// openraft's confirmation. It can rely on a late reply; see [`PeerStates::majority_reached_at`].
+    async fn read_index(&self) -> Result<(), ReadError> {
         match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(_) => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
@@ -414,7 +430,11 @@ impl Group {
             return if self.holds_lease(term) {
                 Some(0)
             } else {
-                self.quorum_contact.since_last_ack().map(millis)
+                let reported_age = self.quorum_contact.since_last_ack()?;
+                let server = self.server.borrow_watched();
+                let voters = server.membership_config.membership().get_joint_config();
+                let reached_at = self.peers.majority_reached_at(voters, self.node)?;
+                Some(millis(reported_age.max(reached_at.elapsed())))
             };
         }
         let applied = self

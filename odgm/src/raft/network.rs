@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use openraft::OptionalSend;
@@ -38,6 +38,9 @@ const REQUESTS_IN_FLIGHT_MAX: usize = 32;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request gets one second more for this many bytes, because the follower must store them.
 const STORED_BYTES_PER_S: usize = 8 * MIB;
+/// How long a request that only announces the commit index waits for one with entries, which replaces it. Under load, this
+/// saves half of the messages.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(2);
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -132,8 +135,12 @@ impl Peer {
         pending.reply(Instant::now() + APPEND_TIMEOUT).await
     }
 
-    fn append_response(&self, appended: &Appended) -> AppendEntriesResponse<TypeConfig> {
-        self.peers.record(self.to.node, appended);
+    fn append_response(
+        &self,
+        appended: &Appended,
+        sent_at: Instant,
+    ) -> AppendEntriesResponse<TypeConfig> {
+        self.peers.record(self.to.node, appended, sent_at);
         rpc_conversion::append_response(appended)
     }
 
@@ -174,6 +181,8 @@ struct Pipeline<'p, S> {
     in_flight: VecDeque<InFlightRequest>,
     /// A request to be sent in parts, after the replies to all earlier ones.
     large: Option<(Append, RequestBounds)>,
+    /// A request without entries, and the time at which it is sent unless another one has replaced it.
+    announcement: Option<(Append, RequestBounds, Instant)>,
 }
 
 /// What the pipeline keeps of an append request. `prev` and `last` are what openraft needs to interpret the reply.
@@ -192,6 +201,18 @@ struct InFlightRequest {
     /// Set when it is the oldest request. Before, it may wait behind the others on a slow link.
     deadline: Option<Instant>,
     bounds: RequestBounds,
+    sent_at: Instant,
+}
+
+impl InFlightRequest {
+    /// Waits for the reply. The time counts from the first call.
+    async fn reply(&mut self, timeout: Duration) -> Result<Body, String> {
+        let storing = Duration::from_secs((self.bounds.bytes / STORED_BYTES_PER_S) as u64);
+        let deadline = *self
+            .deadline
+            .get_or_insert_with(|| Instant::now() + timeout + storing);
+        self.request.reply(deadline).await
+    }
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S> {
@@ -203,20 +224,33 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
             last: last.or(request.prev_log_id),
             bytes: entry_bytes(&append),
         };
-        if entry_parts::is_large(&append) {
+        let replaced = self.announcement.take();
+        if request.entries.is_empty() && self.peer.to.priority == Priority::Data {
+            let due = replaced.map_or(Instant::now() + ANNOUNCEMENT_DELAY, |(_, _, due)| due);
+            self.announcement = Some((append, bounds, due));
+        } else if entry_parts::is_large(&append) {
             self.large = Some((append, bounds));
         } else {
             self.send(Body::Append(append), bounds);
         }
     }
 
+    /// Sends the request without entries that waits, if there is one.
+    fn announce(&mut self) {
+        if let Some((append, bounds, _)) = self.announcement.take() {
+            self.send(Body::Append(append), bounds);
+        }
+    }
+
     fn send(&mut self, body: Body, bounds: RequestBounds) {
+        let sent_at = Instant::now();
         let (request, bytes) = self.peer.send_entries(body, bounds.bytes);
         self.in_flight.push_back(InFlightRequest {
             request,
             _bytes: bytes,
             deadline: None,
             bounds,
+            sent_at,
         });
     }
 
@@ -224,11 +258,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
     /// of the stream.
     async fn next(&mut self) -> Option<Rpc<StreamAppendResult<TypeConfig>>> {
         loop {
-            let may_send = !self.has_ended
-                && self.large.is_none()
-                && self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX
-                && !self.peer.window.is_full();
-            let Some(oldest) = self.in_flight.front_mut() else {
+            if self.in_flight.is_empty() {
                 if let Some((append, bounds)) = self.large.take() {
                     let peer = self.peer;
                     match entry_parts::send(append, |part| peer.exchange_part(part)).await {
@@ -237,26 +267,30 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
                     }
                 } else if self.has_ended {
                     return None;
-                } else {
-                    let request = self.requests.next().await?;
-                    self.add(&request);
                 }
-                continue;
-            };
-            let storing = Duration::from_secs((oldest.bounds.bytes / STORED_BYTES_PER_S) as u64);
-            let deadline = *oldest
-                .deadline
-                .get_or_insert_with(|| Instant::now() + self.timeout + storing);
+            }
+            let has_room = self.in_flight.is_empty()
+                || (self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX && !self.peer.window.is_full());
+            let may_send = has_room && !self.has_ended && self.large.is_none();
+            let due = self.announcement.as_ref().map(|(_, _, due)| *due);
+            let announce_at = OptionFuture::from(due.map(tokio::time::sleep_until));
+            let oldest = self.in_flight.front_mut();
+            let reply = OptionFuture::from(oldest.map(|oldest| oldest.reply(self.timeout)));
             tokio::select! {
                 biased;
-                reply = oldest.request.reply(deadline) => {
+                Some(reply) = reply => {
                     let oldest = self.in_flight.pop_front()?;
                     return Some(self.result(&oldest, reply));
                 }
-                request = self.requests.next(), if may_send => match request {
-                    Some(request) => self.add(&request),
-                    None => self.has_ended = true,
-                },
+                request = self.requests.next(), if may_send => {
+                    if let Some(request) = request {
+                        self.add(&request);
+                    } else {
+                        self.has_ended = true;
+                        self.announce();
+                    }
+                }
+                Some(()) = announce_at => self.announce(),
             }
         }
     }
@@ -268,7 +302,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
     ) -> Rpc<StreamAppendResult<TypeConfig>> {
         match reply {
             Ok(Body::Appended(appended)) => {
-                let response = self.peer.append_response(&appended);
+                let response = self.peer.append_response(&appended, request.sent_at);
                 Ok(response.into_stream_result(request.bounds.prev, request.bounds.last))
             }
             Ok(other) => Err(self.peer.unexpected(&other)),
@@ -291,9 +325,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
         let append = self.append(&request);
         let bytes = entry_bytes(&append);
+        let sent_at = Instant::now();
         let (pending, _bytes) = self.send_entries(Body::Append(append), bytes);
         match self.reply(pending, option.hard_ttl()).await? {
-            Body::Appended(appended) => Ok(self.append_response(&appended)),
+            Body::Appended(appended) => Ok(self.append_response(&appended, sent_at)),
             other => Err(self.unexpected(&other)),
         }
     }
@@ -319,6 +354,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             timeout,
             in_flight: VecDeque::new(),
             large: None,
+            announcement: None,
         };
         let results = stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;
@@ -395,3 +431,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "network_tests.rs"]
+mod tests;

@@ -7,6 +7,7 @@
 //! lost the majority, and [`PendingEntries`] replies to the callers of proposed ones.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ use crate::storage::records::{
 pub(super) const QUEUED_COMMITS_MAX: usize = 4096;
 /// Size of an entry. A single commit may be larger.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
+/// How long a small entry waits for more commits while another one is pending. On slow links, entries still overlap.
+const GROWTH_WAIT_MAX: Duration = Duration::from_millis(5);
 /// Interval at which the proposer checks the leadership while it waits for a pending entry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a stopping proposer waits for pending entries. By then, [`PendingEntries`] has replied to all
@@ -113,6 +116,7 @@ impl Proposer {
 
     async fn propose_all(&mut self, stop: &CancellationToken) {
         let mut is_stopping = false;
+        let mut last_commits = 0;
         loop {
             if self.received.is_empty() && !self.wait_for_commit(stop, &mut is_stopping).await {
                 return;
@@ -131,10 +135,31 @@ impl Proposer {
                 continue;
             };
             let Ok(permit) = permit else { return };
+            self.wait_for_larger_entry(last_commits).await;
             let entry = self.next_entry();
+            last_commits = entry.len();
             if !entry.is_empty() {
                 self.propose(entry, permit).await;
             }
+        }
+    }
+
+    /// While other entries are pending, waits until the next one has about twice the commits of the last one.
+    ///
+    /// An entry costs as much as several commits. Without this wait, each permit is used by the first few callers that return.
+    async fn wait_for_larger_entry(&mut self, last_commits: usize) {
+        // after an entry with a single commit, nothing waits
+        let wanted = (2 * last_commits).saturating_sub(1).min(ENTRY_COMMITS_MAX);
+        let others = self.entry_permits.acquire_many(self.entries_max - 1);
+        let mut others_ended = pin!(timeout(GROWTH_WAIT_MAX, others));
+        while self.received.len() < wanted {
+            let commit = tokio::select! {
+                biased;
+                commit = self.queue.recv() => commit,
+                _ = &mut others_ended => None,
+            };
+            let Some(commit) = commit else { return };
+            self.received.push_back(commit);
         }
     }
 

@@ -16,6 +16,8 @@ use crate::config::OdgmConfig;
 const LOG_WRITE_BUFFER_BYTES: usize = 48 * MIB;
 const STATE_WRITE_BUFFER_BYTES: usize = 24 * MIB;
 const STATE_BLOCK_BYTES: usize = 8 * 1024;
+/// The beginning of a key, up to the byte that names the kind of a partition's record.
+const RECORD_KIND_BYTES: usize = STATE_PREFIX_BYTES + 1;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
 /// The block cache and the write buffer budget that both databases share.
@@ -106,10 +108,18 @@ impl SharedOptions {
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_pin_top_level_index_and_filter(true);
         options.set_block_based_table_factory(&table);
-        // A shortened key in the index can lie behind the class of its block. Estimates for storage quotas would then miss
-        // the last value of each class. The binding has no method for this option; a test in `team_usage.rs` checks it.
+        // The binding has no methods for these options; a test in `team_usage.rs` fails if they are rejected.
+        let more = [
+            // A shortened key in the index can lie behind the class of its block. Estimates for storage quotas would then
+            // miss the last value of each class.
+            "block_based_table_factory={index_shortening=kNoShortening}",
+            // Most kinds of records are appended or overwritten. Their search in the write buffer begins at the last one.
+            &format!(
+                "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.{RECORD_KIND_BYTES}"
+            ),
+        ];
         options
-            .get_options_from_string("block_based_table_factory={index_shortening=kNoShortening}")
+            .get_options_from_string(more.join(";"))
             .unwrap_or(options)
     }
 }

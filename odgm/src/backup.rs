@@ -236,6 +236,10 @@ impl LedLog {
 
     /// The state of the log.
     fn state(&self) -> Result<(KeptState, StateView), Problem> {
+        // The catalog no longer shows a cancelled merge, whose logs may still be closed.
+        if self.group.closed_log().is_some() {
+            return Err(unavailable("a log is being split or merged"));
+        }
         let view = self.group.state().view();
         let last = GroupState::applied_in(&view.view, view.space)?
             .last_applied

@@ -33,6 +33,8 @@ pub struct OdgmConfig {
     pub logs: u32,
     /// Whether this host splits a shared log that it leads when its machine is busy and that of another replica is idle.
     pub split_logs: bool,
+    /// This host cancels a merge of its logs that has not ended after this time.
+    pub merge_timeout: Duration,
     /// A host without contact for this time is replaced.
     pub replace_after: Duration,
     /// Partitions that move between hosts at the same time.
@@ -67,6 +69,7 @@ impl OdgmConfig {
             replicas: 3,
             logs: 0,
             split_logs: true,
+            merge_timeout: Duration::from_secs(30),
             replace_after: Duration::from_mins(5),
             moves_max: 2,
             verify_interval: Duration::from_hours(24),

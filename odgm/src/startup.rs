@@ -190,7 +190,7 @@ impl OpenedDataDir {
         spawn_wrong_clock_handover(&odgm);
         spawn_load_monitor(&odgm, config.split_logs);
         spawn_replica_checks(&odgm, &shared_catalog, &client, config.verify_interval);
-        spawn_catalog_followers(&odgm, &shared_catalog, client);
+        spawn_catalog_followers(&odgm, &shared_catalog, client, config.merge_timeout);
         Ok(Arc::new(odgm))
     }
 
@@ -271,7 +271,12 @@ fn spawn_catalog_leadership(
 }
 
 /// Keeps the partitions, the logs and the log version of this host in line with the catalog.
-fn spawn_catalog_followers(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, client: PeerClient) {
+fn spawn_catalog_followers(
+    odgm: &Odgm,
+    shared_catalog: &Arc<SharedCatalog>,
+    client: PeerClient,
+    merge_timeout: Duration,
+) {
     let follow = follow_catalog(
         odgm.partitions.clone(),
         shared_catalog.watch(),
@@ -289,6 +294,7 @@ fn spawn_catalog_followers(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, cli
         partitions: odgm.partitions.clone(),
         catalog: odgm.catalog.clone(),
         shared_catalog: shared_catalog.clone(),
+        merge_timeout,
     };
     odgm.tasks.spawn(merger.run(odgm.stop.clone()));
     odgm.tasks.spawn(repeat_log_version(

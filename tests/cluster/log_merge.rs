@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 
 /// Begins to merge the logs of partitions, once their hosts do not change.
 pub(crate) async fn begin_merge(cluster: &Cluster, partitions: &[&str]) {
-    let args = [&["partition", "merge"], partitions].concat();
+    let args = [&["partition", "merge", "--no-wait"], partitions].concat();
     within(PATIENCE, "a merge begins", || async {
         (cluster.cli(&args).await.code == 0).then_some(())
     })

@@ -56,6 +56,9 @@ pub(crate) struct PartitionArgs {
     /// A partition, such as `default/3`. `merge` takes one of each log, or the name of a grid for all its logs
     #[arg(value_name = "PARTITION", required = true)]
     pub(crate) partitions: Vec<String>,
+    /// Return when a merge has begun, and do not wait for its result
+    #[arg(long)]
+    pub(crate) no_wait: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

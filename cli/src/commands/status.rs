@@ -205,6 +205,15 @@ impl Cluster {
         (!lines.is_empty()).then(|| lines.join("\n"))
     }
 
+    /// Whether the partitions of `log` move to a new log; `None` if no partition uses it.
+    pub(crate) fn is_changing_log(&self, log: u64) -> Option<bool> {
+        let user = self
+            .partitions
+            .iter()
+            .find(|partition| partition.log == log);
+        user.map(|partition| partition.next_log.is_some())
+    }
+
     /// Whether partitions move to a new log.
     pub(crate) fn is_changing_logs(&self) -> bool {
         self.partitions

@@ -42,6 +42,7 @@ pub(super) fn apply_command(
         CatalogCommand::SplitLog(split) => partitions::split_log(state, split, index),
         CatalogCommand::MergeLogs(merge) => log_merge::begin(state, merge, index),
         CatalogCommand::ReportMerge(report) => log_merge::report(state, *report, index),
+        CatalogCommand::CancelMerge(new_log) => log_merge::cancel(state, *new_log, index),
         CatalogCommand::KeepHost(keep) => lost_hosts::keep_host(state, keep, index),
         CatalogCommand::Deploy(deploy) => classes::deploy(state, deploy, index),
         CatalogCommand::Rollback(rollback) => rollback::roll_back(state, rollback, index),

@@ -260,6 +260,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::SplitLog(_)
         | CatalogCommand::MergeLogs(_)
         | CatalogCommand::ReportMerge(_)
+        | CatalogCommand::CancelMerge(_)
         | CatalogCommand::KeepHost(_)
         | CatalogCommand::ChangeSuspension(_)
         // Rather two records than none.

@@ -1,4 +1,4 @@
-//! Commands that begin and end a merge of logs. See `maintenance/log_merge.rs` for the steps between them.
+//! Commands that begin, end and cancel a merge of logs. See `maintenance/log_merge.rs` for the steps between them.
 
 use oprc_types::catalog::{Grid, LogMerge, PartitionInfo};
 use oprc_types::error::{Code, Problem};
@@ -89,7 +89,7 @@ pub(super) fn report(state: &CatalogState, report: MergeReport, index: u64) -> C
     });
     let Some((grid, first)) = found.filter(|(_, first)| first.desired_nodes.contains(&report.node))
     else {
-        return unchanged(state); // The merge has ended.
+        return unchanged(state); // The merge has ended, or was cancelled.
     };
     let before = first.merge.iter().flat_map(|merge| &merge.ready_nodes);
     let ready = sorted_set(before.copied().chain([report.node]).collect());
@@ -116,6 +116,24 @@ pub(super) fn report(state: &CatalogState, report: MergeReport, index: u64) -> C
             info.founder = first.founder;
             info.placement_version = first.placement_version;
         }
+    }
+    let mut changes = ChangeSet::new(state, index);
+    changes.put(CatalogItem::Grid(grid));
+    changes.changed()
+}
+
+/// Cancels the merge into `new_log`, unless it has ended. The partitions keep their logs.
+///
+/// The number is not used again, so late reports and late closing entries never count for another merge.
+pub(super) fn cancel(state: &CatalogState, new_log: u64, index: u64) -> CommandResult {
+    let is_merged = |info: &PartitionInfo| info.merged_log() == Some(new_log);
+    let mut grids = state.grids.values();
+    let Some(grid) = grids.find(|grid| grid.partitions.iter().any(is_merged)) else {
+        return unchanged(state);
+    };
+    let mut grid = grid.clone();
+    for info in grid.partitions.iter_mut().filter(|info| is_merged(info)) {
+        info.merge = None;
     }
     let mut changes = ChangeSet::new(state, index);
     changes.put(CatalogItem::Grid(grid));

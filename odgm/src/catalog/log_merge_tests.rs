@@ -76,6 +76,7 @@ fn merge_ends_when_all_hosts_are_ready_and_can_be_repeated() {
     );
     merge(&mut catalog, &[17, 18]).unwrap();
     ready(&mut catalog, 3, true);
+    catalog.run(&CatalogCommand::CancelMerge(19)).unwrap();
     assert_eq!(catalog.view().revision, ended.revision);
 }
 
@@ -143,6 +144,21 @@ fn merge_that_is_not_possible_is_rejected_with_the_reason() {
     );
     catalog.run(&split(17)).unwrap();
     assert_eq!(reason(&mut catalog), "the log 17 is being split or merged");
+}
+
+#[test]
+fn late_commands_of_a_cancelled_merge_do_not_affect_the_next_one() {
+    let mut catalog = two_logs();
+    merge(&mut catalog, &[17, 18]).unwrap();
+    ready(&mut catalog, 1, true);
+    catalog.run(&CatalogCommand::CancelMerge(19)).unwrap();
+    assert!(catalog.state.is_log_deleted(19));
+    merge(&mut catalog, &[17, 18]).unwrap();
+    let begun = catalog.view();
+    assert_eq!(begun.log(17).unwrap().merged_log(), Some(20));
+    assert_eq!(ready(&mut catalog, 2, true), [17, 18]);
+    catalog.run(&CatalogCommand::CancelMerge(19)).unwrap();
+    assert_eq!(catalog.view().revision, begun.revision);
 }
 
 #[test]

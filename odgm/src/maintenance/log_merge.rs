@@ -6,6 +6,8 @@
 //! 4. The catalog ends the merge when enough hosts have reported.
 //! 5. Each host stops the old logs, creates the new one from their states (`storage/merged_log.rs`), and deletes them.
 //!
+//! A host cancels a merge that does not reach step 4 in time. The leaders then open the old logs again.
+//!
 //! Each step follows from the catalog and the stored states, so any host can continue after a failure.
 
 use std::collections::BTreeMap;
@@ -39,6 +41,8 @@ pub(crate) struct LogMerger {
     pub(crate) partitions: Arc<LocalPartitions>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) shared_catalog: Arc<SharedCatalog>,
+    /// See [`crate::OdgmConfig::merge_timeout`].
+    pub(crate) merge_timeout: Duration,
 }
 
 impl LogMerger {
@@ -47,11 +51,14 @@ impl LogMerger {
         let mut views = self.catalog.watch();
         // Since when this host is ready, by the number of the new log.
         let mut ready_since = BTreeMap::new();
+        // Since when this host knows of each merge.
+        let mut known_since = BTreeMap::new();
         loop {
             let view = views.borrow_and_update().clone();
             let merges = merges(&view, self.me);
             let round = async {
                 self.lead_ended(&view, &mut ready_since);
+                self.serve_after_cancellation();
                 let groups = self.partitions.groups();
                 join_all(
                     groups
@@ -59,6 +66,7 @@ impl LogMerger {
                         .map(|group| self.propose(group, &view, &merges)),
                 )
                 .await;
+                self.cancel_overdue(&merges, &mut known_since).await;
                 for merge in merges.values() {
                     self.report(merge, &mut ready_since).await;
                 }
@@ -89,6 +97,50 @@ impl LogMerger {
         });
     }
 
+    /// Cancels the merges that take too long. Otherwise a log that cannot close would keep the other ones closed forever.
+    async fn cancel_overdue(
+        &self,
+        merges: &BTreeMap<u64, Merge<'_>>,
+        known_since: &mut BTreeMap<u64, Instant>,
+    ) {
+        known_since.retain(|new_log, _| merges.contains_key(new_log));
+        for (&new_log, merge) in merges {
+            let since = known_since.entry(new_log).or_insert_with(Instant::now);
+            if since.elapsed() < self.merge_timeout {
+                continue;
+            }
+            match self.catalog.run(CatalogCommand::CancelMerge(new_log)).await {
+                Ok(()) => {
+                    let logs = &merge.plan.logs;
+                    tracing::warn!(
+                        new_log,
+                        ?logs,
+                        "a merge has timed out, and is cancelled unless it has just ended"
+                    );
+                }
+                Err(problem) => tracing::debug!(new_log, %problem, "a merge is cancelled later"),
+            }
+        }
+    }
+
+    /// Whether the merge of `log` into `new_log` was cancelled.
+    fn is_cancelled(&self, log: u64, new_log: u64) -> bool {
+        // After the end of a merge, the old log is deleted. So this is never true for a new log that may have run.
+        self.shared_catalog
+            .with(|state| state.is_log_deleted(new_log) && !state.is_log_deleted(log))
+    }
+
+    /// Undoes [`Self::stop_serving`] for cancelled merges. If a closing entry is still committed, its log is opened again.
+    fn serve_after_cancellation(&self) {
+        for partition in self.partitions.all() {
+            if let Some(new_log) = partition.closing_for()
+                && self.is_cancelled(partition.raft().id(), new_log)
+            {
+                partition.set_closing_for(None);
+            }
+        }
+    }
+
     /// Closes a log or opens it again, if this host leads it and that is due.
     async fn propose(
         &self,
@@ -98,11 +150,7 @@ impl LogMerger {
     ) {
         let log = group.id();
         let (plan, is_cancelled) = if let Some(closed) = group.closed_log() {
-            // After the end of a merge, the old log is deleted. So this is never true for a new log that may have run.
-            let is_cancelled = self.shared_catalog.with(|state| {
-                state.is_log_deleted(closed.plan.new_log) && !state.is_log_deleted(log)
-            });
-            if !is_cancelled {
+            if !self.is_cancelled(log, closed.plan.new_log) {
                 return;
             }
             (closed.plan, true)
@@ -112,7 +160,7 @@ impl LogMerger {
             return;
         };
         let leads = group.watch_leader().status().leading_term.is_some();
-        if !leads || !(is_cancelled || self.stop_serving(group, view)) {
+        if !leads || !(is_cancelled || self.stop_serving(group, view, plan.new_log)) {
             return;
         }
         let step = MergeStep { plan, is_cancelled };
@@ -127,7 +175,7 @@ impl LogMerger {
 
     /// Stops serving the partitions of a log: other hosts may start the new log before this one has applied the closing
     /// entry. Returns `false` if the log does not run with all its partitions yet.
-    fn stop_serving(&self, group: &Arc<Group>, view: &CatalogView) -> bool {
+    fn stop_serving(&self, group: &Arc<Group>, view: &CatalogView, new_log: u64) -> bool {
         let users = view
             .partitions()
             .filter(|info| info.log_number() == group.id());
@@ -139,7 +187,7 @@ impl LogMerger {
             return false;
         };
         for partition in users {
-            partition.set_leaving(true);
+            partition.set_closing_for(Some(new_log));
         }
         true
     }

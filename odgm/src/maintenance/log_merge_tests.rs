@@ -1,4 +1,4 @@
-//! A host stops between the steps of a merge, and then starts again or is recovered.
+//! A host stops between the steps of a merge, and then starts again or is recovered. Or one of the logs has halted.
 
 #![allow(clippy::unwrap_used)]
 
@@ -138,4 +138,53 @@ async fn objects_outlast_a_restart_or_a_recovery_at_each_step() {
         }
         odgm.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn healthy_log_serves_again_after_a_merge_with_a_halted_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig {
+        merge_timeout: Duration::from_millis(100),
+        ..OdgmConfig::new(dir.path())
+    };
+    let odgm = Odgm::open(config).await.unwrap();
+    let served = async {
+        let mut views = odgm.catalog().watch();
+        let is_settled = |info: &PartitionInfo| info.is_settled() && !info.is_changing_log();
+        drop(
+            views
+                .wait_for(|view| view.partitions().all(is_settled))
+                .await,
+        );
+        let halted = odgm.partitions.group(LOGS[1]).unwrap();
+        drop(halted.poison().halt(1, &"a test"));
+        // Like a leader whose closing entry is lost.
+        let unclosed = odgm.partition(3).unwrap();
+        unclosed.set_closing_for(Some(NEW_LOG));
+        assert!(unclosed.leader_term().is_err());
+        let merge = MergeLogs {
+            logs: LOGS.to_vec(),
+        };
+        odgm.catalog()
+            .merge_logs(merge, &AuditedOperation::default())
+            .await
+            .unwrap();
+        drop(
+            views
+                .wait_for(|view| view.partitions().all(is_settled))
+                .await,
+        );
+        for number in [LOGS[0], 3] {
+            let serves = || {
+                odgm.partition(number)
+                    .is_some_and(|partition| partition.leader_term().is_ok())
+            };
+            while !serves() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        }
+    };
+    timeout(Duration::from_mins(1), served).await.unwrap();
+    assert!(odgm.catalog().view().log(NEW_LOG).is_none());
+    odgm.shutdown().await;
 }

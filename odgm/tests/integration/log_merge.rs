@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
-use oprc_odgm::{JoinConfig, Odgm};
+use oprc_odgm::{JoinConfig, Odgm, OdgmConfig};
 use oprc_types::wire::{AuditedOperation, MergeLogs, ReplicaStatus};
 use tokio::time::{sleep, timeout};
 
@@ -150,5 +150,48 @@ async fn merge_is_completed_although_the_leader_of_a_log_fails() {
     hosts.push(back);
     writers.finish(&hosts).await;
     wait_for_counters(&hosts, &hosts[2]).await;
+    join_all(hosts.into_iter().map(|host| stop(&network, host))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn merge_that_times_out_is_cancelled_and_can_be_repeated() {
+    let network = LocalNetwork::new(7);
+    let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let start_host = |index: usize| {
+        let config = OdgmConfig {
+            logs: 2,
+            // Shorter than a majority waits for the other hosts. So no merge ends while a host is away.
+            merge_timeout: Duration::from_millis(700),
+            ..config(dirs[index].path(), JoinConfig::Expect(3))
+        };
+        async {
+            let host = start(&network, config).await;
+            timeout(TIMEOUT, host.ready()).await.unwrap().unwrap();
+            host
+        }
+    };
+    let mut hosts = join_all((0..3).map(start_host)).await;
+    wait_for_logs(&hosts, 2).await;
+    let before = logs(&hosts[0].catalog().view());
+    stop(&network, hosts.remove(2)).await;
+    for partition in [1, 16] {
+        set(&hosts, partition, "before").await;
+    }
+    let writers = Writers::start(&hosts);
+    begin_merge(&hosts[0], 2).await;
+    let cancelled = wait_for(&hosts[0], "the merge is cancelled", is_settled).await;
+    assert_eq!(logs(&cancelled), before);
+    writers.finish(&hosts).await;
+
+    hosts.push(start_host(2).await);
+    wait_for_counters(&hosts, &hosts[2]).await;
+    // On a loaded machine, further attempts can time out.
+    let merged = async {
+        while logs(&*wait_for(&hosts[0], "settled", is_settled).await) == before {
+            begin_merge(&hosts[0], 2).await;
+        }
+    };
+    timeout(TIMEOUT, merged).await.unwrap();
+    set(&hosts, 16, "merged").await;
     join_all(hosts.into_iter().map(|host| stop(&network, host))).await;
 }

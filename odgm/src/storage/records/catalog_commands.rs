@@ -14,7 +14,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -117,6 +117,9 @@ pub(crate) enum CatalogCommand {
     /// Record that a host is ready for a merge.
     #[prost(message, tag = "17")]
     ReportMerge(MergeReport),
+    /// Cancel the merge into the log with this number, unless it has ended.
+    #[prost(uint64, tag = "18")]
+    CancelMerge(u64),
     /// Change the configuration of a class. Secrets are encrypted.
     #[prost(message, tag = "20")]
     ChangeConfig(ChangeConfig),

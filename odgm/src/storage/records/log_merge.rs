@@ -21,7 +21,7 @@ pub(crate) struct MergePlan {
 pub(crate) struct MergeStep {
     #[prost(message, required, tag = "1")]
     pub(crate) plan: MergePlan,
-    /// Instead, opens the log again if it was closed for this plan. Only `oprc recover` cancels a merge.
+    /// Instead, opens the log again if it was closed for this plan. A timeout or `oprc recover` cancels a merge.
     #[prost(bool, tag = "2")]
     pub(crate) is_cancelled: bool,
 }

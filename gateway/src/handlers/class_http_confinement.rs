@@ -189,7 +189,9 @@ fn check_redirects(
         check_repetition(credentials, status, &target)?;
     }
     single(REFRESH)?.map_or(Ok(()), |value| {
-        check_target(class, path, refresh_target(&value))
+        let target = refresh_target(&value);
+        check_target(class, path, target)?;
+        check_repetition(credentials, StatusCode::SEE_OTHER, target) // clients continue with GET
     })
 }
 
@@ -316,6 +318,30 @@ mod tests {
             assert_eq!(check(site), Err(RedirectError::PowerfulKey));
         }
         assert_eq!(check("/a?to=https://example.com"), Ok(()));
+    }
+
+    #[test]
+    fn powerful_key_is_refreshed_only_without_a_host() {
+        let check = |credentials, value| {
+            let given = headers(&[("refresh", value)]);
+            check_redirects(
+                &web(),
+                &own_path(&web()),
+                credentials,
+                StatusCode::OK,
+                &given,
+            )
+        };
+        for site in ["0; url=https://example.com/a", "0,'//example.com/a'"] {
+            assert_eq!(
+                check(Credentials::Powerful, site),
+                Err(RedirectError::PowerfulKey)
+            );
+            assert_eq!(check(Credentials::Limited(&Method::PUT), site), Ok(()));
+        }
+        for own in ["5", "0; url=/a"] {
+            assert_eq!(check(Credentials::Powerful, own), Ok(()));
+        }
     }
 
     #[test]

@@ -37,10 +37,11 @@ async fn write(
     written.map(drop).map_err(|problem| problem.kind())
 }
 
-/// Writes 17 fields of 1 MiB, one more than the host reads.
-async fn fill(host: &TestHost) {
+/// Writes `count` fields of 1 MiB.
+async fn fill(host: &TestHost, count: u64) {
     let value = Bytes::from(vec![0; MIB]);
-    for numbers in [0..6, 6..12, 12..17] {
+    for first in (0..count).step_by(6) {
+        let numbers = first..count.min(first + 6);
         let written = write(host, WriteMode::Merge, numbers, Some(value.clone()));
         written.await.unwrap();
     }
@@ -50,15 +51,17 @@ async fn fill(host: &TestHost) {
 async fn triggers_read_each_deleted_field_once_and_within_a_limit() {
     let mut host = TestHost::new().await;
     let trigger = "[[class.trigger]]\non = [\"delete\"]\nfield = \"*\"\ncall = { class = \"C\", method = \"other\" }\n";
-    let manifest = Manifest::parse(&trigger.repeat(8)).unwrap();
+    let manifest = Manifest::parse(&trigger.repeat(2)).unwrap();
     let digest = Digest::of(&wat::parse_str(COMPONENT).unwrap());
     host.revision = deploy_with(&host.odgm, digest, manifest).await;
-    fill(&host).await;
+    fill(&host, 129).await; // one more than the triggers read
     let delete = || write(&host, WriteMode::Delete, 0..0, None);
     assert_eq!(delete().await, Err(Code::WriteLimit));
-    let by_keys = write(&host, WriteMode::Merge, 0..17, None).await;
+    let by_keys = write(&host, WriteMode::Merge, 0..129, None).await;
     assert_eq!(by_keys, Err(Code::WriteLimit));
-    write(&host, WriteMode::Merge, 16..17, None).await.unwrap();
+    write(&host, WriteMode::Merge, 128..129, None)
+        .await
+        .unwrap();
     assert_eq!(delete().await, Ok(()));
     host.odgm.shutdown().await;
 }
@@ -66,7 +69,7 @@ async fn triggers_read_each_deleted_field_once_and_within_a_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn direct_write_checks_a_limited_number_of_deleted_fields() {
     let host = TestHost::new().await;
-    fill(&host).await;
+    fill(&host, 17).await; // one more than the host checks
     let absent = 100..101 + WRITE_KEYS.default;
     let too_many = write(&host, WriteMode::Merge, absent, None).await;
     assert_eq!(too_many, Err(Code::WriteLimit));

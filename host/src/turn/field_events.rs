@@ -14,6 +14,10 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::write_buffer::ObjectChange;
 use super::triggers::{TriggeringEvent, VALUES_BYTES_MAX, too_many};
 
+/// Size of the old values that the triggers step over for one change. Nothing interrupts these reads, and no share counts them.
+/// It is far above `write_kib`, which limits the values that are kept: an object cannot expire in several steps.
+const READ_BYTES_MAX: usize = 128 * MIB;
+
 /// The events of changed fields that a trigger of `class` fires on, in key order.
 ///
 /// # Errors
@@ -28,7 +32,7 @@ pub(super) fn field_events(
         return Ok(Vec::new());
     }
     let mut events = FieldEvents::new(class);
-    let mut budget = ReadBudget::new(before.old_values_bytes_max());
+    let mut budget = ReadBudget::default();
     for write in changed
         .writes
         .iter()
@@ -88,27 +92,20 @@ fn deletion_subjects(triggers: &[Trigger]) -> Vec<&str> {
 }
 
 /// Limits the old values that the triggers read for one change. The database reads a value even to find its key.
+#[derive(Default)]
 struct ReadBudget {
     bytes: usize,
-    bytes_max: usize,
 }
 
 impl ReadBudget {
-    fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes: 0,
-            bytes_max,
-        }
-    }
-
     fn take(&mut self, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
-        if self.bytes <= self.bytes_max {
+        if self.bytes <= READ_BYTES_MAX {
             return Ok(());
         }
         let detail = format!(
             "the triggers would read more than {} MiB of old values at once",
-            self.bytes_max / MIB
+            READ_BYTES_MAX / MIB
         );
         Err(Problem::new(Code::WriteLimit, detail)
             .hint("change or delete fewer fields at once, or let the triggers watch fewer"))

@@ -128,8 +128,8 @@ impl TurnSnapshot {
             .is_some_and(SpeculativeState::is_aborted)
     }
 
-    /// The size of the old values that the host reads for one change. Nothing interrupts these reads, and no share counts
-    /// them. Twice `write_kib`, because triggers read the fields of a replaced object twice.
+    /// The size of the old values that a direct write reads to check its deletions. Nothing interrupts these reads, and no
+    /// share counts them.
     pub(super) fn old_values_bytes_max(&self) -> usize {
         2 * KIB * self.location.limits.write_kib.max(WRITE_KIB.default) as usize
     }

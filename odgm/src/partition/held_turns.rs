@@ -85,6 +85,16 @@ impl Partition {
         self.state().has_hold_of(invocation)
     }
 
+    /// Whether a turn holds this object. This does not read the database.
+    pub fn has_hold_on(&self, class: u64, object: &ObjectId) -> bool {
+        self.state().has_hold_on(class, object.as_str())
+    }
+
+    /// Class and id of up to `limit` held objects after `after`, in this order. This does not read the database.
+    pub fn held_ids(&self, after: Option<&(u64, String)>, limit: usize) -> Vec<(u64, String)> {
+        self.state().held_ids(after, limit)
+    }
+
     /// Number and size of the partition's held turns.
     pub fn hold_totals(&self) -> HoldTotals {
         self.state().hold_totals()

@@ -60,7 +60,7 @@ impl GroupState {
                 break;
             };
             for object in &page {
-                index.replace(object.class, None, Some(&object.held));
+                index.replace(object.class, &object.object, None, Some(&object.held));
             }
             after = Some(last);
         }
@@ -76,6 +76,20 @@ impl GroupState {
     /// Whether a held turn has this invocation id.
     pub(crate) fn has_hold_of(&self, invocation: &str) -> bool {
         self.holds.has_invocation(invocation)
+    }
+
+    /// Whether a turn holds this object.
+    pub(crate) fn has_hold_on(&self, class: u64, object: &str) -> bool {
+        self.holds.has_object(class, object)
+    }
+
+    /// Class and id of up to `limit` held objects after `after`, in this order.
+    pub(crate) fn held_ids(
+        &self,
+        after: Option<&(u64, String)>,
+        limit: usize,
+    ) -> Vec<(u64, String)> {
+        self.holds.objects(after, limit)
     }
 
     /// Up to `limit` held objects after `after`, ordered by class and id. The page ends early if their turns are large.
@@ -164,7 +178,8 @@ impl GroupState {
                 held,
             } => {
                 batch.put(space.held_turn(*class, object), held.encode_to_vec());
-                self.holds.stage(*class, before.clone(), Some(held.clone()));
+                self.holds
+                    .stage(*class, object, before.clone(), Some(held.clone()));
             }
             StateWrite::AddTurnInputs {
                 class,
@@ -186,7 +201,7 @@ impl GroupState {
                 for number in 0..held.inputs {
                     batch.delete(space.turn_inputs(*class, object, u64::from(number)));
                 }
-                self.holds.stage(*class, Some(held.clone()), None);
+                self.holds.stage(*class, object, Some(held.clone()), None);
             }
             _ => {}
         }
@@ -205,7 +220,7 @@ mod tests {
     use crate::testing::{TestDataDir, applied, commit};
 
     #[test]
-    fn totals_of_shares_are_the_same_after_a_restart() {
+    fn totals_and_held_objects_are_the_same_after_a_restart() {
         const TEAM: u64 = u64::MAX;
         let dir = TestDataDir::new();
         let group = dir.group(1);
@@ -229,7 +244,11 @@ mod tests {
         }
         let totals = |group: &GroupState| [1, TEAM, 2].map(|share| group.share_hold_totals(share));
         assert_eq!(totals(&group).map(|totals| totals.turns), [1, 2, 0]);
-        assert_eq!(totals(&dir.group(1)), totals(&group));
+        let restarted = dir.group(1);
+        assert_eq!(totals(&restarted), totals(&group));
+        let ids = [1, 2, 3].map(|class| (class, "a".to_owned()));
+        assert_eq!(group.held_ids(None, 9), ids);
+        assert_eq!(restarted.held_ids(None, 9), ids);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What is known of a group's held turns without the database.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
@@ -8,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::state_machine::holds::{HeldTurn, HoldTotals, ShareChange};
 use crate::state_machine::messaging::ReadyKey;
 
-/// Number, size, age and messages of a group's held turns.
+/// Number, size, age, objects and messages of a group's held turns.
 #[derive(Default)]
 pub(super) struct HoldIndex {
     /// Whether there are any. Most commits need only this.
@@ -18,9 +19,10 @@ pub(super) struct HoldIndex {
     staged: Mutex<Vec<StagedChange>>,
 }
 
-/// A held turn of a class before and after the entry that is being applied.
+/// The held turn of an object before and after the entry that is being applied.
 struct StagedChange {
     class: u64,
+    object: String,
     before: Option<HeldTurn>,
     after: Option<HeldTurn>,
 }
@@ -30,6 +32,8 @@ struct HeldRecords {
     totals: HoldTotals,
     /// The same for each team or class that has held turns.
     by_share: HashMap<u64, HoldTotals>,
+    /// The held objects, by class and id. The database reads a turn of up to 16 MiB even to find its key.
+    objects: BTreeSet<(u64, String)>,
     /// The messages that held turns were run for.
     messages: HashSet<ReadyKey>,
     /// The number of held turns with each invocation id. The objects of a transaction all have its id.
@@ -41,9 +45,16 @@ struct HeldRecords {
 impl HoldIndex {
     /// Like [`Self::replace`], but not before [`Self::publish`]. A reader that does not see a hold any longer must see
     /// what its last commit has changed.
-    pub(super) fn stage(&self, class: u64, before: Option<HeldTurn>, after: Option<HeldTurn>) {
+    pub(super) fn stage(
+        &self,
+        class: u64,
+        object: &str,
+        before: Option<HeldTurn>,
+        after: Option<HeldTurn>,
+    ) {
         self.staged.lock().push(StagedChange {
             class,
+            object: object.to_owned(),
             before,
             after,
         });
@@ -53,18 +64,30 @@ impl HoldIndex {
     pub(super) fn publish(&self) {
         for StagedChange {
             class,
+            object,
             before,
             after,
         } in self.staged.lock().drain(..)
         {
-            self.replace(class, before.as_ref(), after.as_ref());
+            self.replace(class, &object, before.as_ref(), after.as_ref());
         }
     }
 
-    /// Replaces a held turn of a class by another one. `None` stands for no turn.
-    pub(super) fn replace(&self, class: u64, before: Option<&HeldTurn>, after: Option<&HeldTurn>) {
+    /// Replaces the held turn of an object by another one. `None` stands for no turn.
+    pub(super) fn replace(
+        &self,
+        class: u64,
+        object: &str,
+        before: Option<&HeldTurn>,
+        after: Option<&HeldTurn>,
+    ) {
         let mut held = self.held.write();
         held.replace(class, before, after);
+        if after.is_none() {
+            held.objects.remove(&(class, object.to_owned()));
+        } else if before.is_none() {
+            held.objects.insert((class, object.to_owned()));
+        }
         self.is_used.store(held.totals.turns > 0, Ordering::Release);
     }
 
@@ -81,6 +104,22 @@ impl HoldIndex {
 
     pub(super) fn has_message(&self, key: ReadyKey) -> bool {
         self.has_any() && self.held.read().messages.contains(&key)
+    }
+
+    pub(super) fn has_object(&self, class: u64, object: &str) -> bool {
+        let key = (class, object.to_owned());
+        self.held.read().objects.contains(&key)
+    }
+
+    pub(super) fn objects(
+        &self,
+        after: Option<&(u64, String)>,
+        limit: usize,
+    ) -> Vec<(u64, String)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let held = self.held.read();
+        let following = held.objects.range((start, Bound::Unbounded));
+        following.take(limit).cloned().collect()
     }
 
     pub(super) fn has_invocation(&self, invocation: &str) -> bool {
@@ -158,14 +197,30 @@ mod tests {
             ..HeldTurn::default()
         };
         let index = HoldIndex::default();
-        index.stage(1, None, Some(held.clone()));
+        index.stage(1, "o", None, Some(held.clone()));
         assert!(!index.has_any());
         index.publish();
         assert!(index.has_any());
-        index.stage(1, Some(held), None);
+        index.stage(1, "o", Some(held), None);
         assert!(index.has_any());
         index.publish();
         assert!(!index.has_any());
+    }
+
+    #[test]
+    fn object_is_listed_until_its_hold_ends() {
+        let held = HeldTurn::default();
+        let index = HoldIndex::default();
+        for (class, object) in [(2, "a"), (1, "b"), (1, "a")] {
+            index.stage(class, object, None, Some(held.clone()));
+        }
+        index.stage(1, "b", Some(held.clone()), Some(held.clone()));
+        index.publish();
+        let first = index.objects(None, 2);
+        assert_eq!(first, [(1, "a".to_owned()), (1, "b".to_owned())]);
+        assert_eq!(index.objects(first.last(), 2), [(2, "a".to_owned())]);
+        index.replace(1, "a", Some(&held), None);
+        assert!(!index.has_object(1, "a") && index.has_object(2, "a"));
     }
 
     #[test]
@@ -175,12 +230,12 @@ mod tests {
             ..HeldTurn::default()
         };
         let index = HoldIndex::default();
-        index.replace(1, None, Some(&held));
-        index.replace(2, None, Some(&held));
-        index.replace(2, Some(&held), Some(&held));
-        index.replace(1, Some(&held), None);
+        index.replace(1, "o", None, Some(&held));
+        index.replace(2, "o", None, Some(&held));
+        index.replace(2, "o", Some(&held), Some(&held));
+        index.replace(1, "o", Some(&held), None);
         assert!(index.has_invocation("t") && !index.has_invocation("u"));
-        index.replace(2, Some(&held), None);
+        index.replace(2, "o", Some(&held), None);
         assert!(!index.has_invocation("t"));
     }
 
@@ -193,7 +248,7 @@ mod tests {
         };
         let index = HoldIndex::default();
         let oldest_after = |before: Option<HeldTurn>, after: Option<HeldTurn>| {
-            index.replace(1, before.as_ref(), after.as_ref());
+            index.replace(1, "o", before.as_ref(), after.as_ref());
             index.oldest_ms()
         };
         assert_eq!(oldest_after(None, Some(held(1, 5))), Some(5));
@@ -222,16 +277,16 @@ mod tests {
             ..HeldTurn::default()
         };
         let index = HoldIndex::default();
-        index.replace(1, None, Some(&held(1, 10)));
-        index.replace(2, None, Some(&held(2, 20)));
-        index.replace(2, None, Some(&held(3, 30)));
-        index.replace(2, Some(&held(3, 30)), Some(&held(3, 35)));
+        index.replace(1, "o", None, Some(&held(1, 10)));
+        index.replace(2, "o", None, Some(&held(2, 20)));
+        index.replace(2, "o", None, Some(&held(3, 30)));
+        index.replace(2, "o", Some(&held(3, 30)), Some(&held(3, 35)));
         let totals = [1, 2, 3].map(|class| index.share_totals(class));
         assert_eq!(
             totals.map(|totals| (totals.turns, totals.bytes)),
             [(1, 10), (2, 55), (0, 0)]
         );
-        index.replace(1, Some(&held(1, 10)), None);
+        index.replace(1, "o", Some(&held(1, 10)), None);
         assert!(index.held.read().by_share.keys().eq([&2]));
     }
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{HeldObject, HeldTurn, Odgm, OdgmError, Partition};
+use oprc_odgm::{HeldTurn, Odgm, Partition};
 use oprc_types::catalog::StuckTurnPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
@@ -20,7 +20,7 @@ use super::given_up_turn::{give_up, may_log, request_and_snapshot};
 use super::held_call::HeldCall;
 use super::lazy_hold::TurnDurability;
 use super::turn_hold::TurnHold;
-use super::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
+use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
 use crate::fairness::{FairPool, PayloadMemory, Share, Shareholder};
 use crate::journal::{EffectList, Journal};
@@ -42,7 +42,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const CALLER_WAITS: Duration = Duration::from_mins(1);
 /// Interval at which a leader searches its partitions for held turns.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
-/// Held turns that one search step reads.
+/// Held objects that one search step lists.
 const SEARCH_ITEMS: usize = 256;
 /// The callees' outcomes answer the calls of a turn that runs again. They are stored for [`NESTED_CALL_RETENTION_MS`], and a
 /// run must begin this much earlier: it can take a minute, and the clock of its partition can lose two in this time.
@@ -87,44 +87,48 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
 
 /// Finds the held turns of a partition that this host leads.
 async fn search(turns: &TurnExecutor, partition: &Partition) {
-    loop {
-        if partition.hold_totals().turns > 0
-            && let Err(error) = report_held_turns(turns, partition).await
-        {
-            tracing::warn!(group = partition.group(), %error, "cannot read the held turns");
-        }
-        tokio::time::sleep(SEARCH_INTERVAL).await;
-    }
-}
-
-async fn report_held_turns(turns: &TurnExecutor, partition: &Partition) -> Result<(), OdgmError> {
     let mut after = None;
     loop {
-        let page = partition.held_turns(after.as_ref(), SEARCH_ITEMS)?;
-        for held in &page {
-            match key_of(partition.group(), held) {
-                Ok(key) => drop(turns.holds.unfinished.finish(key)),
-                Err(problem) => {
-                    tracing::error!(group = partition.group(), %problem, "a held turn cannot be read");
-                }
+        let mut page = partition.held_ids(after.as_ref(), SEARCH_ITEMS);
+        for (class, object) in &page {
+            if let Err(problem) = report_held_turn(turns, partition, *class, object).await {
+                tracing::error!(group = partition.group(), %problem, "a held turn cannot be read");
             }
         }
-        after = page.last().cloned();
-        if after.is_none() {
-            return Ok(());
+        after = page.pop();
+        if after.is_some() {
+            tokio::task::yield_now().await;
+        } else {
+            tokio::time::sleep(SEARCH_INTERVAL).await;
         }
-        tokio::task::yield_now().await;
     }
 }
 
-fn key_of(group: u64, held: &HeldObject) -> Result<HeldObjectKey, Problem> {
-    let name = ClassName::parse(&HeldCall::read(&held.held.turn)?.class.name)?;
-    Ok(HeldObjectKey {
-        group,
-        class: held.class,
-        name,
-        object: ObjectId::parse(&held.object)?,
-    })
+/// Has the turn that holds an object finished. Reads it only if it is new: it can have 16 MiB, and be stuck forever.
+async fn report_held_turn(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    class: u64,
+    object: &str,
+) -> Result<(), Problem> {
+    let id = HeldObjectId {
+        group: partition.group(),
+        class,
+        object: ObjectId::parse(object)?,
+    };
+    if turns.holds.unfinished.finish_known(&id) {
+        return Ok(());
+    }
+    tokio::task::yield_now().await;
+    if let Some(held) = partition.held_turn(class, &id.object)? {
+        turns.holds.unfinished.finish(HeldObjectKey {
+            group: id.group,
+            class,
+            name: ClassName::parse(&HeldCall::read(&held.turn)?.class.name)?,
+            object: id.object,
+        });
+    }
+    Ok(())
 }
 
 /// Runs a held turn again until it is finished, or this host no longer leads its partition.
@@ -225,10 +229,7 @@ enum RunEnd {
 async fn wait_for_operator(partition: &Partition, unfinished: &UnfinishedTurn) -> bool {
     let UnfinishedTurn { key, wanted, .. } = unfinished;
     while unfinished.runs().is_stuck {
-        let is_held = partition
-            .held_turn(key.class, &key.object)
-            .is_ok_and(|held| held.is_some());
-        if !is_held || partition.leader_term().is_err() {
+        if !partition.has_hold_on(key.class, &key.object) || partition.leader_term().is_err() {
             return false;
         }
         let _ = tokio::time::timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
@@ -257,7 +258,12 @@ async fn run_again(
             return Ok(RunEnd::Finished);
         }
     }
-    let _shares = places.wait(partition, key).await?;
+    // An operator who releases the turn needs the ticket, and must not wait for a place.
+    let waiting = ticket
+        .pipeline()
+        .calling_turn
+        .run(places.wait(partition, key));
+    let _shares = waiting.await.ok_or_else(interrupted)??;
     let Some(held) = partition.held_turn(key.class, &key.object)? else {
         return Ok(RunEnd::Finished);
     };
@@ -364,12 +370,7 @@ async fn run_turn(
     let durability = TurnDurability::resume(origin, hold);
     let transaction = TurnTransaction::new(turns.guests.objects.clone(), snapshot, durability);
     let run = turns.run_method(&class, &method_call, request.key.as_ref(), transaction);
-    let Some(completed) = ticket.pipeline().calling_turn.run(run).await else {
-        return Err(Problem::new(
-            Code::Unavailable,
-            "an operator has interrupted the run",
-        ));
-    };
+    let completed = ticket.pipeline().calling_turn.run(run).await;
     let CompletedRun {
         snapshot,
         reply,
@@ -377,7 +378,7 @@ async fn run_turn(
         is_slow,
         hold,
         ..
-    } = completed;
+    } = completed.ok_or_else(interrupted)?;
     let is_stuck = write_set.is_none() && hold.as_ref().is_some_and(|hold| hold.is_stuck(&reply));
     match turns
         .finisher()
@@ -393,6 +394,10 @@ async fn run_turn(
         Err(problem) if is_slow => Ok(RunEnd::Slow(problem)),
         Err(problem) => Err(problem),
     }
+}
+
+fn interrupted() -> Problem {
+    Problem::new(Code::Unavailable, "an operator has interrupted the run")
 }
 
 /// Why a turn that was lost long ago does not run again. `last` is why its last run did not finish it.

@@ -24,6 +24,24 @@ pub(crate) struct HeldObjectKey {
     pub(crate) object: ObjectId,
 }
 
+impl HeldObjectKey {
+    fn id(&self) -> HeldObjectId {
+        HeldObjectId {
+            group: self.group,
+            class: self.class,
+            object: self.object.clone(),
+        }
+    }
+}
+
+/// The part of a [`HeldObjectKey`] that is known without reading the turn.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct HeldObjectId {
+    pub(super) group: u64,
+    pub(super) class: u64,
+    pub(super) object: ObjectId,
+}
+
 /// A held turn that is to be finished.
 pub(crate) struct UnfinishedTurn {
     pub(crate) key: HeldObjectKey,
@@ -154,7 +172,7 @@ impl UnfinishedTurn {
 
 /// The held turns that are to be finished. [`super::recovery`] works on them.
 pub(crate) struct UnfinishedTurns {
-    by_object: Mutex<HashMap<HeldObjectKey, Arc<UnfinishedTurn>>>,
+    by_object: Mutex<HashMap<HeldObjectId, Arc<UnfinishedTurn>>>,
     queue: mpsc::UnboundedSender<Arc<UnfinishedTurn>>,
     /// Taken by the recovery.
     received: Mutex<Option<mpsc::UnboundedReceiver<Arc<UnfinishedTurn>>>>,
@@ -174,18 +192,26 @@ impl Default for UnfinishedTurns {
 impl UnfinishedTurns {
     /// Requests that the turn that holds an object be finished soon. The queue is as long as there are held objects.
     pub(crate) fn finish(&self, key: HeldObjectKey) -> Arc<UnfinishedTurn> {
+        let id = key.id();
         let mut by_object = self.by_object.lock();
-        if let Some(unfinished) = by_object.get(&key) {
+        if let Some(unfinished) = by_object.get(&id) {
             unfinished.wanted.notify_one();
             return unfinished.clone();
         }
-        let unfinished = Arc::new(UnfinishedTurn::new(key.clone()));
-        by_object.insert(key, unfinished.clone());
+        let unfinished = Arc::new(UnfinishedTurn::new(key));
+        by_object.insert(id, unfinished.clone());
         drop(by_object);
         if self.queue.send(unfinished.clone()).is_err() {
             self.end(&unfinished); // the host is stopping
         }
         unfinished
+    }
+
+    /// Like [`Self::finish`] for a turn that is known. Returns `false`, and does nothing, for another one.
+    pub(super) fn finish_known(&self, id: &HeldObjectId) -> bool {
+        let by_object = self.by_object.lock();
+        let known = by_object.get(id);
+        known.inspect(|known| known.wanted.notify_one()).is_some()
     }
 
     /// Runs a turn again now, also if only an operator can end it. See [`FinishingRuns::repeats_calls`].
@@ -195,12 +221,12 @@ impl UnfinishedTurns {
 
     /// The work on a turn. `None` if there was no need for it yet.
     pub(super) fn get(&self, key: &HeldObjectKey) -> Option<Arc<UnfinishedTurn>> {
-        self.by_object.lock().get(key).cloned()
+        self.by_object.lock().get(&key.id()).cloned()
     }
 
     /// Ends the work on a turn, and lets those continue that wait for it.
     pub(super) fn end(&self, unfinished: &UnfinishedTurn) {
-        self.by_object.lock().remove(&unfinished.key);
+        self.by_object.lock().remove(&unfinished.key.id());
         unfinished.done.cancel();
     }
 
@@ -277,6 +303,17 @@ mod tests {
         assert!(unfinished.done().now_or_never().is_none());
         let runs = unfinished.runs();
         assert!(runs.repeats_calls && !runs.is_stuck && runs.failed == 2);
+    }
+
+    #[test]
+    fn known_turn_is_woken_without_the_name_of_its_class() {
+        let turns = UnfinishedTurns::default();
+        assert!(!turns.finish_known(&key().id()));
+        let unfinished = turns.finish(key());
+        assert!(turns.finish_known(&key().id()));
+        assert!(unfinished.wanted.notified().now_or_never().is_some());
+        turns.end(&unfinished);
+        assert!(!turns.finish_known(&key().id()));
     }
 
     #[test]

@@ -129,7 +129,10 @@ impl<'p> InstanceRun<'p> {
         if let Err(problem) = &result {
             stdio::log_interruption(problem, &self.call, &*access);
         }
-        access.record_memory(&self.call.class, memory.bytes());
+        // a call with wrong arguments has no instance
+        if memory.bytes() > 0 {
+            access.record_memory(&self.call.class, memory.bytes());
+        }
         (result, access)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_mesh::DatagramReceiver;
-use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
+use oprc_types::catalog::{CatalogView, Founding, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
@@ -134,9 +134,11 @@ impl Odgm {
     }
 
     /// Whether this host has made sure that it is among the hosts of its cluster. Until then, other processes must not take
-    /// their catalog from it.
+    /// their catalog from it: they stay with the cluster of the first one that they get.
     pub fn has_found_cluster(&self) -> bool {
-        self.context.rpc.has_cluster()
+        // After a restore or recovery, the catalog is that of the old cluster until the host has applied its log.
+        let is_own = |founding: Founding| founding.cluster == self.bootstrap.identity.cluster();
+        self.context.rpc.has_cluster() && self.catalog.view().founding.is_none_or(is_own)
     }
 
     /// Returns the receiver of Raft messages from other hosts. The mesh must have it before this host serves

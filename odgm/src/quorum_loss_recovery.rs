@@ -243,6 +243,28 @@ mod tests {
         }
     }
 
+    /// A gateway that got the old catalog would take this host for one of another cluster, until its next start.
+    #[tokio::test]
+    async fn catalog_of_the_old_cluster_is_not_served() {
+        let dir = tempfile::tempdir().unwrap();
+        let odgm = Odgm::open(OdgmConfig::new(dir.path())).await.unwrap();
+        let old = odgm.catalog().view().founding;
+        odgm.shutdown().await;
+        let copy = copy_dir(dir.path());
+        let config = OdgmConfig::new(copy.path());
+        let host = SurvivingHost::open(config.clone()).await.unwrap();
+        host.discard_other_hosts().await.unwrap();
+
+        let opened = Odgm::prepare(config).await.unwrap();
+        let odgm = opened.start(Arc::new(NoPeers::new())).await.unwrap();
+        // The runtime has one thread, so the log is not applied yet.
+        assert_eq!(odgm.catalog().view().founding, old);
+        assert!(!odgm.has_found_cluster());
+        odgm.ready().await.unwrap();
+        assert!(odgm.has_found_cluster());
+        odgm.shutdown().await;
+    }
+
     /// Otherwise the log would never be purged, and no new host would get its state.
     #[tokio::test(flavor = "multi_thread")]
     async fn split_of_a_log_ends_if_the_new_one_is_lost() {

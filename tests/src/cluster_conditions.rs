@@ -50,7 +50,7 @@ impl Cluster {
         let status = within(SETTLE_PATIENCE, what, || async {
             self.assert_running();
             let status = self.status().await?;
-            *last.lock().expect("no holder panics") = format!("{status:#?}");
+            *last.lock().expect("no holder panics") = format!("{status:?}");
             is(&status).then_some(status)
         })
         .await;

@@ -19,10 +19,10 @@ impl Catalog {
         split: SplitLog,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        if self.view().log_version() < SHARED_LOGS_VERSION {
-            let detail = "some hosts run an older version, whose partitions have logs of their own";
-            return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
-        }
+        self.require_log_version(
+            SHARED_LOGS_VERSION,
+            "whose partitions have logs of their own",
+        )?;
         let SplitLog { log, partitions } = split;
         let command = CatalogCommand::SplitLog(SplitLogCommand {
             log,
@@ -42,14 +42,17 @@ impl Catalog {
         merge: MergeLogs,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        if self.view().log_version() < MERGED_LOGS_VERSION {
-            let detail = "some hosts run an older version, which cannot merge logs";
-            return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
+        self.require_log_version(MERGED_LOGS_VERSION, "which cannot merge logs")?;
+        let command = CatalogCommand::MergeLogs(merge);
+        changed(&self.run_requested(command, operation).await?)
+    }
+
+    /// Fails unless all hosts know this log version. `lack` describes older ones.
+    fn require_log_version(&self, version: u32, lack: &str) -> Result<(), Problem> {
+        if self.view().log_version() >= version {
+            return Ok(());
         }
-        changed(
-            &self
-                .run_requested(CatalogCommand::MergeLogs(merge), operation)
-                .await?,
-        )
+        let detail = format!("some hosts run an older version, {lack}");
+        Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun))
     }
 }

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
-use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Raft, ReadPolicy};
 use oprc_types::wire::ReplicaStatus;
@@ -18,9 +17,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::bounded_staleness::Staleness;
 use super::config::{LEASE_MS, QUORUM_LOST_MS, config};
+use super::elections::{Elections, is_sole_voter};
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::entry_parts::PartBuffer;
-use super::first_election::{enable_elections_after, is_sole_voter};
 use super::group_context::GroupContext;
 use super::group_log::GroupLog;
 use super::hibernation::{AwakeGuard, Hibernation};
@@ -67,6 +66,7 @@ pub(crate) struct Group {
     quorum_contact: QuorumContact,
     staleness: Arc<Staleness>,
     started: Instant,
+    elections: Arc<Elections>,
     hibernation: Arc<Hibernation>,
     peers: PeerStates,
     verifier: Arc<ReplicaVerifier>,
@@ -136,9 +136,10 @@ impl Group {
             Duration::from_millis(LEASE_MS)
         };
         let quorum_contact = quorum_contact
-            .get_or_init(|| QuorumContact::new(node, &raft))
+            .get_or_init(|| QuorumContact::new(node, &raft, peers.clone()))
             .clone();
         let staleness = Arc::<Staleness>::default();
+        let elections = Arc::new(Elections::new(node, &raft));
         let hibernation = Arc::new(Hibernation::new(id, node, &raft));
         let handler = RequestHandler {
             raft: raft.clone(),
@@ -148,6 +149,7 @@ impl Group {
             votes_from: tokio::time::Instant::now() + vote_delay,
             staleness: staleness.clone(),
             heartbeats: rpc.client().heartbeats().clone(),
+            elections: elections.clone(),
             hibernation: hibernation.clone(),
             state: state.clone(),
             last_destroyed,
@@ -161,9 +163,9 @@ impl Group {
         }
         let tasks = CancellationToken::new();
         if vote_delay.is_zero() {
-            raft.runtime_config().elect(true);
+            elections.set_enabled(true);
         } else {
-            let enable = enable_elections_after(raft.clone(), vote_delay, node ^ id);
+            let enable = elections.clone().enable_after(vote_delay, node ^ id);
             tokio::spawn(tasks.clone().run_until_cancelled_owned(enable));
         }
         Ok(Self {
@@ -182,6 +184,7 @@ impl Group {
             quorum_contact,
             staleness,
             started: Instant::now(),
+            elections,
             hibernation,
             peers,
             verifier,
@@ -311,7 +314,7 @@ impl Group {
         // This must be read before the term. openraft publishes acknowledgements before the term that they
         // belong to, so an acknowledgement of a later term, before which others may have led, is never
         // attributed to `term`.
-        let acked = self.data.borrow_watched().last_quorum_acked;
+        let confirmed_at = self.quorum_contact.confirmed_at();
         let server = self.server.borrow_watched();
         if server.vote.leader_id.term != term
             || self.transferred_term.load(Ordering::Acquire) == term
@@ -322,14 +325,9 @@ impl Group {
             // openraft transfers the leadership by itself when the leader leaves the group
             VoterRole::NonVoter => false,
             VoterRole::SoleVoter => true,
-            VoterRole::OneOfSeveral => acked.is_some_and(|acked| {
-                let voters = server.membership_config.membership().get_joint_config();
-                let reached_at = self.peers.majority_reached_at(voters, self.node);
-                reached_at.is_some_and(|reached_at| {
-                    let reported_age = || TypeConfig::now() - acked.into_inner();
-                    leader_lease::holds(|| reported_age().max(reached_at.elapsed()))
-                })
-            }),
+            VoterRole::OneOfSeveral => {
+                confirmed_at.is_some_and(|at| leader_lease::holds(|| at.elapsed()))
+            }
         }
     }
 
@@ -346,8 +344,8 @@ impl Group {
     /// Whether a majority of the replicas has disk space for new data, as far as this leader knows.
     pub(crate) fn majority_has_space(&self) -> bool {
         self.wake(); // While the group hibernates, it does not notice that others have space again.
-        self.peers
-            .have_space(&self.quorum_contact, self.rpc.client().heartbeats())
+        self.quorum_contact
+            .majority_has_space(self.rpc.client().heartbeats())
     }
 
     /// The latch that is set when this replica can no longer serve.
@@ -371,13 +369,13 @@ impl Group {
 
     /// Disables elections by this replica.
     pub(crate) fn disable_elections(&self) {
-        self.raft.runtime_config().elect(false);
+        self.elections.set_enabled(false);
     }
 
     /// Enables them again. A replica that has just started enables them by itself, when older leases have expired.
     pub(crate) fn enable_elections(&self) {
         if self.started.elapsed() >= STARTING {
-            self.raft.runtime_config().elect(true);
+            self.elections.set_enabled(true);
         }
     }
 
@@ -391,11 +389,7 @@ impl Group {
         let start = tokio::time::Instant::now();
         for _ in 0..CONFIRMATIONS_MAX {
             self.read_index().await?;
-            let server = self.server.borrow_watched();
-            let voters = server.membership_config.membership().get_joint_config();
-            if VoterRole::of(&server.membership_config, self.node) == VoterRole::SoleVoter
-                || self.peers.majority_reached_at(voters, self.node) >= Some(start)
-            {
+            if self.quorum_contact.is_confirmed_since(start) {
                 return Ok(());
             }
         }
@@ -430,11 +424,7 @@ impl Group {
             return if self.holds_lease(term) {
                 Some(0)
             } else {
-                let reported_age = self.quorum_contact.since_last_ack()?;
-                let server = self.server.borrow_watched();
-                let voters = server.membership_config.membership().get_joint_config();
-                let reached_at = self.peers.majority_reached_at(voters, self.node)?;
-                Some(millis(reported_age.max(reached_at.elapsed())))
+                self.quorum_contact.unconfirmed_ms()
             };
         }
         let applied = self

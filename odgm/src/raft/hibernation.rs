@@ -23,9 +23,7 @@ use oprc_mesh::Priority;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::config::LEASE_MS;
 use super::entry_applier::EntryApplier;
-use super::host_heartbeats::HostHeartbeats;
 use super::log_codec;
 use super::rpc_client::{Destination, RpcClient};
 use super::rpc_messages::{Body, Sleep};
@@ -35,11 +33,6 @@ use super::types::{LogId, TypeConfig};
 const IDLE: Duration = Duration::from_secs(10);
 /// How long the leader waits for the agreement of the other members.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Followers wake up when their leader's host was silent for this long.
-const SILENCE: Duration = Duration::from_millis(LEASE_MS);
-/// Each follower waits this much longer than the one before it, so that they do not all start an election at
-/// once.
-const STAGGER: Duration = Duration::from_millis(150);
 
 /// The hibernation of one replica.
 pub(super) struct Hibernation {
@@ -252,29 +245,6 @@ impl Hibernation {
         // work that came before `sleep` found the replica awake, and woke nothing
         let last = self.data.borrow_watched().last_log;
         if self.is_used() || last.as_ref().map(log_codec::log_id_record) != request.last {
-            self.wake();
-        }
-    }
-
-    /// The number of voters with a lower id than this replica, without the leader.
-    fn rank(&self, leader: Option<u64>) -> u32 {
-        let server = self.server.borrow_watched();
-        let others = server
-            .membership_config
-            .voter_ids()
-            .filter(|voter| Some(*voter) != leader);
-        others.take_while(|voter| *voter != self.node).count() as u32
-    }
-
-    /// Wakes a hibernating follower if its leader's host is silent.
-    pub(super) fn watch_leader(&self, heartbeats: &HostHeartbeats, now: Instant) {
-        let leader = self.server.borrow_watched().current_leader;
-        if leader == Some(self.node) {
-            return;
-        }
-        let silence = leader.map_or(SILENCE * 2, |leader| heartbeats.silence(leader, now));
-        // The first comparison avoids `rank`: this runs for thousands of groups, several times a second.
-        if silence >= SILENCE && silence >= SILENCE + STAGGER * self.rank(leader) {
             self.wake();
         }
     }

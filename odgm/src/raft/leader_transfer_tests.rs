@@ -1,11 +1,13 @@
 //! Leaders that drain, lose their majority or hibernate, as callers of the partition see them.
 
+use openraft::async_runtime::watch::WatchReceiver as _;
 use oprc_mesh::PeerNetwork;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::Consistency;
 use tokio_util::sync::CancellationToken;
 
 use super::super::config::LEASE_MS;
+use super::super::log_codec::vote_record;
 use super::*;
 use crate::catalog::SharedCatalog;
 use crate::leadership_drain::{LedGroup, drain};
@@ -108,6 +110,38 @@ async fn drained_host_leads_no_group_and_loses_no_commit() {
         partition: Some(partition),
     };
     assert_eq!(drain(vec![led], &peers, NodeId(old.node)).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_leader_causes_an_election_without_a_timeout() {
+    let network = LocalNetwork::new(21);
+    let [a, b, c] = three(&network).await;
+    let all = [&a, &b, &c];
+    committed(&all, "x", "1").await;
+    for host in all {
+        // This stops only openraft's own elections.
+        host.group.raft().runtime_config().elect(false);
+    }
+    let old = leader(&all).await;
+    let mut rest: Vec<&Host> = all.into_iter().collect();
+    rest.retain(|host| host.node != old.node);
+    rest.sort_by_key(|host| host.node);
+    until("the last host has the whole log", || {
+        let last = |host: &Host| host.group.status().last_index;
+        (last(rest[1]) == last(old)).then_some(())
+    })
+    .await;
+    // It would be the first to begin.
+    rest[0].group.disable_elections();
+    let old_term = old.group.status().term;
+    network.leave(NodeId(old.node));
+    let vote = until("an election", || {
+        let server = rest[1].group.raft().server_metrics();
+        let vote = vote_record(&server.borrow_watched().vote);
+        (vote.term > old_term).then_some(vote)
+    })
+    .await;
+    assert_eq!(vote.node, rest[1].node);
 }
 
 #[tokio::test(flavor = "multi_thread")]

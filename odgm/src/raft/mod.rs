@@ -12,12 +12,12 @@ mod bounded_staleness;
 pub(crate) mod checkpoint;
 mod config;
 mod destroy_replica;
+mod elections;
 mod entry_applier;
 mod entry_cache;
 #[cfg(test)]
 mod entry_cache_tests;
 mod entry_parts;
-mod first_election;
 #[cfg(test)]
 mod fuzz_tests;
 mod group;

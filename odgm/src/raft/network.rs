@@ -117,8 +117,7 @@ impl Peer {
         Append {
             seen: heartbeats.to_return(self.to.node),
             unconfirmed_ms: voters.and_then(QuorumContact::unconfirmed_ms),
-            majority_is_full: voters
-                .is_some_and(|voters| !self.peers.have_space(voters, heartbeats)),
+            majority_is_full: voters.is_some_and(|voters| !voters.majority_has_space(heartbeats)),
             ..rpc_conversion::append(request)
         }
     }

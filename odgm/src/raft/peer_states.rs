@@ -2,14 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::config::QUORUM_LOST_MS;
-use super::host_heartbeats::HostHeartbeats;
-use super::quorum_contact::QuorumContact;
 use super::rpc_messages::{Appended, DiskState};
 
 /// The states of the other replicas of one group. Clones share them.
@@ -54,11 +50,9 @@ impl PeerStates {
     ) -> Option<Instant> {
         let hosts = self.0.lock();
         let has_majority = |since: &Instant| {
-            let is_reached =
-                |node: &&u64| **node == leader || hosts.reached_at.get(node) >= Some(since);
-            voters
-                .iter()
-                .all(|set| set.iter().filter(is_reached).count() > set.len() / 2)
+            is_majority(voters, leader, |node| {
+                hosts.reached_at.get(&node) >= Some(since)
+            })
         };
         hosts
             .reached_at
@@ -82,18 +76,22 @@ impl PeerStates {
         self.0.lock().quarantined.contains(&node)
     }
 
-    /// Whether this replica and the others on hosts with space for new data are a majority. If a host is full, silent ones
-    /// do not count: without them, the group needs the full one.
-    pub(super) fn have_space(&self, voters: &QuorumContact, heartbeats: &HostHeartbeats) -> bool {
-        let full = self.0.lock().full.clone();
-        if full.is_empty() {
-            return true;
-        }
-        let now = Instant::now();
-        let is_alive =
-            |node| heartbeats.silence(node, now) <= Duration::from_millis(QUORUM_LOST_MS);
-        voters.is_majority_with(|node| !full.contains(&node) && is_alive(node))
+    /// The hosts that accept only deletions.
+    pub(super) fn full_hosts(&self) -> BTreeSet<u64> {
+        self.0.lock().full.clone()
     }
+}
+
+/// Whether `leader` and the hosts for which `is_able` holds are a majority of each set of `voters`.
+pub(super) fn is_majority(
+    voters: &[BTreeSet<u64>],
+    leader: u64,
+    is_able: impl Fn(u64) -> bool,
+) -> bool {
+    let counts = |node: &&u64| **node == leader || is_able(**node);
+    voters
+        .iter()
+        .all(|set| set.iter().filter(counts).count() > set.len() / 2)
 }
 
 fn update(hosts: &mut BTreeSet<u64>, node: u64, is_member: bool) {

@@ -2,21 +2,25 @@
 
 use std::time::Duration;
 
-use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
-use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Instant as _, Raft};
+use tokio::time::Instant;
 
+use super::config::QUORUM_LOST_MS;
 use super::entry_applier::EntryApplier;
+use super::host_heartbeats::HostHeartbeats;
+use super::peer_states::{PeerStates, is_majority};
 use super::types::{StoredMembership, TypeConfig};
 
-/// A leader's contact to the majority, from openraft's metrics.
+/// A leader's contact to the majority, from openraft's metrics and the replies of the other replicas.
 #[derive(Clone)]
 pub(super) struct QuorumContact {
     node: u64,
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     data: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
+    peers: PeerStates,
 }
 
 /// A replica's part in the votes of its group.
@@ -44,44 +48,74 @@ impl VoterRole {
 }
 
 impl QuorumContact {
-    pub(super) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
+    pub(super) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>, peers: PeerStates) -> Self {
         Self {
             node,
             server: raft.server_metrics(),
             data: raft.data_metrics(),
+            peers,
         }
     }
 
-    /// Whether this replica and the other voters for which `is_able` holds are a majority.
-    pub(super) fn is_majority_with(&self, is_able: impl Fn(u64) -> bool) -> bool {
+    /// Whether this replica and the others on hosts with space for new data are a majority. If a host is full, silent ones
+    /// do not count: without them, the group needs the full one.
+    pub(super) fn majority_has_space(&self, heartbeats: &HostHeartbeats) -> bool {
+        let full = self.peers.full_hosts();
+        if full.is_empty() {
+            return true;
+        }
+        let now = Instant::now();
+        let has_space = |node| {
+            !full.contains(&node)
+                && heartbeats.silence(node, now) <= Duration::from_millis(QUORUM_LOST_MS)
+        };
         let server = self.server.borrow_watched();
-        let sets = server.membership_config.membership().get_joint_config();
-        sets.iter().all(|set| {
-            let able = set
-                .iter()
-                .filter(|node| **node == self.node || is_able(**node));
-            able.count() > set.len() / 2
-        })
+        let voters = server.membership_config.membership().get_joint_config();
+        is_majority(voters, self.node, has_space)
     }
 
     /// Time since a majority last acknowledged this leader. `None` if the replica does not lead, is the only
-    /// voter, or has not been acknowledged yet.
+    /// voter, or has not been acknowledged yet. It can be too short, so reads use [`Self::confirmed_at`].
     pub(super) fn since_last_ack(&self) -> Option<Duration> {
         let acked = self.data.borrow_watched().last_quorum_acked?;
-        let server = self.server.borrow_watched();
-        let is_sole_voter =
-            VoterRole::of(&server.membership_config, self.node) == VoterRole::SoleVoter;
-        (!is_sole_voter && server.state.is_leader()).then(|| TypeConfig::now() - acked.into_inner())
+        (self.leader_role()? != VoterRole::SoleVoter).then(|| acked.into_inner().elapsed())
     }
 
-    /// The same for followers, in milliseconds and rounded up. A leader that is the only voter reports 0.
+    /// A time at which no other replica was leader. `None` if no majority has acknowledged this one as leader.
+    pub(super) fn confirmed_at(&self) -> Option<Instant> {
+        // Only openraft's time belongs to the current term, and only the other one is never too late.
+        let acked = self.data.borrow_watched().last_quorum_acked?;
+        // Read before the age: if the thread is interrupted in between, the result is too early.
+        let now = Instant::now();
+        let acked_at = now.checked_sub(acked.into_inner().elapsed())?;
+        Some(self.majority_reached_at()?.min(acked_at))
+    }
+
+    /// Whether a majority has acknowledged a request that this replica sent at `start` or later, or it needs none.
+    pub(super) fn is_confirmed_since(&self, start: Instant) -> bool {
+        self.leader_role() == Some(VoterRole::SoleVoter)
+            || self.majority_reached_at() >= Some(start)
+    }
+
+    /// The age of [`Self::confirmed_at`] in milliseconds, rounded up. A leader that is the only voter reports 0, and other replicas than
+    /// the leader `None`.
     pub(super) fn unconfirmed_ms(&self) -> Option<u64> {
-        if let Some(elapsed) = self.since_last_ack() {
-            return Some(elapsed.as_millis() as u64 + 1);
+        if self.leader_role()? == VoterRole::SoleVoter {
+            return Some(0);
         }
+        Some(self.confirmed_at()?.elapsed().as_millis() as u64 + 1)
+    }
+
+    fn majority_reached_at(&self) -> Option<Instant> {
         let server = self.server.borrow_watched();
-        let is_sole_voter =
-            VoterRole::of(&server.membership_config, self.node) == VoterRole::SoleVoter;
-        (is_sole_voter && server.state.is_leader()).then_some(0)
+        let voters = server.membership_config.membership().get_joint_config();
+        self.peers.majority_reached_at(voters, self.node)
+    }
+
+    /// `None` if this replica does not lead.
+    fn leader_role(&self) -> Option<VoterRole> {
+        let server = self.server.borrow_watched();
+        let role = || VoterRole::of(&server.membership_config, self.node);
+        server.state.is_leader().then(role)
     }
 }

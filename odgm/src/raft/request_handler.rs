@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::Instant;
 
 use super::bounded_staleness::Staleness;
+use super::elections::Elections;
 use super::entry_applier::EntryApplier;
 use super::entry_parts::PartBuffer;
 use super::hibernation::Hibernation;
@@ -37,6 +38,7 @@ pub(super) struct RequestHandler {
     pub(super) votes_from: Instant,
     pub(super) staleness: Arc<Staleness>,
     pub(super) heartbeats: Arc<HostHeartbeats>,
+    pub(super) elections: Arc<Elections>,
     pub(super) hibernation: Arc<Hibernation>,
     pub(super) state: Arc<GroupState>,
     /// The last entry of an earlier replica that this host has destroyed. That replica may have acknowledged

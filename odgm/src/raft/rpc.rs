@@ -3,7 +3,7 @@
 //! There is one [`RaftRpc`] in each host. Receiving never blocks, so the mesh may deliver from its own
 //! threads. Requests of one host to one group are processed in the order in which they were sent.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use tokio_util::task::TaskTracker;
 
 use super::append_flow_control::AppendFlowControl;
 use super::archive_pin::ArchivePin;
-use super::hibernation::Hibernation;
 use super::old_copy_detector::OldCopyDetector;
 use super::request_handler::RequestHandler;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
@@ -233,7 +232,7 @@ impl RaftRpc {
         self.tasks.spawn_on(work, &self.runtime);
     }
 
-    /// Sends heartbeats to the other hosts and looks after hibernating groups, until `stop` is cancelled.
+    /// Sends heartbeats to the other hosts and looks after the groups, until `stop` is cancelled.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut nodes = self.peers().watch_live_nodes();
         let mut count: u32 = 0;
@@ -244,32 +243,31 @@ impl RaftRpc {
         {
             count = count.wrapping_add(1);
             self.clock().update();
-            let others: Vec<NodeId> = nodes.borrow_and_update().iter().copied().collect();
-            for other in others {
-                self.send_heartbeat(other);
+            let live = nodes.borrow_and_update().clone();
+            for other in &live {
+                self.send_heartbeat(*other);
             }
-            self.check_idle_groups(count.is_multiple_of(HEARTBEATS_PER_IDLE_CHECK));
+            self.check_groups(&live, count.is_multiple_of(HEARTBEATS_PER_IDLE_CHECK));
         }
     }
 
-    /// Wakes hibernating groups whose leader's host is silent. With `hibernate`, lets idle groups hibernate.
-    fn check_idle_groups(&self, hibernate: bool) {
+    /// Wakes the groups that miss their leader, and begins their elections if its host is not `live`. With `hibernate`, lets idle
+    /// groups hibernate.
+    fn check_groups(&self, live: &BTreeSet<NodeId>, hibernate: bool) {
         let now = Instant::now();
-        let groups: Vec<Arc<Hibernation>> = {
-            let handlers = self.groups.read();
-            let running = handlers
-                .values()
-                .filter(|handler| !handler.poison.is_halted());
-            running.map(|handler| handler.hibernation.clone()).collect()
-        };
-        for group in groups {
-            if group.is_hibernating() {
-                group.watch_leader(self.client.heartbeats(), now);
-            } else if hibernate && let Some(proposal) = group.propose_sleep(now) {
-                self.tasks.spawn_on(
-                    group.hibernate_group(self.client.clone(), proposal),
-                    &self.runtime,
-                );
+        let groups: Vec<Arc<RequestHandler>> = self.groups.read().values().cloned().collect();
+        for group in groups.iter().filter(|group| !group.poison.is_halted()) {
+            if group.elections.misses_leader(self.client.heartbeats(), now) {
+                group.hibernation.wake();
+                if group.elections.may_begin_early(live) {
+                    self.spawn(group.elections.clone().begin());
+                }
+            } else if hibernate
+                && !group.hibernation.is_hibernating()
+                && let Some(proposal) = group.hibernation.propose_sleep(now)
+            {
+                let hibernation = group.hibernation.clone();
+                self.spawn(hibernation.hibernate_group(self.client.clone(), proposal));
             }
         }
     }

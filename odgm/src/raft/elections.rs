@@ -1,0 +1,108 @@
+//! When a replica begins an election.
+//!
+//! openraft waits for the lease of the leader and then for a random timeout, 1.6 to 2.3 s in total. If the mesh has lost the
+//! leader's host too, as after a crash, only the lease is waited for.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use openraft::Raft;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::Fatal;
+use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::alias::WatchReceiverOf;
+use oprc_types::id::NodeId;
+use tokio::time::Instant;
+
+use super::config::LEASE_MS;
+use super::entry_applier::EntryApplier;
+use super::host_heartbeats::HostHeartbeats;
+use super::types::TypeConfig;
+
+/// Replicas that restart together wait up to this much longer than necessary, each for another time, so that
+/// they do not all start an election at once.
+const ELECTION_SPREAD_MS: u64 = 500;
+/// A leader is missing when its host was silent for this long.
+const SILENCE: Duration = Duration::from_millis(LEASE_MS);
+/// Each follower waits this much longer than the one before it, so that they do not all start an election at once. It is more than
+/// the interval at which they look for their leader.
+const STAGGER: Duration = Duration::from_millis(300);
+
+/// The elections of one replica. They are disabled at first.
+pub(super) struct Elections {
+    node: u64,
+    raft: Raft<TypeConfig, EntryApplier>,
+    server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    is_enabled: AtomicBool,
+}
+
+impl Elections {
+    pub(super) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
+        Self {
+            node,
+            raft: raft.clone(),
+            server: raft.server_metrics(),
+            is_enabled: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn set_enabled(&self, is_enabled: bool) {
+        self.is_enabled.store(is_enabled, Ordering::Relaxed);
+        self.raft.runtime_config().elect(is_enabled);
+    }
+
+    /// Enables elections after `delay` and a part of [`ELECTION_SPREAD_MS`] that depends on `seed`.
+    pub(super) async fn enable_after(self: Arc<Self>, delay: Duration, seed: u64) {
+        let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % ELECTION_SPREAD_MS;
+        tokio::time::sleep(delay + Duration::from_millis(spread)).await;
+        self.set_enabled(true);
+    }
+
+    /// Whether this replica knows no leader, or follows one whose host is silent.
+    pub(super) fn misses_leader(&self, heartbeats: &HostHeartbeats, now: Instant) -> bool {
+        let Some(leader) = self.leader() else {
+            return true;
+        };
+        let silence = heartbeats.silence(leader, now);
+        // The second comparison avoids `rank`: this runs for thousands of groups, several times a second.
+        leader != self.node
+            && silence >= SILENCE
+            && silence >= SILENCE + STAGGER * self.rank(leader)
+    }
+
+    /// Whether this replica may replace a missing leader at once, because its host is not among the `live` ones.
+    pub(super) fn may_begin_early(&self, live: &BTreeSet<NodeId>) -> bool {
+        let is_lost = |leader| !live.contains(&NodeId(leader));
+        self.is_enabled.load(Ordering::Relaxed) && self.leader().is_some_and(is_lost)
+    }
+
+    /// Begins an election with a pre-vote. It has no effect while this replica or a majority has granted a lease.
+    pub(super) async fn begin(self: Arc<Self>) {
+        // An error means that the group has stopped.
+        let _ = self.raft.trigger().elect(true).await;
+    }
+
+    fn leader(&self) -> Option<u64> {
+        self.server.borrow_watched().current_leader
+    }
+
+    /// The number of voters with a lower id than this replica, without the leader.
+    fn rank(&self, leader: u64) -> u32 {
+        let server = self.server.borrow_watched();
+        let voters = server.membership_config.voter_ids();
+        let is_before = |voter: &u64| *voter < self.node && *voter != leader;
+        voters.filter(is_before).count() as u32
+    }
+}
+
+/// Whether the group has no other voter. This asks the running core, because its metrics may not be published
+/// yet.
+pub(super) async fn is_sole_voter(
+    raft: &Raft<TypeConfig, EntryApplier>,
+    node: u64,
+) -> Result<bool, Fatal<TypeConfig>> {
+    raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node]))
+        .await
+}

@@ -92,7 +92,6 @@ impl Group {
         kind: GroupKind,
     ) -> Result<Self, OdgmError> {
         let node = context.node.0;
-        let rpc = context.rpc.clone();
         // Without the catalog a host can do nothing, so its group cannot halt alone.
         let is_shared = matches!(kind, GroupKind::SharedLog(_));
         let poison = match kind {
@@ -116,7 +115,7 @@ impl Group {
         let quorum_contact = Arc::<OnceLock<QuorumContact>>::default();
         let peers = PeerStates::default();
         let network = Network {
-            rpc: rpc.clone(),
+            rpc: context.rpc.clone(),
             group: id,
             quorum_contact: quorum_contact.clone(),
             peers: peers.clone(),
@@ -148,13 +147,13 @@ impl Group {
             parts: PartBuffer::default(),
             votes_from: tokio::time::Instant::now() + vote_delay,
             staleness: staleness.clone(),
-            heartbeats: rpc.client().heartbeats().clone(),
+            heartbeats: context.rpc.client().heartbeats().clone(),
             elections: elections.clone(),
             hibernation: hibernation.clone(),
             state: state.clone(),
             last_destroyed,
         };
-        rpc.register(id, Arc::new(handler));
+        context.rpc.register(id, Arc::new(handler));
         if is_sole_voter {
             raft.trigger()
                 .elect(false)
@@ -177,7 +176,7 @@ impl Group {
             state,
             log: group_log,
             poison,
-            rpc,
+            rpc: context.rpc.clone(),
             applied_term,
             clock: PartitionClock::default(),
             transferred_term: AtomicU64::new(0),

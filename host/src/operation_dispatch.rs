@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use oprc_mesh::OperationHandler;
 use oprc_odgm::Odgm;
 use oprc_types::access::{ChangeKey, KeyChange};
@@ -13,7 +13,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
     Answer, AuditedRequest, CallPage, CatalogRead, ClassAddress, ClassStatistics, ClassVersions,
-    Deployed, Empty, HaltedGroup, Initiator, Invocation, Invoke, ListCalls, NodeStatus, Op,
+    Deployed, Empty, HaltedGroup, Initiator, Invocation, ListCalls, NodeStatus, Op,
     PreviewDeployment, ReadCatalog, ReadInvocation, TransactionRequest, TransactionStep,
 };
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ use crate::requests::call_listings;
 use crate::requests::class_config;
 use crate::requests::class_http::{begin_upload, handle_http};
 use crate::requests::held_turns;
-use crate::requests::invoke::invoke;
+use crate::requests::invoke::{callee, invoke};
 use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object;
 use crate::requests::response_streams::ResponseStreams;
@@ -58,20 +58,15 @@ pub(crate) struct Server {
 
 impl OperationHandler for Server {
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
-        let (operation, subject) = subject_of(&op);
-        let name = move |problem: Problem| problem.on(operation, subject);
-        match op {
-            Op::Invoke(call) => {
-                let result = invoke(&self.turns, call, deadline);
-                result
-                    .map(|result| result.map(Answer::Invoked).map_err(name))
-                    .boxed()
-            }
-            other => self
-                .answer(other, deadline)
-                .map(|result| result.map_err(name))
-                .boxed(),
+        if let Op::Invoke(call) = op {
+            return invoke(&self.turns, call, deadline)
+                .map_ok(Answer::Invoked)
+                .boxed();
         }
+        let (operation, subject) = subject_of(&op);
+        self.answer(op, deadline)
+            .map_err(move |problem| problem.on(operation, subject))
+            .boxed()
     }
 }
 
@@ -113,7 +108,7 @@ impl Server {
         Ok(match op {
             Op::ReadStatistics(address) => Answer::Statistics(self.read_statistics(&address)),
             Op::PreviewDeployment(request) => {
-                Answer::Deployed(self.preview(request, deadline).await?)
+                Answer::Deployed(Box::new(self.preview(*request, deadline).await?))
             }
             Op::PutChunk(chunk) => {
                 Answer::ChunkStored(deploy::upload(&self.deployer, chunk).await?)
@@ -221,9 +216,9 @@ impl Server {
             Op::ListHeldTurns(list) => {
                 Answer::HeldTurns(held_turns::list(&self.turns, &list).await?)
             }
-            Op::ChangeHeldTurn(change) => {
-                Answer::HeldTurnChanged(held_turns::change(&self.turns, &change, deadline).await?)
-            }
+            Op::ChangeHeldTurn(change) => Answer::HeldTurnChanged(Box::new(
+                held_turns::change(&self.turns, &change, deadline).await?,
+            )),
             Op::ListCalls(list) => Answer::Calls(self.list_calls(&list, deadline).await?),
             Op::ListTimers(list) => {
                 Answer::Timers(timers::list(&self.turns, &list, deadline).await?)
@@ -429,12 +424,5 @@ fn key_name(change: &ChangeKey) -> &str {
         Some(KeyChange::Rotate(rotate)) => &rotate.name,
         Some(KeyChange::Revoke(name) | KeyChange::Confirm(name)) => name,
         None => "",
-    }
-}
-
-fn callee(invoke: &Invoke) -> String {
-    match &invoke.object {
-        Some(object) => format!("{}/{object}.{}", invoke.class, invoke.method),
-        None => format!("{}.{}", invoke.class, invoke.method),
     }
 }

@@ -157,10 +157,9 @@ fn hint_of(problem: &Problem) -> String {
 impl OdgmError {
     /// For `map_err`: adds operation and path to an `io::Error`.
     pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
-        let path = path.to_owned();
         move |source| Self::Io {
             operation,
-            path,
+            path: path.to_owned(),
             source,
         }
     }

@@ -50,9 +50,14 @@ fn class_changes() -> Vec<Case> {
         })
     };
     vec![
-        (Op::Deploy(deploy), "deploy", "A", r#"{"force":true}"#),
         (
-            Op::DeployCanary(canary),
+            Op::Deploy(Box::new(deploy)),
+            "deploy",
+            "A",
+            r#"{"force":true}"#,
+        ),
+        (
+            Op::DeployCanary(Box::new(canary)),
             "deploy-canary",
             "A",
             r#"{"percent":10}"#,
@@ -268,10 +273,10 @@ fn deployment_names_its_security_settings() {
     "#;
     let settings = crate::manifest::Manifest::parse(manifest).unwrap().settings;
     let origins = settings.http_origins.clone();
-    let operation = described(&Op::Deploy(Deploy {
+    let operation = described(&Op::Deploy(Box::new(Deploy {
         settings,
         ..Deploy::default()
-    }));
+    })));
     assert_eq!(
         serde_json::from_str::<Value>(&operation.details).unwrap(),
         json!({

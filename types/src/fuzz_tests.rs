@@ -134,7 +134,7 @@ fn requests() -> Vec<Vec<u8>> {
         op: Some(op),
         ..Request::default()
     };
-    [Op::Invoke(invoke), Op::Deploy(deploy)]
+    [Op::Invoke(invoke), Op::Deploy(Box::new(deploy))]
         .map(|op| request(op).encode_to_vec())
         .into()
 }

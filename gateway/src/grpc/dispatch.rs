@@ -1,5 +1,6 @@
 //! Dispatches gRPC requests to their services.
 
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,7 @@ use super::pb::object_service_server::{self, ObjectServiceServer};
 use super::{health, reflection, request_parsing, status};
 use crate::admission::RequestKind;
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ConnectionEnds;
 use crate::http::csrf_protection;
 use crate::http::request::body::{RequestBody, read_to_end};
 use crate::http::response::{ApiResponse, rpc};
@@ -52,6 +54,7 @@ pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
 /// Handles one gRPC request.
 pub(crate) async fn handle_request(
     state: &Arc<GatewayState>,
+    ends: &ConnectionEnds,
     request: Request<Incoming>,
 ) -> ApiResponse {
     let (parts, body) = request.into_parts();
@@ -64,10 +67,17 @@ pub(crate) async fn handle_request(
         .and_then(|path| path.split_once('/'))
         .map_or("", |(name, _)| name);
     let mut caller_name = None;
-    let address = state.config.trusted_proxies.client_ip(&parts);
-    let handled = AssertUnwindSafe(dispatch(state, service, parts, body, &mut caller_name))
-        .catch_unwind()
-        .await;
+    let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
+    let handled = AssertUnwindSafe(dispatch(
+        state,
+        service,
+        address,
+        parts,
+        body,
+        &mut caller_name,
+    ))
+    .catch_unwind()
+    .await;
     let result = handled.unwrap_or_else(|_| {
         let error = ApiError::new(Code::Internal, "the gateway panicked on this request");
         Err(status::from_error(
@@ -87,7 +97,7 @@ pub(crate) async fn handle_request(
         && let Some(status) = Status::from_header_map(response.headers())
     {
         let reason = format!("call {path}: {}", status.message());
-        state.rejections.denied(caller, address, &reason);
+        state.rejections.denied(caller, Some(address), &reason);
     }
     let outcome = RequestOutcome::Grpc(code.unwrap_or(usize::MAX));
     state
@@ -103,6 +113,7 @@ pub(crate) async fn handle_request(
 async fn dispatch(
     state: &Arc<GatewayState>,
     service: &str,
+    address: IpAddr,
     parts: Parts,
     body: RequestBody,
     caller_name: &mut Option<Arc<str>>,
@@ -114,7 +125,7 @@ async fn dispatch(
         | object_service_server::SERVICE_NAME
         | event_service_server::SERVICE_NAME => {
             let path = parts.uri.path().to_owned();
-            let result = admit_and_call(state, service, parts, body, caller_name).await;
+            let result = admit_and_call(state, service, address, parts, body, caller_name).await;
             result.map_err(|error| status::from_error(error.on("call", path)))
         }
         // not subject to admission control, so that it also works under overload
@@ -143,13 +154,13 @@ fn without_head(parts: Parts, body: RequestBody) -> Request<Body> {
 async fn admit_and_call(
     state: &Arc<GatewayState>,
     service: &str,
+    address: IpAddr,
     parts: Parts,
     body: RequestBody,
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<Response<Body>, ApiError> {
     let deadline = request_parsing::deadline(&parts.headers)?;
-    let address = state.config.trusted_proxies.client_ip(&parts);
-    let caller = state.authenticate(&parts.headers, address).await?;
+    let caller = state.authenticate(&parts.headers, Some(address)).await?;
     *caller_name = caller.shared_name();
     // `GetInvocation` may wait for the end of a call
     let is_stream = parts.uri.path().ends_with("/GetInvocation")

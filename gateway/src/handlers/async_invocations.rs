@@ -82,9 +82,9 @@ pub(crate) async fn submit(
 /// Submits a call and responds with 202 and the URL of its state.
 pub(crate) async fn respond_accepted(
     context: &RequestContext<'_>,
-    request: &mut InvocationRequest<'_>,
+    mut request: InvocationRequest<'_>,
 ) -> Result<ApiResponse, ApiError> {
-    let (id, invocation) = submit(context.state, context.deadline.at, request).await?;
+    let (id, invocation) = submit(context.state, context.deadline.at, &mut request).await?;
     let id = id.to_string();
     let response = json(StatusCode::OK, &InvocationDocument::new(&id, &invocation))?;
     let response = into_accepted(response, format!("/api/v1/invocations/{id}"))?;

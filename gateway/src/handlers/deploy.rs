@@ -193,15 +193,23 @@ async fn deploy_on(
             dry_run: true,
             canary,
             ..
-        } => Op::PreviewDeployment(PreviewDeployment {
+        } => Op::PreviewDeployment(Box::new(PreviewDeployment {
             deploy,
             canary_percent: canary,
-        }),
-        DeployOptions { canary: None, .. } => audited(context, Op::Deploy(deploy)).await?,
+        })),
+        DeployOptions { canary: None, .. } => {
+            audited(context, Op::Deploy(Box::new(deploy))).await?
+        }
         DeployOptions {
             canary: Some(percent),
             ..
-        } => audited(context, Op::DeployCanary(DeployCanary { deploy, percent })).await?,
+        } => {
+            audited(
+                context,
+                Op::DeployCanary(Box::new(DeployCanary { deploy, percent })),
+            )
+            .await?
+        }
     };
     let answer = context
         .state

@@ -280,7 +280,7 @@ pub(crate) async fn change(
     let Answer::HeldTurnChanged(held) = answer else {
         return Err(ApiError::unexpected_answer());
     };
-    Ok(json(StatusCode::OK, &HeldTurnDocument::from(held))?)
+    Ok(json(StatusCode::OK, &HeldTurnDocument::from(*held))?)
 }
 
 #[cfg(test)]

@@ -164,7 +164,7 @@ async fn run(
     form: PayloadForm,
     consistency: Option<Consistency>,
 ) -> Result<ApiResponse, ApiError> {
-    let mut request = InvocationRequest {
+    let request = InvocationRequest {
         address,
         payload: payload.clone(),
         form,
@@ -179,19 +179,19 @@ async fn run(
             return Err(ApiError::invalid("an asynchronous call has no consistency")
                 .hint("omit the parameter consistency, or the header Prefer: respond-async"));
         }
-        return Box::pin(async_invocations::respond_accepted(context, &mut request)).await;
+        return Box::pin(async_invocations::respond_accepted(context, request)).await;
     }
     match request
         .run(context.state, context.deadline, consistency)
         .await
     {
-        Ok(invoked) => respond(invoked, &request.id),
+        Ok(invoked) => respond(invoked, request.id),
         Err(error) => Err(Box::pin(logs::add_output(context, address, error)).await),
     }
 }
 
 /// 200 with the result as the body, or 204 for a method without a result.
-pub(crate) fn respond(invoked: Invoked, id: &IdempotencyKey) -> Result<ApiResponse, ApiError> {
+pub(crate) fn respond(invoked: Invoked, id: IdempotencyKey) -> Result<ApiResponse, ApiError> {
     let content_type = if invoked.form() == PayloadForm::Raw {
         OCTETS
     } else {

@@ -82,12 +82,12 @@ pub(crate) async fn call(
                 payload: None,
                 ..invoked
             },
-            &request.id,
+            request.id,
         )?;
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         response
     } else {
-        respond(invoked, &request.id)?
+        respond(invoked, request.id)?
     };
     response.headers_mut().insert(ETAG, etag::render(tag)?);
     Ok(response)

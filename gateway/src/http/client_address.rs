@@ -5,7 +5,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use hyper::header::{HeaderMap, HeaderName};
-use hyper::http::request::Parts;
 use oprc_types::egress::Network;
 use tokio::net::TcpStream;
 
@@ -87,9 +86,8 @@ impl TrustedProxies {
     }
 
     /// The address of the client that has sent a request, without a port.
-    pub(crate) fn client_ip(&self, parts: &Parts) -> Option<IpAddr> {
-        let ends = parts.extensions.get::<ConnectionEnds>()?;
-        Some(self.behind_proxies(ends.client, &parts.headers))
+    pub(crate) fn client_ip(&self, ends: &ConnectionEnds, headers: &HeaderMap) -> IpAddr {
+        self.behind_proxies(ends.client, headers)
     }
 
     fn behind_proxies(&self, peer: SocketAddr, headers: &HeaderMap) -> IpAddr {

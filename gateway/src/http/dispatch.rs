@@ -26,6 +26,7 @@ use crate::handlers::{
     rollback, timers, web_socket,
 };
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ConnectionEnds;
 use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
@@ -44,10 +45,11 @@ const PATH_CHARS_SHOWN_MAX: usize = 256;
 /// Handles one REST or gRPC request.
 pub(crate) async fn handle_request(
     state: &Arc<GatewayState>,
+    ends: &ConnectionEnds,
     request: Request<Incoming>,
 ) -> ApiResponse {
     if grpc::is_grpc(&request) {
-        return Box::pin(grpc::handle_request(state, request)).await;
+        return Box::pin(grpc::handle_request(state, ends, request)).await;
     }
     let (parts, body) = request.into_parts();
     let bytes_per_s_min = state.config.bytes_per_s_min;
@@ -57,6 +59,7 @@ pub(crate) async fn handle_request(
     let mut caller_name = None;
     let handled = AssertUnwindSafe(dispatch(
         state,
+        ends,
         &parts,
         body,
         &mut operation,
@@ -87,10 +90,10 @@ pub(crate) async fn handle_request(
             tracing::error!(problem = %error.problem(), "request failed");
         }
         if let (Code::Denied, Some(caller)) = (error.problem().kind(), &caller_name) {
-            let address = state.config.trusted_proxies.client_ip(&parts);
+            let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
             state
                 .rejections
-                .denied(caller, address, &error.problem().to_string());
+                .denied(caller, Some(address), &error.problem().to_string());
         }
         error.into_response()
     });
@@ -115,6 +118,7 @@ fn method_name(method: &Method) -> &str {
 /// `caller_name` once they are known.
 async fn dispatch(
     state: &Arc<GatewayState>,
+    ends: &ConnectionEnds,
     parts: &Parts,
     body: RequestBody,
     operation_name: &mut &'static str,
@@ -133,7 +137,7 @@ async fn dispatch(
         .operation(&parts.method)
         .map_err(|error| error.on(method_name(&parts.method), &resource))?;
     *operation_name = operation;
-    admit(state, parts, body, &resource, verb, caller_name)
+    admit(state, ends, parts, body, &resource, verb, caller_name)
         .await
         .map_err(|error| error.on(operation, &resource))
 }
@@ -149,6 +153,7 @@ fn uri_too_long() -> ApiError {
 /// Checks the caller and the load, then runs the handler.
 async fn admit(
     state: &Arc<GatewayState>,
+    ends: &ConnectionEnds,
     parts: &Parts,
     body: RequestBody,
     resource: &Resource,
@@ -156,14 +161,14 @@ async fn admit(
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<ApiResponse, ApiError> {
     let permission = required_permission(resource, verb);
-    let address = state.config.trusted_proxies.client_ip(parts);
+    let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
     let caller = if permission == Permission::Public {
         Caller::default()
     } else if matches!(resource, Resource::WebSocket | Resource::ObjectSocket(..)) {
         let headers = web_socket::with_credentials(&parts.headers);
-        Box::pin(state.authenticate(&headers, address)).await?
+        Box::pin(state.authenticate(&headers, Some(address))).await?
     } else {
-        state.authenticate(&parts.headers, address).await?
+        state.authenticate(&parts.headers, Some(address)).await?
     };
     *caller_name = caller.shared_name();
     caller.check(permission)?;
@@ -192,6 +197,7 @@ async fn admit(
     let deadline = Deadline::from_headers(&parts.headers)?;
     let context = RequestContext {
         state,
+        ends,
         parts,
         caller: &caller,
         permission,

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::admission::RequestKind;
 use crate::auth::{Caller, Permission};
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ConnectionEnds;
 use crate::http::request::body::{BufferedBody, RequestBody, read_to_end};
 use crate::http::request::deadline::Deadline;
 use crate::http::request::media_type::{expect_json, json_text};
@@ -18,6 +19,7 @@ use crate::shared_state::GatewayState;
 /// An admitted request, without its body.
 pub(crate) struct RequestContext<'a> {
     pub(crate) state: &'a Arc<GatewayState>,
+    pub(crate) ends: &'a ConnectionEnds,
     pub(crate) parts: &'a Parts,
     pub(crate) caller: &'a Caller,
     /// The permission that the operation requires.

@@ -14,6 +14,7 @@ use oprc_types::error::Code;
 
 use crate::grpc::is_grpc;
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ConnectionEnds;
 use crate::http::dispatch::handle_request;
 use crate::http::response::ApiResponse;
 use crate::http::router::{Resource, parse_path};
@@ -29,6 +30,7 @@ const RPC_NAME_BYTES_MAX: usize = 64;
 /// Handles one request, in a span if it is sampled.
 pub(crate) async fn handle_traced(
     state: &Arc<GatewayState>,
+    ends: &ConnectionEnds,
     request: Request<Incoming>,
 ) -> ApiResponse {
     let (span, labels) = match begin_span(&request) {
@@ -37,9 +39,9 @@ pub(crate) async fn handle_traced(
             (Span::default(), RequestLabels::of(&request))
         }
         // boxed, because the future is large and moves into several others
-        None => return Box::pin(handle_request(state, request)).await,
+        None => return Box::pin(handle_request(state, ends, request)).await,
     };
-    Box::pin(handle_in_span(state, request, span, labels)).await
+    Box::pin(handle_in_span(state, ends, request, span, labels)).await
 }
 
 /// Runs the handler of a query on the mesh, in a span if it is sampled. `headers` are the attributes of the
@@ -158,12 +160,13 @@ fn incoming_context(headers: &HeaderMap) -> trace::TraceParent {
 
 async fn handle_in_span(
     state: &Arc<GatewayState>,
+    ends: &ConnectionEnds,
     request: Request<Incoming>,
     span: Span,
     labels: Option<RequestLabels>,
 ) -> ApiResponse {
     let start = Instant::now();
-    let mut response = span.within(handle_request(state, request)).await;
+    let mut response = span.within(handle_request(state, ends, request)).await;
     let status = response.status().as_u16();
     let code = response.extensions().get::<Code>().copied();
     if labels.as_ref().is_some_and(|labels| labels.is_grpc) {

@@ -153,7 +153,6 @@ impl ConnectionHandler {
         let mut monitor = ConnectionMonitor::new(&state, activity.clone());
         let upgraded = UpgradedSessions::new(abort.clone(), byte_counts.clone());
         let service = service_fn(|mut request: Request<Incoming>| {
-            request.extensions_mut().insert(ends);
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(upgraded.clone());
             }
@@ -163,7 +162,7 @@ impl ConnectionHandler {
             let request = Some(request).filter(|request| request.headers().len() <= HEADERS_MAX);
             async move {
                 Ok::<_, Infallible>(match request {
-                    Some(request) => respond(&state, activity, request).await,
+                    Some(request) => respond(&state, activity, ends, request).await,
                     None => empty(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE),
                 })
             }
@@ -206,10 +205,11 @@ impl ConnectionHandler {
 async fn respond(
     state: &Arc<GatewayState>,
     activity: Arc<ConnectionActivity>,
+    ends: ConnectionEnds,
     request: Request<Incoming>,
 ) -> ApiResponse {
     let guard = activity.begin_request();
-    let handler = |request| request_spans::handle_traced(state, request);
+    let handler = |request| request_spans::handle_traced(state, &ends, request);
     let mut response = cors::apply(state.cors.as_ref(), request, handler).await;
     let content = response.body_mut();
     content.count_in(guard.buffer().clone());

@@ -28,6 +28,7 @@ use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 const CATALOG_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A class at one revision, or its canary, ready to run. It keeps its component in memory, so only calls may keep it.
+#[derive(Clone)]
 pub(crate) struct LoadedClass {
     definition: Arc<ClassDefinition>,
     /// The component.
@@ -110,17 +111,13 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         target: CallTarget<'_>,
-    ) -> Result<Arc<LoadedClass>, Problem> {
+    ) -> Result<LoadedClass, Problem> {
         let view = self.odgm.catalog().view();
         self.get_or_load(name, find_class(&view, name)?.serving(target))
             .await
     }
 
-    async fn get_or_load(
-        &self,
-        name: &ClassName,
-        class: &Class,
-    ) -> Result<Arc<LoadedClass>, Problem> {
+    async fn get_or_load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
         let matches = |loaded: &&Arc<ClassDefinition>| {
             loaded.class.revision == class.revision && loaded.class.version == class.version
         };
@@ -131,10 +128,10 @@ impl ClassRegistry {
             .and_then(|variants| variants.iter().find(matches))
             .cloned();
         let loaded = loaded.and_then(|definition| {
-            Some(Arc::new(LoadedClass {
+            Some(LoadedClass {
                 component: self.runtime.loaded(&definition.digest)?,
                 definition,
-            }))
+            })
         });
         match loaded {
             Some(loaded) => Ok(loaded),
@@ -159,7 +156,7 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         class: &Class,
-    ) -> Result<Arc<LoadedClass>, Problem> {
+    ) -> Result<LoadedClass, Problem> {
         let view = self.odgm.catalog().view();
         let is_same =
             |other: &&Class| other.revision == class.revision && other.version == class.version;
@@ -172,7 +169,7 @@ impl ClassRegistry {
         }
     }
 
-    async fn load(&self, name: &ClassName, class: Class) -> Result<Arc<LoadedClass>, Problem> {
+    async fn load(&self, name: &ClassName, class: Class) -> Result<LoadedClass, Problem> {
         let revision = class.revision;
         let version = class.version;
         let loaded = self.load_component(name, class).await?;
@@ -199,11 +196,7 @@ impl ClassRegistry {
         Ok(loaded)
     }
 
-    async fn load_component(
-        &self,
-        name: &ClassName,
-        class: Class,
-    ) -> Result<Arc<LoadedClass>, Problem> {
+    async fn load_component(&self, name: &ClassName, class: Class) -> Result<LoadedClass, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
         let purpose = LoadPurpose::Calls;
         let team = class.settings.team();
@@ -234,10 +227,10 @@ impl ClassRegistry {
             access,
             config,
         });
-        Ok(Arc::new(LoadedClass {
+        Ok(LoadedClass {
             definition,
             component,
-        }))
+        })
     }
 
     /// Waits until the catalog here has `class` at `revision`. The caller may have seen a deployment earlier.

@@ -113,7 +113,7 @@ pub(crate) async fn deploy(
     let until = deadline - RESPONSE_MARGIN;
     if !respond_async {
         let result = waiter.result(until).await.ok_or_else(still_running)?;
-        return result.map(Answer::Deployed);
+        return result.map(Box::new).map(Answer::Deployed);
     }
     let read = ReadDeployment {
         class: class.as_str().to_owned(),

@@ -21,17 +21,17 @@ pub(crate) async fn change_catalog(
 ) -> Result<Answer, Problem> {
     let catalog = host.odgm.catalog();
     Ok(match op {
-        Op::Deploy(request) => deploy::deploy(host, request, None, description, deadline).await?,
+        Op::Deploy(request) => deploy::deploy(host, *request, None, description, deadline).await?,
         Op::DeployCanary(canary) => {
             let percent = Some(canary.percent);
             deploy::deploy(host, canary.deploy, percent, description, deadline).await?
         }
-        Op::RollBack(request) => {
-            Answer::Deployed(deploy::roll_back(host, request, description, deadline).await?)
-        }
-        Op::Promote(request) => {
-            Answer::Deployed(deploy::promote(host, request, description, deadline).await?)
-        }
+        Op::RollBack(request) => Answer::Deployed(Box::new(
+            deploy::roll_back(host, request, description, deadline).await?,
+        )),
+        Op::Promote(request) => Answer::Deployed(Box::new(
+            deploy::promote(host, request, description, deadline).await?,
+        )),
         Op::RemoveClass(request) => {
             Answer::Removed(deploy::remove(host, request, description).await?)
         }

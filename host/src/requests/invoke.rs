@@ -21,38 +21,53 @@ use crate::turn::stateless_function::run_function;
 /// error, and every limit of a turn.
 pub(crate) async fn invoke(
     turns: &TurnExecutor,
-    invoke: Invoke,
+    mut invoke: Invoke,
     deadline: Instant,
 ) -> Result<Invoked, Problem> {
     let span = Span::current().child(SpanKind::Internal, || {
         run_name(&invoke.class, &invoke.method)
     });
-    if span.is_none() {
-        return serve(turns, invoke, deadline).await;
+    if !span.is_none() {
+        describe(
+            &span,
+            &invoke.class,
+            invoke.object.as_deref(),
+            &invoke.method,
+            &invoke.invocation,
+        );
     }
-    describe(
-        &span,
-        &invoke.class,
-        invoke.object.as_deref(),
-        &invoke.method,
-        &invoke.invocation,
-    );
-    span.run(Box::pin(serve(turns, invoke, deadline))).await
+    // the ids of nested calls are derived from this one
+    if invoke.invocation.is_empty() {
+        invoke.invocation = uuid::Uuid::new_v4().to_string();
+    }
+    let result = if span.is_none() {
+        serve(turns, &invoke, deadline).await
+    } else {
+        span.run(Box::pin(serve(turns, &invoke, deadline))).await
+    };
+    result.map_err(|problem| problem.on("invoke", callee(&invoke)))
+}
+
+/// The subject of a call in problems, such as `Counter/alice.increment`.
+pub(crate) fn callee(invoke: &Invoke) -> String {
+    match &invoke.object {
+        Some(object) => format!("{}/{object}.{}", invoke.class, invoke.method),
+        None => format!("{}.{}", invoke.class, invoke.method),
+    }
 }
 
 async fn serve(
     turns: &TurnExecutor,
-    invoke: Invoke,
+    invoke: &Invoke,
     deadline: Instant,
 ) -> Result<Invoked, Problem> {
     let class = ClassName::parse(&invoke.class)?;
     let method = MethodName::parse(&invoke.method)?;
     let object = invoke.object.as_deref().map(ObjectId::parse).transpose()?;
-    let invoke = with_invocation(invoke);
     let begun = Instant::now();
     let call = MethodCall {
         method: &method,
-        invoke: &invoke,
+        invoke,
         source: TurnSource::Caller,
         deadline,
     };
@@ -111,17 +126,6 @@ async fn run(
     }
     let request = TurnRequest::method(name, object, call);
     Box::pin(turns.execute(&request)).await?.into_invoked()
-}
-
-/// Gives a call without an invocation id one: the ids of its nested calls are derived from it.
-fn with_invocation(invoke: Invoke) -> Invoke {
-    if invoke.invocation.is_empty() {
-        return Invoke {
-            invocation: uuid::Uuid::new_v4().to_string(),
-            ..invoke
-        };
-    }
-    invoke
 }
 
 fn not_readonly(method: &MethodName) -> Problem {

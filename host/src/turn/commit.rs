@@ -52,13 +52,13 @@ pub(super) struct LinkedTurn {
 ///
 /// # Errors
 /// `not-leader`, `no-quorum` or `unavailable`, each with whether the commit may have taken effect; `idempotency-mismatch`.
-pub(super) async fn commit(
+pub(super) fn commit(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
     snapshot: &TurnSnapshot,
     write_set: WriteSet,
     key: Option<&IdempotencyKey<'_>>,
-) -> Result<CommitResult, Problem> {
+) -> impl Future<Output = Result<CommitResult, Problem>> {
     commit_linked(
         tasks,
         ticket,
@@ -67,7 +67,6 @@ pub(super) async fn commit(
         key,
         LinkedTurns::default(),
     )
-    .await
 }
 
 /// Like [`commit`], together with the turns of other objects.

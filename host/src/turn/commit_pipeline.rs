@@ -43,7 +43,7 @@ pub(super) struct CommitPipeline {
 struct Inner {
     commits: VecDeque<Arc<InFlightCommit>>,
     /// The commits that store a call's outcome, by invocation id.
-    calls: HashMap<String, Arc<InFlightCommit>>,
+    calls: HashMap<Arc<str>, Arc<InFlightCommit>>,
     /// The last write in flight of each field.
     fields: BTreeMap<FieldKey, InFlightWrite>,
     bytes: usize,
@@ -65,7 +65,7 @@ struct InFlightWrite {
 /// A commit that is proposed and not decided yet.
 pub(super) struct InFlightCommit {
     number: u64,
-    invocation: String,
+    invocation: Arc<str>,
     keys: Vec<FieldKey>,
     bytes: usize,
     /// `Some` once the commit is decided: whether it had the foreseen effect.
@@ -156,10 +156,9 @@ impl CommitPipeline {
         let bytes = writes.iter().map(size).sum();
         inner.bytes += bytes;
         let keys = writes.iter().map(|(key, _)| key.clone()).collect();
-        let invocation = invocation.to_owned();
         let commit = Arc::new(InFlightCommit {
             number,
-            invocation,
+            invocation: invocation.into(),
             keys,
             bytes,
             result: watch::Sender::new(None),

@@ -3,6 +3,7 @@
 //! An attempt that cannot take effect is repeated here and nowhere else: its commit was rejected, the term changed, the turn
 //! had to give way to another one, or an earlier commit of the same call had to be waited for.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -77,7 +78,7 @@ pub(crate) struct QueuedTurn {
 /// A body, ready for one attempt.
 enum LoadedBody<'a> {
     Method {
-        class: Arc<LoadedClass>,
+        class: LoadedClass,
         call: MethodCall<'a>,
     },
     Write(&'a WriteObject),
@@ -217,8 +218,11 @@ impl TurnExecutor {
                 DuplicateCheck::Again => continue,
             }
             Span::current().set(|| [partition(snapshot.location.partition.group())]);
-            let run = self.run_body(request, body, snapshot);
-            let Some(run) = ticket.pipeline().calling_turn.run(run).await else {
+            let calling_turn = &ticket.pipeline().calling_turn;
+            let run = calling_turn
+                .run(pin!(self.run_body(request, body, snapshot)))
+                .await;
+            let Some(run) = run else {
                 *had_effects = true;
                 ticket.never_yield();
                 continue; // an operator has decided about the turn
@@ -239,9 +243,16 @@ impl TurnExecutor {
             let finisher = self.finisher();
             let end = match scope {
                 Some(scope) => {
-                    finisher
-                        .finish_atomic(request, &mut ticket, &snapshot, write_set, reply, &scope)
-                        .await?
+                    // boxed, so that the future of other turns stays small
+                    Box::pin(finisher.finish_atomic(
+                        request,
+                        &mut ticket,
+                        &snapshot,
+                        write_set,
+                        reply,
+                        &scope,
+                    ))
+                    .await?
                 }
                 None => {
                     finisher
@@ -403,7 +414,7 @@ impl TurnExecutor {
     /// What the hold of a turn needs to know of its call.
     pub(super) fn origin(
         &self,
-        class: &Arc<LoadedClass>,
+        class: &LoadedClass,
         call: &MethodCall<'_>,
         age: TurnAge,
     ) -> TurnOrigin {

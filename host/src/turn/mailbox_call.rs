@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_types::clock::now_ms;
+use oprc_types::id::MethodName;
 use oprc_types::wire::{InvocationState, Invoke, ListedCall, WaitingCaller};
 
 /// Describes a call while it has a place in a mailbox.
@@ -10,7 +11,7 @@ use oprc_types::wire::{InvocationState, Invoke, ListedCall, WaitingCaller};
 pub(crate) struct MailboxCall {
     invocation: String,
     /// `None` for a write.
-    method: Option<String>,
+    method: Option<MethodName>,
     caller: String,
     sender: Option<WaitingCaller>,
     arrived_ms: u64,
@@ -19,7 +20,7 @@ pub(crate) struct MailboxCall {
 
 impl MailboxCall {
     /// A call of a method that arrives now.
-    pub(super) fn of_method(invoke: &Invoke) -> Self {
+    pub(super) fn of_method(method: &MethodName, invoke: &Invoke) -> Self {
         let message_sender = || {
             let class = Some(&invoke.sending_class).filter(|class| !class.is_empty())?;
             Some(WaitingCaller {
@@ -28,7 +29,7 @@ impl MailboxCall {
             })
         };
         Self {
-            method: Some(invoke.method.clone()),
+            method: Some(method.clone()),
             caller: invoke.caller.clone(),
             sender: invoke.chain.last().cloned().or_else(message_sender),
             ..Self::of_write(&invoke.invocation)
@@ -58,7 +59,7 @@ impl MailboxCall {
         };
         ListedCall {
             invocation: self.invocation.clone(),
-            method: self.method.clone(),
+            method: self.method.as_ref().map(ToString::to_string),
             caller: self.caller.clone(),
             sender: self.sender.clone(),
             state: state as i32,

@@ -204,7 +204,10 @@ impl<'a> TurnRequest<'a> {
     /// How the turn queues up in the mailbox of its object.
     pub(super) fn queued_call(&self) -> QueuedCall {
         let (description, invoke) = match self.body {
-            TurnBody::Method(call) => (MailboxCall::of_method(call.invoke), Some(call.invoke)),
+            TurnBody::Method(call) => (
+                MailboxCall::of_method(call.method, call.invoke),
+                Some(call.invoke),
+            ),
             TurnBody::Write { write, .. } => (MailboxCall::of_write(&write.invocation), None),
             TurnBody::FieldExpiry(_) => (MailboxCall::of_write(""), None),
         };

@@ -1,7 +1,7 @@
 //! The client loop: route, send, learn from the response, retry.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -245,7 +245,7 @@ impl<S: RequestSender> ClusterClient<S> {
         request: ClusterRequest,
         deadline: Instant,
     ) -> Result<Answer, Problem> {
-        let response = self.sender.send(node, request.op, deadline);
+        let response = pin!(self.sender.send(node, request.op, deadline));
         let Some(group) = group else {
             return response.await;
         };
@@ -267,9 +267,8 @@ impl<S: RequestSender> ClusterClient<S> {
         &self,
         node: NodeId,
         group: u64,
-        response: impl Future<Output = Result<Answer, Problem>>,
+        mut response: Pin<&mut impl Future<Output = Result<Answer, Problem>>>,
     ) -> Result<Answer, Problem> {
-        let mut response = pin!(response);
         loop {
             tokio::select! {
                 biased;

@@ -114,7 +114,7 @@ impl CommandRouter {
         // The caller may read the local copy next. If that copy is late, the command has succeeded nevertheless.
         self.wait_for_revision(proposed.revision, deadline).await;
         Ok(match proposed.deployed {
-            Some(deployed) => CatalogReply::Deployed(Box::new(deployed)),
+            Some(deployed) => CatalogReply::Deployed(deployed),
             None => CatalogReply::Changed(proposed.revision),
         })
     }
@@ -141,7 +141,7 @@ impl CommandRouter {
             },
             CatalogReply::Deployed(deployed) => Proposed {
                 revision: deployed.revision,
-                deployed: Some(*deployed),
+                deployed: Some(deployed),
             },
         })
     }

@@ -307,8 +307,8 @@ impl Partition {
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
-    pub async fn submit(&self, commit: Commit) -> Result<PendingCommit, Problem> {
-        self.submit_record(commit.into(), Space::Needed).await
+    pub fn submit(&self, commit: Commit) -> impl Future<Output = Result<PendingCommit, Problem>> {
+        self.submit_record(commit.into(), Space::Needed)
     }
 
     /// Like [`Self::submit`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
@@ -372,6 +372,10 @@ impl Partition {
             // Boxed, because it would make the future of the usual case larger.
             Box::pin(self.send_limits.admit(&self.state, &teams, &commit)).await?;
         }
+        // Not `send`, whose future would store the large commit several times.
+        let Ok(place) = self.log.commits.reserve().await else {
+            return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
+        };
         let bytes = commit_bytes + work_bytes;
         let (reply_sender, reply) = oneshot::channel();
         let (end_sender, end) = oneshot::channel();
@@ -379,16 +383,13 @@ impl Partition {
             reply: reply_sender,
             end: end_sender,
         };
-        let queued = QueuedCommit {
+        place.send(QueuedCommit {
             partition: self.number,
             commit,
             bytes,
             work,
             caller,
-        };
-        if self.log.commits.send(queued).await.is_err() {
-            return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
-        }
+        });
         Ok(PendingCommit {
             reply,
             end,

@@ -65,10 +65,6 @@ pub struct PeerResponse {
 }
 
 /// The results of [`PeerOperation`]s.
-#[allow(
-    clippy::large_enum_variant,
-    reason = "as in `Answer`: few at a time, and moved rather than kept"
-)]
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum PeerResult {
     /// Of [`PeerOperation::Hello`] and [`PeerOperation::Pledge`].
@@ -137,8 +133,8 @@ pub struct Proposed {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
     /// The result of a deployment.
-    #[prost(message, optional, tag = "2")]
-    pub deployed: Option<Deployed>,
+    #[prost(message, optional, boxed, tag = "2")]
+    pub deployed: Option<Box<Deployed>>,
 }
 
 /// Messages from the outbox of one group to another group.

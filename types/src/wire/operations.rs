@@ -32,6 +32,9 @@ use super::verification::{BeginVerification, BegunVerifications};
 use crate::access::ChangeKey;
 use crate::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
 
+// Each layer of a call stores and copies these types, so rare large variants are boxed.
+const _: () = assert!(size_of::<Op>() <= 384 && size_of::<Answer>() <= 384);
+
 /// The operations of a host.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Op {
@@ -58,7 +61,7 @@ pub enum Op {
     PutChunk(PutChunk),
     /// Deploy a component that the host has stored.
     #[prost(message, tag = "17")]
-    Deploy(Deploy),
+    Deploy(Box<Deploy>),
     /// Remove a class.
     #[prost(message, tag = "18")]
     RemoveClass(RemoveClass),
@@ -107,7 +110,7 @@ pub enum Op {
     /// Deploy a component as the canary of a class; answered like [`Op::Deploy`]. It is an operation of its
     /// own, so that a host of an older version cannot mistake it for a deployment.
     #[prost(message, tag = "71")]
-    DeployCanary(DeployCanary),
+    DeployCanary(Box<DeployCanary>),
     /// Replace a class by its canary; answered like [`Op::Deploy`].
     #[prost(message, tag = "72")]
     Promote(Promotion),
@@ -177,7 +180,7 @@ pub enum Op {
     /// Check a deployment without deploying anything; answered like [`Op::Deploy`], with the class as it would be. It is an
     /// operation of its own, so that a host of an older version cannot mistake it for a deployment.
     #[prost(message, tag = "102")]
-    PreviewDeployment(PreviewDeployment),
+    PreviewDeployment(Box<PreviewDeployment>),
     /// Read what this host has measured of the calls of a class.
     #[prost(message, tag = "101")]
     ReadStatistics(ClassAddress),
@@ -257,7 +260,7 @@ pub enum Answer {
     ChunkStored(ChunkStored),
     /// Of [`Op::Deploy`].
     #[prost(message, tag = "17")]
-    Deployed(Deployed),
+    Deployed(Box<Deployed>),
     /// Of [`Op::RemoveClass`].
     #[prost(message, tag = "18")]
     Removed(Revision),
@@ -314,7 +317,7 @@ pub enum Answer {
     HeldTurns(HeldTurnPage),
     /// Of [`Op::ChangeHeldTurn`]: the turn as it was before.
     #[prost(message, tag = "82")]
-    HeldTurnChanged(HeldTurnStatus),
+    HeldTurnChanged(Box<HeldTurnStatus>),
     /// Of [`Op::Transaction`].
     #[prost(message, tag = "83")]
     Transaction(TransactionResult),

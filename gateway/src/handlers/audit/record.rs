@@ -9,7 +9,6 @@ use oprc_types::wire::{Answer, AuditedOperation, AuditedRequest, Initiator, Op, 
 use tokio::time::Instant;
 
 use crate::http::api_error::ApiError;
-use crate::http::client_address::ConnectionEnds;
 use crate::http::request_context::RequestContext;
 
 /// Whether all hosts know the audit log. During an upgrade of the cluster, nothing is recorded.
@@ -110,24 +109,12 @@ async fn description(
 }
 
 fn initiator(context: &RequestContext<'_>) -> Initiator {
-    let caller = context.caller.name().to_owned();
-    let quota = context.caller.audit_quota();
-    let token_id = context.caller.token_id();
-    let Some(ends) = context.parts.extensions.get::<ConnectionEnds>() else {
-        return Initiator {
-            caller,
-            quota,
-            token_id,
-            ..Initiator::default()
-        };
-    };
     let proxies = &context.state.config.trusted_proxies;
-    let address = proxies.client_address(ends.client, context.headers());
     Initiator {
-        caller,
-        address,
-        gateway: ends.gateway.to_string(),
-        quota,
-        token_id,
+        caller: context.caller.name().to_owned(),
+        address: proxies.client_address(context.ends.client, context.headers()),
+        gateway: context.ends.gateway.to_string(),
+        quota: context.caller.audit_quota(),
+        token_id: context.caller.token_id(),
     }
 }

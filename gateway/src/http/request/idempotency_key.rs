@@ -73,11 +73,11 @@ impl IdempotencyKey {
 
     /// Adds the id to the response, and whether the response repeats a stored outcome.
     pub(crate) fn add_headers(
-        &self,
+        self,
         mut response: ApiResponse,
         replayed: bool,
     ) -> Result<ApiResponse, ApiError> {
-        let id = HeaderValue::try_from(&self.invocation)
+        let id = HeaderValue::try_from(self.invocation)
             .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
         response.headers_mut().insert(INVOCATION_ID, id);
         if replayed {

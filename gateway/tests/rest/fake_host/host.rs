@@ -16,9 +16,9 @@ use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
     Consistency, DeadLetterPage, DeadLettersChanged, Deploy, Emitted, Empty, Event, EventPage,
-    HandleHttp, HeldTurnPage, HeldTurnStatus, HttpResponse, Invocation, Invoke, Invoked,
-    NodeStatus, Op, PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents,
-    ReadLogs, ReplicaStatus, Revision, Tag, TimerPage,
+    HandleHttp, HeldTurnPage, HttpResponse, Invocation, Invoke, Invoked, NodeStatus, Op,
+    PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs,
+    ReplicaStatus, Revision, Tag, TimerPage,
 };
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -256,7 +256,7 @@ impl FakeHost {
         let digest = Digest::from_bytes(&deploy.digest)?;
         let deployed = self.put_class(&deploy.class, digest, deploy.settings);
         self.announce();
-        Ok(Answer::Deployed(deployed))
+        Ok(Answer::Deployed(Box::new(deployed)))
     }
 
     async fn read_logs(&self, read: &ReadLogs) -> Answer {
@@ -307,13 +307,13 @@ impl FakeHost {
             Op::ListFields(list) => self.list_fields(&list)?,
             Op::ListObjects(list) => self.list_objects(&list),
             Op::PutChunk(chunk) => self.put_chunk(&chunk)?,
-            Op::Deploy(deploy) => self.deploy(deploy)?,
-            Op::PreviewDeployment(request) => Answer::Deployed(self.preview(&request)),
+            Op::Deploy(deploy) => self.deploy(*deploy)?,
+            Op::PreviewDeployment(request) => Answer::Deployed(Box::new(self.preview(&request))),
             Op::ReadStatistics(_) => Answer::Statistics(statistics()),
-            Op::DeployCanary(deploy) => Answer::Deployed(self.put_canary(&deploy)?),
-            Op::Promote(promote) => Answer::Deployed(self.promote(&promote.class)?),
+            Op::DeployCanary(deploy) => Answer::Deployed(Box::new(self.put_canary(&deploy)?)),
+            Op::Promote(promote) => Answer::Deployed(Box::new(self.promote(&promote.class)?)),
             Op::ReadLogs(read) => self.read_logs(&read).await,
-            Op::RollBack(rollback) => Answer::Deployed(self.roll_back(&rollback)?),
+            Op::RollBack(rollback) => Answer::Deployed(Box::new(self.roll_back(&rollback)?)),
             Op::RemoveClass(remove) => Answer::Removed(self.remove_class(&remove.class)?),
             Op::ListVersions(_) => Answer::Versions(ClassVersions {
                 items: self.history.lock().unwrap().clone(),
@@ -352,7 +352,7 @@ impl FakeHost {
             Op::ListDeadLetters(_) => Answer::DeadLetters(DeadLetterPage::default()),
             Op::ChangeDeadLetters(_) => Answer::DeadLettersChanged(DeadLettersChanged { count: 2 }),
             Op::ListHeldTurns(_) => Answer::HeldTurns(HeldTurnPage::default()),
-            Op::ChangeHeldTurn(_) => Answer::HeldTurnChanged(HeldTurnStatus::default()),
+            Op::ChangeHeldTurn(_) => Answer::HeldTurnChanged(Box::default()),
             Op::ReadStatus(_) => Answer::Status(self.status()),
             Op::ReadEvents(read) => Answer::Events(self.read_events(&read).await),
             Op::Submit(_) => Answer::Submitted(Invocation {

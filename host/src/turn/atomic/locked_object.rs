@@ -1,7 +1,5 @@
 //! An object that a transaction has called: locked for it, with the changes of all its calls so far.
 
-use std::sync::Arc;
-
 use oprc_odgm::{ObjectWrite, TimerTotals};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
@@ -23,7 +21,7 @@ pub(crate) struct LockedObject {
     /// No other turn of the object runs while this exists.
     pub(super) ticket: MailboxTicket,
     /// The code that all calls of the transaction run.
-    pub(super) class: Arc<LoadedClass>,
+    pub(super) class: LoadedClass,
     pub(super) snapshot: TurnSnapshot,
     pub(super) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.

@@ -11,7 +11,7 @@
 //!
 //! [`super::busy_object`] says when a turn that gave way begins anew.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -102,8 +102,12 @@ impl CallingTurn {
         self.interrupted.notify_waiters();
     }
 
-    /// Runs the turn of the object. `None` if an operator has interrupted it.
-    pub(in crate::turn) async fn run<T>(&self, turn: impl Future<Output = T>) -> Option<T> {
+    /// Runs the turn of the object. `None` if an operator has interrupted it. The caller pins `turn`, which is large: this future
+    /// would otherwise store it twice.
+    pub(in crate::turn) async fn run<T>(
+        &self,
+        turn: Pin<&mut impl Future<Output = T>>,
+    ) -> Option<T> {
         tokio::select! {
             biased;
             () = self.interrupted.notified() => None,
@@ -227,11 +231,12 @@ mod tests {
     #[tokio::test]
     async fn interrupted_run_ends_and_the_next_one_begins() {
         let turn = CallingTurn::default();
-        let mut run = Box::pin(turn.run(pending::<()>()));
+        let endless = pin!(pending::<()>());
+        let mut run = Box::pin(turn.run(endless));
         assert!((&mut run).now_or_never().is_none());
         turn.interrupt();
         assert_eq!(run.await, None);
-        assert_eq!(turn.run(async { 1 }).await, Some(1));
+        assert_eq!(turn.run(pin!(async { 1 })).await, Some(1));
     }
 
     #[tokio::test]

@@ -23,7 +23,7 @@ pub(crate) struct TurnDurability {
 /// Where a turn comes from.
 pub(crate) struct TurnOrigin {
     pub(crate) context: Arc<HoldContext>,
-    pub(crate) class: Arc<LoadedClass>,
+    pub(crate) class: LoadedClass,
     pub(crate) source: TurnSource,
     /// See [`crate::turn::request::TurnRequest::age`].
     pub(crate) age: TurnAge,

@@ -4,6 +4,7 @@
 //! The leader of each partition looks for held turns when it begins to lead. Later ones are reported by the runs that
 //! lost them, and by turns that wait for the object.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -259,11 +260,9 @@ async fn run_again(
         }
     }
     // An operator who releases the turn needs the ticket, and must not wait for a place.
-    let waiting = ticket
-        .pipeline()
-        .calling_turn
-        .run(places.wait(partition, key));
-    let _shares = waiting.await.ok_or_else(interrupted)??;
+    let calling_turn = &ticket.pipeline().calling_turn;
+    let shares = calling_turn.run(pin!(places.wait(partition, key))).await;
+    let _shares = shares.ok_or_else(interrupted)??;
     let Some(held) = partition.held_turn(key.class, &key.object)? else {
         return Ok(RunEnd::Finished);
     };
@@ -324,7 +323,7 @@ pub(super) fn is_too_old(partition: &Partition, held: &HeldTurn) -> bool {
 struct HeldRun {
     held: HeldTurn,
     call: HeldCall,
-    class: Arc<LoadedClass>,
+    class: LoadedClass,
     effects: Arc<EffectList>,
     /// Earlier runs that used all of their time by themselves.
     slow_runs: u32,
@@ -370,7 +369,7 @@ async fn run_turn(
     let durability = TurnDurability::resume(origin, hold);
     let transaction = TurnTransaction::new(turns.guests.objects.clone(), snapshot, durability);
     let run = turns.run_method(&class, &method_call, request.key.as_ref(), transaction);
-    let completed = ticket.pipeline().calling_turn.run(run).await;
+    let completed = ticket.pipeline().calling_turn.run(pin!(run)).await;
     let CompletedRun {
         snapshot,
         reply,

@@ -3,8 +3,8 @@
 //! Nothing of this is undone if the turn is not committed. So a turn holds its object before its first effect
 //! ([`crate::turn::hold`]), and is finished whatever happens to this run.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -34,7 +34,8 @@ pub(crate) struct ExternalAccess {
     pub(super) client: Arc<ObjectClient>,
     permission: EffectPermission,
     calls: u64,
-    requests: Arc<AtomicU64>,
+    /// Created at its first use, because few runs send HTTP requests.
+    requests: OnceLock<Arc<AtomicU64>>,
 }
 
 impl ExternalAccess {
@@ -43,7 +44,7 @@ impl ExternalAccess {
             client,
             permission,
             calls: 0,
-            requests: Arc::default(),
+            requests: OnceLock::new(),
         }
     }
 
@@ -51,7 +52,10 @@ impl ExternalAccess {
     pub(super) fn effects(&self) -> ExternalEffects {
         ExternalEffects {
             calls: self.calls,
-            requests: self.requests.load(Ordering::Relaxed),
+            requests: self
+                .requests
+                .get()
+                .map_or(0, |sent| sent.load(Ordering::Relaxed)),
         }
     }
 
@@ -171,7 +175,7 @@ impl ExternalAccess {
         let pass: OutputGateCheck = Box::new(move |_, until| gate.clone().pass(until).boxed());
         OutgoingContext {
             permission: self.permission,
-            requests_sent: self.requests.clone(),
+            requests_sent: self.requests.get_or_init(Arc::default).clone(),
             gate: pass,
         }
     }
@@ -196,7 +200,7 @@ impl ExternalAccess {
         });
         OutgoingContext {
             permission: self.permission,
-            requests_sent: self.requests.clone(),
+            requests_sent: self.requests.get_or_init(Arc::default).clone(),
             gate: pass,
         }
     }

@@ -17,6 +17,7 @@ use crate::components::deploy::DeployContext;
 use crate::components::deployments::Deployments;
 use crate::components::fetch::ComponentFetcher;
 use crate::components::gc;
+use crate::components::instance_expiry;
 use crate::components::preload;
 use crate::configuration::SecretKeys;
 use crate::events::{EventReader, publish};
@@ -159,6 +160,7 @@ impl Host {
         host.spawn(publish(mesh.event_publisher().await?, odgm.clone()));
         host.spawn(preload::run(odgm.clone(), classes, runtime.clone()));
         host.spawn(gc::run(odgm.clone(), runtime.clone()));
+        host.spawn(instance_expiry::run(odgm.clone(), runtime.clone()));
         host.tasks.spawn(
             odgm.clone()
                 .watch_team_storage(move |digest| runtime.disk_bytes(digest), host.stop.clone()),

@@ -41,6 +41,7 @@ fn manifest() -> impl Strategy<Value = String> {
         "atomic",
         "colocate",
         "expire_after_hours",
+        "instances",
         "cpu_ms",
         "calls_per_s",
         "burst",

@@ -8,8 +8,8 @@ use serde::Deserialize;
 
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
-    ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, OwnGrid,
-    StuckTurnPolicy, check_new_values, check_total,
+    ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, InstancePolicy,
+    OwnGrid, StuckTurnPolicy, check_new_values, check_total,
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
@@ -78,6 +78,7 @@ struct ClassTable {
     atomic: Vec<String>,
     colocate: Option<ColocationSetting>,
     expire_after_hours: Option<u32>,
+    instances: Option<InstancePolicy>,
     #[serde(default)]
     limits: BTreeMap<String, u64>,
     #[serde(default)]
@@ -205,6 +206,7 @@ impl Manifest {
                 indexes: check_index_tables(class.index)?,
                 schedules: check_schedule_tables(class.schedule)?,
                 expire_after_hours: check_expiry(class.expire_after_hours)?,
+                instances: class.instances.unwrap_or_default() as i32,
                 socket: class.socket.map(SocketTable::check).transpose()?,
                 http_origins: egress.origins(),
                 http_networks: egress.networks(),

@@ -225,6 +225,21 @@ fn more_than_100_message_attempts_are_rejected() {
 }
 
 #[test]
+fn instances_are_reused_only_on_request() {
+    let policy = |text: &str| Manifest::parse(text).unwrap().settings.instances();
+    assert_eq!(policy(""), InstancePolicy::Fresh);
+    assert_eq!(
+        policy("[class]\ninstances = \"fresh\""),
+        InstancePolicy::Fresh
+    );
+    assert_eq!(
+        policy("[class]\ninstances = \"reused\""),
+        InstancePolicy::Reused
+    );
+    assert!(error("[class]\ninstances = \"shared\"").contains("reused"));
+}
+
+#[test]
 fn stuck_turns_are_released_by_default() {
     let policy = |text: &str| Manifest::parse(text).unwrap().settings.on_stuck();
     assert_eq!(policy(""), StuckTurnPolicy::Release);

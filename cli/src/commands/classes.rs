@@ -51,6 +51,7 @@ struct Description {
     #[serde(default)]
     colocate: Option<String>,
     expire_after_hours: Option<u32>,
+    instances: Option<String>,
     #[serde(default)]
     http_origins: Vec<String>,
     #[serde(default)]
@@ -222,6 +223,9 @@ impl Description {
         add("grid", self.grid.clone());
         if let Some(colocate) = &self.colocate {
             add("colocate", colocate.clone());
+        }
+        if let Some(instances) = &self.instances {
+            add("instances", instances.clone());
         }
         if let Some(hours) = self.expire_after_hours {
             add("expire after", format!("{hours} hours without a write"));

@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::catalog::{
-    CatalogView, Class, ClassAccess, ClassLimits, Colocation, Method, Param,
+    CatalogView, Class, ClassAccess, ClassLimits, Colocation, InstancePolicy, Method, Param,
 };
 use oprc_types::id::ClassName;
 use oprc_types::limits::LIMIT_SETTINGS;
@@ -124,6 +124,9 @@ pub(crate) struct ClassDocument<'a> {
     /// Hours without a write after which an object is deleted; absent if objects remain.
     #[serde(skip_serializing_if = "Option::is_none")]
     expire_after_hours: Option<u32>,
+    /// `reused` if hosts run several turns in one instance; absent if each turn gets a fresh one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instances: Option<&'static str>,
     /// The indexes for queries.
     indexes: Vec<IndexDocument>,
     /// The calls at fixed times.
@@ -334,6 +337,7 @@ fn description(
             Colocation::Prefix => Some("prefix"),
         },
         expire_after_hours: Some(class.settings.expire_after_hours).filter(|hours| *hours > 0),
+        instances: (class.settings.instances() == InstancePolicy::Reused).then_some("reused"),
         indexes,
         schedules: describe_schedules(class),
         limits: class.settings.limits,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{
-    Class, Colocation, ConfigValue, Schedule, SocketMethods, StuckTurnPolicy, Trigger,
+    Class, Colocation, ConfigValue, InstancePolicy, Schedule, SocketMethods, StuckTurnPolicy,
+    Trigger,
 };
 use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::wire::Deployed;
@@ -124,6 +125,7 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
     let lines = |lines: Vec<String>| Some(lines.join(", ")).filter(|text| !text.is_empty());
     let is_prefix = settings.colocate() == Colocation::Prefix;
     let is_held = settings.on_stuck() == StuckTurnPolicy::Hold;
+    let is_reused = settings.instances() == InstancePolicy::Reused;
     let number = |number: u32| Some(number.to_string()).filter(|_| number > 0);
     let others = [
         ("readonly", lines(settings.readonly.clone())),
@@ -147,6 +149,7 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
         ),
         ("colocate", is_prefix.then(|| "prefix".to_owned())),
         ("on_stuck", is_held.then(|| "hold".to_owned())),
+        ("instances", is_reused.then(|| "reused".to_owned())),
         ("attempts", number(settings.message_attempts)),
         ("expire_after_hours", number(settings.expire_after_hours)),
         ("socket", settings.socket.as_ref().map(socket_text)),

@@ -19,11 +19,12 @@ pub(crate) const CANARY: &str = "canary";
 /// Option of a deployment: check it, but deploy nothing.
 pub(crate) const DRY_RUN: &str = "dry_run";
 /// Keys of the manifest besides the limits.
-const KEYS: [&str; 7] = [
+const KEYS: [&str; 8] = [
     "manifest",
     "readonly",
     "atomic",
     "colocate",
+    "instances",
     "grid",
     "partitions",
     "replicas",
@@ -131,6 +132,15 @@ fn manifest_text(parameters: &Query<'_>) -> Result<String, ApiError> {
             ));
         }
     }
+    match parameters.one("instances")? {
+        None | Some("fresh") => {}
+        Some("reused") => text.push_str("instances = \"reused\"\n"),
+        Some(_) => {
+            return Err(ApiError::invalid(
+                "the query parameter instances may only be `fresh` or `reused`",
+            ));
+        }
+    }
     match (
         parameters.one("grid")?,
         parameters.number("partitions")?,
@@ -174,21 +184,22 @@ pub(crate) fn expect_name(manifest: &Manifest, class: &ClassName) -> Result<(), 
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use oprc_types::catalog::OwnGrid;
+    use oprc_types::catalog::{InstancePolicy, OwnGrid};
 
     #[test]
     fn empty_query_is_the_default_manifest() {
         assert_eq!(manifest_from_query(None).unwrap(), Manifest::default());
         assert_eq!(
-            manifest_from_query(Some("grid=default&readonly=")).unwrap(),
+            manifest_from_query(Some("grid=default&readonly=&instances=fresh")).unwrap(),
             Manifest::default()
         );
     }
 
     #[test]
     fn every_setting_is_a_parameter_with_its_limits() {
-        let query = "readonly=value,history&readonly=all&partitions=4&replicas=1";
+        let query = "readonly=value,history&readonly=all&partitions=4&replicas=1&instances=reused";
         let settings = manifest_from_query(Some(query)).unwrap().settings;
+        assert_eq!(settings.instances(), InstancePolicy::Reused);
         assert_eq!(settings.readonly, ["all", "history", "value"]);
         assert_eq!(
             settings.own_grid,

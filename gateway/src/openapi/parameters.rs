@@ -255,6 +255,11 @@ fn of_deployments() -> Vec<Parameter> {
             "Store objects together whose ids have the same text before the first `:`.",
         ),
         Parameter::query(
+            "instances",
+            json!({ "enum": ["fresh", "reused"] }),
+            "With `reused`, hosts run several turns in one instance, so its memory outlives a turn.",
+        ),
+        Parameter::query(
             "grid",
             json!({ "const": "default" }),
             "Store the objects in the shared grid.",

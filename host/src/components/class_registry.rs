@@ -11,7 +11,7 @@ use oprc_odgm::Odgm;
 use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{
-    CatalogView, Class, ClassAccess, ClassList, ClassSettings, merge_config,
+    CatalogView, Class, ClassAccess, ClassList, ClassSettings, InstancePolicy, merge_config,
 };
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Execution, Problem};
@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::components::fetch::ComponentFetcher;
 use crate::configuration::{ClassConfig, SecretKeys};
 use crate::fairness::Shareholder;
-use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
+use crate::wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 
 /// How long a call waits until the catalog here is as new as the caller's. After that the caller retries.
 const CATALOG_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -58,6 +58,8 @@ pub(crate) struct ClassDefinition {
     pub(crate) access: Arc<ClassAccess>,
     /// The configuration that its guests may read.
     pub(crate) config: Arc<ClassConfig>,
+    /// `None` unless its turns may share instances.
+    pub(crate) reuse: Option<Arc<ClassRevision>>,
 }
 
 impl ClassDefinition {
@@ -218,6 +220,13 @@ impl ClassRegistry {
             &self.odgm.catalog().class_config(name),
         );
         let config = Arc::new(ClassConfig::new(config, self.secret_keys.clone()));
+        let reuse = (class.settings.instances() == InstancePolicy::Reused).then(|| {
+            Arc::new(ClassRevision {
+                class: name.clone(),
+                revision: class.revision,
+                version: class.version,
+            })
+        });
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
             class,
@@ -226,6 +235,7 @@ impl ClassRegistry {
             egress,
             access,
             config,
+            reuse,
         });
         Ok(LoadedClass {
             definition,

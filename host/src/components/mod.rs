@@ -5,4 +5,5 @@ pub(crate) mod deploy;
 pub(crate) mod deployments;
 pub(crate) mod fetch;
 pub(crate) mod gc;
+pub(crate) mod instance_expiry;
 pub(crate) mod preload;

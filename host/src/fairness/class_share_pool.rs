@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::CALL_DEPTH;
@@ -30,6 +30,13 @@ struct Inner {
     /// Notified when units were returned.
     returned: Notify,
     queues: ShareholderQueues,
+    cache: OnceLock<Weak<dyn Evictable>>,
+}
+
+/// A cache whose entries hold units of a pool only until a task needs them.
+pub(crate) trait Evictable: Send + Sync {
+    /// Drops one entry. Returns `false` if there is none.
+    fn evict(&self) -> bool;
 }
 
 /// The size of a pool, and what one class may use of it.
@@ -96,8 +103,20 @@ impl FairPool {
             usage: Mutex::default(),
             returned: Notify::new(),
             queues: ShareholderQueues::default(),
+            cache: OnceLock::new(),
         };
         Self(Arc::new(inner))
+    }
+
+    /// Makes [`Share::grow`] evict the entries of `cache` before it fails. A pool has at most one cache.
+    pub(crate) fn set_cache(&self, cache: Weak<dyn Evictable>) {
+        let is_first = self.0.cache.set(cache).is_ok();
+        debug_assert!(is_first);
+    }
+
+    fn evict(&self) -> bool {
+        let cache = self.0.cache.get().and_then(Weak::upgrade);
+        cache.is_some_and(|cache| cache.evict())
     }
 
     /// Returns the units in use and their limit.
@@ -183,6 +202,15 @@ impl Share {
     /// # Errors
     /// [`ShareReached`]. The share is unchanged.
     pub(crate) fn grow(&mut self, units: usize) -> Result<(), ShareReached> {
+        loop {
+            let grown = self.take_free(units);
+            if grown.is_ok() || !self.pool.evict() {
+                return grown;
+            }
+        }
+    }
+
+    fn take_free(&mut self, units: usize) -> Result<(), ShareReached> {
         let Inner { size, usage, .. } = &*self.pool.0;
         let mut usage = usage.lock();
         if usage.has_room(*size, &self.holder, units) {

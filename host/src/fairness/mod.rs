@@ -12,7 +12,7 @@ mod shareholder;
 mod shareholder_queues;
 mod step_permits;
 
-pub(crate) use class_share_pool::{FairPool, PoolSize, PoolUsage, Share, ShareReached};
+pub(crate) use class_share_pool::{Evictable, FairPool, PoolSize, PoolUsage, Share, ShareReached};
 pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use shareholder::Shareholder;
 pub(crate) use step_permits::StepPermits;

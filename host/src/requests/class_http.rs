@@ -157,6 +157,7 @@ fn context(
         access: class.access.clone(),
         egress: class.egress.clone(),
         config: class.config.clone(),
+        reuse: None,
         log: GuestLogContext::default(),
     })
 }

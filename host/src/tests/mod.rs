@@ -1,6 +1,7 @@
 //! Tests of the host's parts together, without a gateway.
 
 mod held_turns;
+mod instance_reuse;
 mod loaded_classes;
 mod nested_calls;
 mod old_values;

@@ -19,7 +19,7 @@ use crate::turn::TurnExecutor;
 use crate::wasm::tests::guest;
 
 /// Serves only calls.
-struct CallHandler(Arc<TurnExecutor>);
+pub(super) struct CallHandler(pub(super) Arc<TurnExecutor>);
 
 impl OperationHandler for CallHandler {
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {

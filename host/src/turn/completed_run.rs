@@ -24,7 +24,7 @@ use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, find_class};
-use crate::wasm::CallOutput;
+use crate::wasm::{CallOutput, InstanceLease};
 
 /// A body that has run.
 pub(super) struct CompletedRun {
@@ -42,6 +42,8 @@ pub(super) struct CompletedRun {
     pub(super) hold: Option<Arc<TurnHold>>,
     /// The transaction of an atomic method.
     pub(super) scope: Option<Arc<TransactionScope>>,
+    /// The lease of the instance, to be released if the turn takes effect.
+    pub(super) lease: Option<InstanceLease>,
 }
 
 impl CompletedRun {
@@ -57,6 +59,7 @@ impl CompletedRun {
             snapshot,
             changes,
             memory,
+            lease,
             effects,
             hold,
             scope,
@@ -88,6 +91,7 @@ impl CompletedRun {
                 has_effects,
                 hold,
                 scope,
+                lease,
             };
         }
         let write_set = WriteSet::of_method(&class.class, &snapshot, call, changes, &result);
@@ -135,6 +139,7 @@ impl CompletedRun {
             has_effects,
             hold,
             scope,
+            lease,
         }
     }
 
@@ -169,6 +174,7 @@ impl CompletedRun {
             has_effects: false,
             hold: None,
             scope: None,
+            lease: None,
         }
     }
 
@@ -186,6 +192,7 @@ impl CompletedRun {
             has_effects: false,
             hold: None,
             scope: None,
+            lease: None,
         }
     }
 }

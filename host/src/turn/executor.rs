@@ -46,6 +46,7 @@ use super::transaction::remote_objects::ObjectClient;
 use super::transaction::turn_transaction::TurnTransaction;
 use crate::components::class_registry::{ClassRegistry, LoadedClass};
 use crate::metrics::Metrics;
+use crate::wasm::InstanceLease;
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: usize = 16;
@@ -231,17 +232,15 @@ impl TurnExecutor {
                 snapshot,
                 reply,
                 write_set,
-                has_effects,
                 hold,
-                scope,
                 ..
             } = run;
-            *had_effects |= has_effects;
+            *had_effects |= run.has_effects;
             if hold.as_ref().is_some_and(|hold| hold.has_effects()) {
                 ticket.never_yield(); // the caller cannot begin anew any longer
             }
             let finisher = self.finisher();
-            let end = match scope {
+            let end = match run.scope {
                 Some(scope) => {
                     // boxed, so that the future of other turns stays small
                     Box::pin(finisher.finish_atomic(
@@ -261,7 +260,7 @@ impl TurnExecutor {
                 }
             };
             match end {
-                AttemptEnd::Done(outcome) => return Ok(outcome),
+                AttemptEnd::Done(outcome) => return Ok(release_instance(run.lease, outcome)),
                 AttemptEnd::Rejected(rejection) => {
                     Span::current().event("run again", || []);
                     self.wait_after(rejection, &snapshot, request.deadline())
@@ -463,6 +462,14 @@ impl TurnExecutor {
             Rejection::TooManyOutcomes => Err(snapshot.location.partition.refuse_outcome()),
         }
     }
+}
+
+/// Lets other turns use the instance of a run, unless the outcome is that of an earlier run.
+fn release_instance(lease: Option<InstanceLease>, outcome: TurnOutcome) -> TurnOutcome {
+    if let Some(lease) = lease.filter(|_| !outcome.replayed) {
+        lease.release();
+    }
+    outcome
 }
 
 pub(super) fn take_snapshot(

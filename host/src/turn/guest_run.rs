@@ -28,7 +28,7 @@ impl GuestRunner {
         }
     }
 
-    /// Runs a method or function in a fresh instance. Returns `access` with everything that the run did.
+    /// Runs a method or function. Returns `access` with everything that the run did.
     pub(super) async fn call<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
@@ -127,6 +127,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         access: class.access.clone(),
         egress: class.egress.clone(),
         config: class.config.clone(),
+        reuse: class.reuse.clone(),
         log: GuestLogContext::default(),
     }
 }

@@ -7,11 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, FieldKey, MethodName, ObjectId};
 use oprc_types::indexes::ObjectQuery;
-use oprc_types::limits::{COMPONENT_CHUNK_BYTES, LIMIT_SETTINGS};
+use oprc_types::limits::COMPONENT_CHUNK_BYTES;
 use oprc_types::wire::{Emitted, Field, ObjectEntry, PayloadForm, PutChunk, QueryPage};
 use tokio::time::Instant;
 
@@ -20,11 +19,10 @@ use super::call_context::CallContext;
 use super::compiler::{CompilerConfig, CompilerProgram, LoadPurpose};
 use super::component::LoadedComponent;
 use super::grid_access::{
-    CallOutcome, Callee, EffectPermission, GuestMessage, ObjectAccess, OutgoingContext,
-    OutputGateCheck, RemoteObjects, TurnError,
+    CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
+    ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, TurnError,
 };
 use super::runtime::{Runtime, RuntimeConfig};
-use crate::logs::GuestLogContext;
 
 /// A loaded component for repeated calls.
 pub struct Bench {
@@ -107,26 +105,9 @@ pub(crate) async fn upload(runtime: &Runtime, component: &[u8]) -> Result<Digest
 /// Returns a call without arguments and with the default limits.
 pub(crate) fn call(class: &str, method: &str) -> Result<CallContext, Problem> {
     Ok(CallContext {
-        class: ClassName::parse(class)?,
-        team: None,
-        method: MethodName::parse(method)?,
-        payload: Bytes::new(),
-        form: PayloadForm::Json,
-        accept: PayloadForm::Json,
         invocation: "invocation-1".into(),
-        caller: String::new(),
-        headers: Vec::new(),
-        limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
         deadline: Instant::now() + Duration::from_secs(10),
-        keyed: false,
-        attempts: 0,
-        chain: Vec::new(),
-        age: None,
-        calling_class: None,
-        access: Arc::default(),
-        egress: Arc::default(),
-        config: Arc::default(),
-        log: GuestLogContext::default(),
+        ..CallContext::blank(class, method)?
     })
 }
 
@@ -139,6 +120,8 @@ pub(super) struct MapObject {
     pub(super) version: u64,
     pub(super) emitted: Vec<Emitted>,
     pub(super) memory: Option<Arc<BufferMemory>>,
+    pub(super) reuse: InstanceReuse,
+    pub(super) lease: Option<InstanceLease>,
 }
 
 impl Default for MapObject {
@@ -154,6 +137,8 @@ impl Default for MapObject {
             version: 7,
             emitted: Vec::new(),
             memory: None,
+            reuse: InstanceReuse::Always,
+            lease: None,
         }
     }
 }
@@ -262,6 +247,14 @@ impl ObjectAccess for MapObject {
 
     fn keep_buffers(&mut self, memory: BufferMemory) {
         self.memory = Some(Arc::new(memory));
+    }
+
+    fn instance_reuse(&self) -> InstanceReuse {
+        self.reuse
+    }
+
+    fn keep_instance(&mut self, lease: InstanceLease) {
+        self.lease = Some(lease);
     }
 
     fn remote_objects(&self, _: &CallContext) -> Arc<dyn RemoteObjects> {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use oprc_types::access::Team;
 use oprc_types::catalog::{ClassAccess, ClassLimits};
 use oprc_types::egress::EgressPolicy;
+use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
+use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
@@ -55,11 +57,51 @@ pub(crate) struct CallContext {
     pub(crate) egress: Arc<EgressPolicy>,
     /// The configuration that the guest may read.
     pub(crate) config: Arc<ClassConfig>,
+    /// The calls with which this one may share an instance. `None` if each gets a fresh one.
+    pub(crate) reuse: Option<Arc<ClassRevision>>,
     /// Where the guest's log lines go.
     pub(crate) log: GuestLogContext,
 }
 
+/// A class or its canary at one revision. Each change of code, settings, configuration or secrets makes another one.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ClassRevision {
+    pub(crate) class: ClassName,
+    pub(crate) revision: u64,
+    pub(crate) version: u64,
+}
+
 impl CallContext {
+    /// Returns a call without arguments, caller and time, and with the default limits.
+    ///
+    /// # Errors
+    /// `invalid` if a name is not valid.
+    pub(super) fn blank(class: &str, method: &str) -> Result<Self, Problem> {
+        Ok(Self {
+            class: ClassName::parse(class)?,
+            team: None,
+            method: MethodName::parse(method)?,
+            payload: Bytes::new(),
+            form: PayloadForm::Json,
+            accept: PayloadForm::Json,
+            invocation: String::new(),
+            caller: String::new(),
+            headers: Vec::new(),
+            limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
+            deadline: Instant::now(),
+            keyed: false,
+            attempts: 0,
+            chain: Vec::new(),
+            age: None,
+            calling_class: None,
+            access: Arc::default(),
+            egress: Arc::default(),
+            config: Arc::default(),
+            reuse: None,
+            log: GuestLogContext::default(),
+        })
+    }
+
     /// Returns the class or team that the call's places and memory count for: the one of the outermost caller. So a class cannot
     /// use up the shares of those that it calls.
     pub(crate) fn shareholder(&self) -> Shareholder {

@@ -27,6 +27,7 @@ impl StoreData {
         method: &str,
         payload: Vec<u8>,
     ) -> wasmtime::Result<NestedCallResult> {
+        self.check_effect()?;
         let misuse = |error: IdError| misuse(operation, &error);
         let callee = Callee {
             class: ClassName::parse(class).map_err(misuse)?,

@@ -1,6 +1,7 @@
-//! A loaded component, and the run of one call in a fresh instance of it.
+//! A loaded component, and the run of one call in an instance of it.
 
 use std::any::Any;
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -187,8 +188,7 @@ impl LoadedComponent {
         self.http_handler.is_some()
     }
 
-    /// Runs a call in a fresh instance. Also returns `access` with the writes of the call; after an error the caller discards
-    /// them.
+    /// Runs a call. Also returns `access` with the writes of the call; after an error the caller discards them.
     ///
     /// # Errors
     /// Before the run: `not-found` for an unknown method, `invalid` for wrong arguments. From the run: `function-error`,
@@ -247,19 +247,34 @@ impl LoadedComponent {
     async fn run(
         &self,
         call: Arc<CallContext>,
-        access: Box<dyn ObjectAccess>,
+        mut access: Box<dyn ObjectAccess>,
     ) -> (Result<CallOutput, Problem>, Box<dyn ObjectAccess>) {
+        if let Some(class) = &call.reuse {
+            // boxed, so that the futures of other calls stay small
+            match Box::pin(self.run_with_reuse(class, &call, access)).await {
+                ControlFlow::Break(result) => return result,
+                ControlFlow::Continue(unused) => access = unused,
+            }
+        }
         let place = match self.limits.take_places(&call, self.places) {
             Ok(place) => place,
             Err(problem) => return (Err(problem), access),
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
-        let output = {
-            let work = pin!(self.execute(&mut run.store, &call));
-            let work = pin!(self.limits.long_steps.run(work, &call));
-            cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
-        };
+        let output = self.run_guest(&mut run, &mut None, &call).await;
         run.end(output)
+    }
+
+    /// Runs a call in `instance`, and first creates one if that is `None`. Returns `None` at the deadline.
+    pub(super) async fn run_guest(
+        &self,
+        run: &mut InstanceRun<'_>,
+        instance: &mut Option<Instance>,
+        call: &Arc<CallContext>,
+    ) -> Option<wasmtime::Result<CallOutput>> {
+        let work = pin!(self.execute(&mut run.store, instance, call));
+        let work = pin!(self.limits.long_steps.run(work, call));
+        cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
     }
 
     /// Creates the instance of a turn. Its memory is counted before the engine allocates it.
@@ -277,13 +292,17 @@ impl LoadedComponent {
     async fn execute(
         &self,
         store: &mut Store<StoreData>,
+        instance: &mut Option<Instance>,
         call: &CallContext,
     ) -> wasmtime::Result<CallOutput> {
         let plan = self
             .plan(call)
             .map_err(|problem| problem.with_execution(Execution::NotRun))?;
         store.data_mut().count_buffers(0)?; // what earlier runs of the turn have left
-        let instance = self.instantiate(store).await?;
+        let instance = match *instance {
+            Some(instance) => instance,
+            None => *instance.insert(self.instantiate(store).await?),
+        };
         let output = match plan {
             CallPlan::Handler(index) => {
                 store.data_mut().result.expect(ResultKind::Bytes, 2);
@@ -369,7 +388,7 @@ async fn call_with_values(
         no_result()
     });
     let called = func
-        .call_async(store, arguments, result.as_mut_slice())
+        .call_async(&mut *store, arguments, result.as_mut_slice())
         .await;
     let Err(error) = called else {
         return Ok(result);
@@ -378,6 +397,7 @@ async fn call_with_values(
     let code = error.downcast_ref::<Problem>().map(Problem::kind);
     if code == Some(Code::Overloaded) && result.as_ref().is_some_and(|value| *value != no_result())
     {
+        store.data_mut().is_stopped = true;
         return Ok(result);
     }
     Err(error)

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -136,8 +136,73 @@ pub(crate) trait ObjectAccess: Any + Send {
     /// Records the peak memory of the run, at its end.
     fn record_memory(&self, _class: &ClassName, _bytes: usize) {}
 
+    /// Whether the run may use an instance that earlier turns have used, if its class allows that.
+    fn instance_reuse(&self) -> InstanceReuse {
+        InstanceReuse::Never
+    }
+
+    /// Forgets what the run has written and recorded, so that it can begin again; see [`InstanceReuse::UntilEffect`].
+    fn restart(&mut self) {}
+
+    /// Takes over the lease of the instance, at the end of a successful run.
+    fn keep_instance(&mut self, lease: InstanceLease) {
+        lease.release();
+    }
+
     /// Committed reads of other objects, as far as the run of `call` may read them.
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects>;
+}
+
+/// Whether a run may use an instance that earlier turns have used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InstanceReuse {
+    Never,
+    /// Only until it calls others or uses HTTP. Then its turn may be held, and a rerun must do the same, which the memory of
+    /// earlier turns would prevent. So the run is abandoned before that, and begins again in a fresh instance.
+    UntilEffect,
+    Always,
+}
+
+/// Keeps other turns out of an instance until its last turn has taken effect. If the lease is dropped first, so is the instance.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct InstanceLease(Arc<AtomicBool>);
+
+impl InstanceLease {
+    /// Lets other turns use the instance.
+    pub(crate) fn release(self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_released(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the other clones were dropped without a release.
+    pub(super) fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.0) == 1 && !self.is_released()
+    }
+}
+
+/// The access of an idle instance. No guest code runs with it.
+pub(super) struct NoAccess;
+
+impl ObjectAccess for NoAccess {
+    fn call(
+        &mut self,
+        _: &CallContext,
+        _: Callee,
+        _: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, TurnError>> {
+        unreachable!("an idle instance has called an object")
+    }
+
+    fn outgoing_http(&self, _: &CallContext) -> OutgoingContext {
+        unreachable!("an idle instance has used HTTP")
+    }
+
+    fn remote_objects(&self, _: &CallContext) -> Arc<dyn RemoteObjects> {
+        unreachable!("an idle instance has read an object")
+    }
 }
 
 fn no_object() -> Problem {

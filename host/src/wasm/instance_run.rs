@@ -1,17 +1,19 @@
-//! The run of one turn in a fresh instance: its place, its store, and its result.
+//! The run of one turn in an instance: its place, its store, and its result.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
+use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
-use super::grid_access::ObjectAccess;
+use super::grid_access::{NoAccess, ObjectAccess};
+use super::idle_instances::{IdleInstance, IdleInstances};
 use super::long_steps::LongSteps;
 use super::overload::no_place;
 use super::stdio;
@@ -19,6 +21,11 @@ use super::store_data::{StoreData, new_store};
 use crate::fairness::{FairPool, Share};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
+
+/// Replaces the call of the last turn in an idle instance, which so keeps neither its payload nor its caller.
+#[expect(clippy::expect_used, reason = "the names are constants")]
+static IDLE_CALL: LazyLock<Arc<CallContext>> =
+    LazyLock::new(|| Arc::new(CallContext::blank("Idle", "idle").expect("the names are valid")));
 
 /// Limits and services that the turns of all components share.
 #[derive(Clone)]
@@ -28,6 +35,7 @@ pub(super) struct RuntimeLimits {
     pub(super) places: FairPool,
     /// The memory for guests, in bytes.
     pub(super) memory: FairPool,
+    pub(super) idle: Arc<IdleInstances>,
     pub(super) long_steps: Arc<LongSteps>,
     pub(super) http_client: HttpClient,
 }
@@ -56,7 +64,7 @@ pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(super) store: Store<StoreData>,
     /// Dropped after the store, so that the pool has room for the next turn that gets the place.
-    _place: Share,
+    place: Share,
     pub(super) execution_time: Arc<ExecutionTime>,
     /// The earlier of `wall_deadline` and the caller's deadline.
     pub(super) deadline: Instant,
@@ -77,14 +85,38 @@ impl<'p> InstanceRun<'p> {
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
     ) -> Self {
+        Self::with_store(limits, place, call, access, |data| new_store(engine, data))
+    }
+
+    /// Like [`Self::begin`], in the store of an idle instance.
+    pub(super) fn resume(
+        limits: &'p RuntimeLimits,
+        place: Share,
+        mut store: Store<StoreData>,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+    ) -> Self {
+        Self::with_store(limits, place, call, access, |data| {
+            store.data_mut().replace_turn(data);
+            store.set_epoch_deadline(1);
+            store
+        })
+    }
+
+    fn with_store(
+        limits: &'p RuntimeLimits,
+        place: Share,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+        store: impl FnOnce(StoreData) -> Store<StoreData>,
+    ) -> Self {
         let ticker_guard = limits.ticker.begin_turn();
         let wall_deadline = Instant::now() + Duration::from_millis(call.limits.wall_ms);
         let deadline = wall_deadline.min(call.deadline);
         let execution_time = Arc::new(ExecutionTime::new());
         let share = limits.memory_share(call);
         let call = Arc::clone(call);
-        let store = new_store(
-            engine,
+        let data = StoreData::new(
             &limits.http_client,
             Arc::clone(&call),
             access,
@@ -94,8 +126,8 @@ impl<'p> InstanceRun<'p> {
         );
         Self {
             _ticker_guard: ticker_guard,
-            store,
-            _place: place,
+            store: store(data),
+            place,
             execution_time,
             deadline,
             wall_deadline,
@@ -134,6 +166,30 @@ impl<'p> InstanceRun<'p> {
             access.record_memory(&self.call.class, memory.bytes());
         }
         (result, access)
+    }
+
+    /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
+    pub(super) fn suspend(
+        mut self,
+        limits: &RuntimeLimits,
+        instance: Instance,
+    ) -> (IdleInstance, Box<dyn ObjectAccess>) {
+        let idle = StoreData::new(
+            &limits.http_client,
+            Arc::clone(&IDLE_CALL),
+            Box::new(NoAccess),
+            self.deadline,
+            &self.execution_time,
+            limits.memory_share(&self.call),
+        );
+        let StoreData {
+            mut access,
+            buffers,
+            ..
+        } = self.store.data_mut().replace_turn(idle);
+        access.keep_buffers(buffers);
+        access.record_memory(&self.call.class, self.store.data().memory.bytes());
+        (IdleInstance::new(self.store, instance, self.place), access)
     }
 }
 

@@ -46,6 +46,20 @@ impl MemoryLimiter {
         self.bytes_max / MIB
     }
 
+    /// Returns whether another turn in this instance could still allocate half of its limit.
+    pub(super) fn has_room_for_reuse(&self) -> bool {
+        self.bytes() <= self.bytes_max / 2
+    }
+
+    /// Counts the memory for the next turn of the instance, whose `share` is empty. Returns whether that turn may have it.
+    pub(super) fn transfer_to(&mut self, share: Share) -> bool {
+        let bytes = self.bytes();
+        self.share = share;
+        self.denied = false;
+        self.exhausted = None;
+        bytes == 0 || self.grow(bytes)
+    }
+
     /// Counts memory for instances or tables. Returns whether the turn may have it.
     pub(super) fn grow_overhead(&mut self, bytes: usize) -> bool {
         let uncounted = bytes.min(self.uncounted_bytes);

@@ -2,7 +2,8 @@
 //!
 //! [`Runtime`] lives as long as the process. It has the engines, the component store and the cache of loaded components.
 //! [`LoadedComponent`] lives as long as it has calls, and then until the cache evicts it.
-//! [`LoadedComponent::call`] runs one call in a fresh instance, which sees the grid only through its [`ObjectAccess`].
+//! [`LoadedComponent::call`] runs one call in an instance, which sees the grid only through its [`ObjectAccess`]. The instance is
+//! fresh, unless the class has `instances = "reused"`.
 //!
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
@@ -32,6 +33,8 @@ mod event_order;
 mod exported_functions;
 mod grid_access;
 mod http;
+mod idle_instances;
+mod instance_reuse;
 mod instance_run;
 mod keyvalue;
 mod linkers;
@@ -57,15 +60,15 @@ pub(crate) mod tests;
 mod total_memory;
 
 pub(crate) use buffer_memory::BufferMemory;
-pub(crate) use call_context::CallContext;
+pub(crate) use call_context::{CallContext, ClassRevision};
 pub(crate) use compiler::{CodePeers, LoadPurpose};
 pub use compiler::{CompilerConfig, CompilerProgram, run_as_compiler};
 pub(crate) use component::LoadedComponent;
 pub(crate) use component_store::ComponentStore;
 pub use component_store::restore_component;
 pub(crate) use grid_access::{
-    BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, ObjectAccess,
-    OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
+    BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
+    InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub(crate) use runtime::{Runtime, RuntimeConfig};

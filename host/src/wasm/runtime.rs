@@ -12,6 +12,7 @@ use oprc_types::limits::CALL_DEPTH;
 use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 
+use super::call_context::ClassRevision;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{CodePeers, Compiler, CompilerConfig, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
@@ -20,6 +21,7 @@ use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
 use super::error::{RuntimeError, invalid};
 use super::error_mapping;
+use super::idle_instances::IdleInstances;
 use super::instance_run::RuntimeLimits;
 use super::linkers::Linkers;
 use super::loaded_components::LoadedComponents;
@@ -93,10 +95,10 @@ struct LoadCounts {
 
 /// The resources in use, for metrics.
 pub(crate) struct RuntimeUsage {
-    /// Places of the running turns.
+    /// Places of the running turns and the idle instances.
     pub(crate) instances: usize,
     pub(crate) instances_max: usize,
-    /// Memory of the running turns.
+    /// Memory of the running turns and the idle instances.
     pub(crate) memory_bytes: usize,
     pub(crate) memory_bytes_max: usize,
     /// Memory of the loaded components.
@@ -129,10 +131,12 @@ impl Runtime {
         let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
+        let memory = guest_memory();
         let limits = RuntimeLimits {
             ticker: Arc::new(ticker),
+            idle: IdleInstances::new(&places, &memory),
             places,
-            memory: guest_memory(),
+            memory,
             long_steps: Arc::new(LongSteps::new()),
             http_client: HttpClient::new(),
         };
@@ -288,6 +292,16 @@ impl Runtime {
     /// Sets the components of the deployed classes. The compiled code of all others has a limit on disk.
     pub(crate) fn set_deployed(&self, deployed: BTreeSet<Digest>) {
         self.0.compiled.set_deployed(deployed);
+    }
+
+    /// Drops the idle instances that have expired at `now`, and those of revisions that are not deployed. Blocks meanwhile.
+    pub(crate) fn expire_instances(
+        &self,
+        now: Instant,
+        is_deployed: impl Fn(&ClassRevision) -> bool,
+    ) {
+        self.0.limits.idle.remove(|key| !is_deployed(&key.class));
+        self.0.limits.idle.expire(now);
     }
 
     /// Forgets that the host refused to compile a component, so that the next load tries it again.

@@ -81,15 +81,13 @@ struct LineWriter {
 impl GuestOutput {
     /// Creates a stream without output.
     pub(super) fn new(logger: GuestLogger, stream: LogStream) -> Self {
-        Self(Arc::new(Mutex::new(LineWriter {
-            logger,
-            stream,
-            line: Vec::new(),
-            bytes_left: TURN_BYTES_MAX,
-            lines_left: TURN_LINES_MAX,
-            is_truncated: false,
-            loop_budget: None,
-        })))
+        Self(Arc::new(Mutex::new(LineWriter::new(logger, stream))))
+    }
+
+    /// Logs the unfinished line, and gives the stream to the turn of `logger`.
+    pub(super) fn begin_turn(&self, logger: GuestLogger) {
+        let mut writer = self.0.lock();
+        *writer = LineWriter::new(logger, writer.stream);
     }
 
     /// Lets the writes of WASI 0.3 wait for this budget.
@@ -106,6 +104,18 @@ impl GuestOutput {
 }
 
 impl LineWriter {
+    fn new(logger: GuestLogger, stream: LogStream) -> Self {
+        Self {
+            logger,
+            stream,
+            line: Vec::new(),
+            bytes_left: TURN_BYTES_MAX,
+            lines_left: TURN_LINES_MAX,
+            is_truncated: false,
+            loop_budget: None,
+        }
+    }
+
     fn append(&mut self, bytes: &[u8]) {
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             let content = line.strip_suffix(b"\n").unwrap_or(line);

@@ -1,6 +1,7 @@
 //! The data of a turn's `Store`: its access to the grid, the call, the limits, and the WASI contexts.
 
 use std::future::{poll_fn, ready};
+use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -16,6 +17,7 @@ use oprc_types::wire::LogStream;
 use tokio::time::Instant;
 use wasmtime::component::ResourceTable;
 use wasmtime::{CallHook, CallHookHandler, Engine, Store, StoreContextMut, UpdateDeadline};
+use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
@@ -37,10 +39,17 @@ use crate::outgoing_http::HttpClient;
 
 /// Host resources (streams, pollables, clocks) that one turn may hold.
 const RESOURCES_MAX: usize = 1_024;
+/// Resources that an instance may keep between turns: its three standard streams, each with a pollable.
+const KEPT_RESOURCES_MAX: usize = 6;
 /// Random bytes that one call of a guest may return.
 const RANDOM_BYTES_MAX: u64 = 64 * 1024;
 /// The hook interrupts a guest at this many ticks without an interrupt. At the first one, the engine usually does.
 const MISSED_TICKS_MAX: u32 = 2;
+
+/// Ends a run in a reused instance before its first effect; see [`super::InstanceReuse::UntilEffect`].
+#[derive(Debug, thiserror::Error)]
+#[error("the turn needs a fresh instance")]
+pub(super) struct FreshInstanceNeeded;
 
 /// The data of one turn's store.
 pub(super) struct StoreData {
@@ -67,6 +76,12 @@ pub(super) struct StoreData {
     pub(super) http_method: Option<Method>,
     /// `None` unless the turn runs an `async func` and may run again.
     pub(super) event_order: Option<Arc<EventOrder>>,
+    /// A nested call or the use of HTTP ends the run with [`FreshInstanceNeeded`].
+    pub(super) ends_before_effect: bool,
+    /// The guest was stopped after it had returned its result, so the instance cannot run again.
+    pub(super) is_stopped: bool,
+    /// Standard output and error. Created with `wasi`.
+    output: Option<[GuestOutput; 2]>,
     /// Created at its first use, because seeding the random generators costs more than a small turn.
     wasi: Option<Box<WasiCtx>>,
     /// Created at its first use.
@@ -84,50 +99,14 @@ pub(super) fn arguments_bytes_max(limits: &ClassLimits) -> usize {
         .saturating_add(payload.saturating_mul(VALUE_BYTES))
 }
 
-/// Creates the store of one turn, with every limit set.
-pub(super) fn new_store(
-    engine: &Engine,
-    http_client: &HttpClient,
-    call: Arc<CallContext>,
-    access: Box<dyn ObjectAccess>,
-    deadline: Instant,
-    execution_time: &Arc<ExecutionTime>,
-    share: Share,
-) -> Store<StoreData> {
-    let limits = call.limits;
-    let bytes_max = usize_of(limits.memory_mib).saturating_mul(MIB);
-    let buffers = BufferMemory::new(share.another());
-    let payload_bytes_max = usize_of(limits.payload_kib).saturating_mul(KIB);
-    let result = ResultMemory::new(share.another(), payload_bytes_max);
-    let memory = MemoryLimiter::new(bytes_max, share);
-    let mut table = ResourceTable::new();
-    table.set_max_capacity(RESOURCES_MAX);
-    let data = StoreData {
-        access,
-        call,
-        deadline,
-        memory,
-        buffers,
-        result,
-        pending_callee: None,
-        execution_time: Arc::clone(execution_time),
-        loop_budget: None,
-        last_tick: current_tick(),
-        missed_ticks: 0,
-        config: None,
-        http_method: None,
-        event_order: None,
-        wasi: None,
-        http: None,
-        http_client: http_client.clone(),
-        table,
-    };
+/// Creates the store of a fresh instance, with every limit set.
+pub(super) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     let mut store = Store::new(engine, data);
     store.limiter(|data| &mut data.memory);
     store.set_max_component_handles(HANDLES_MAX);
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
-        let budget = LoopBudget::new(Arc::clone(execution_time));
+        let budget = LoopBudget::new(Arc::clone(&store.data().execution_time));
         store.data_mut().loop_budget = Some(Arc::new(budget));
     }
     store.call_hook_async(LimitsHook);
@@ -161,7 +140,7 @@ impl CallHookHandler<StoreData> for LimitsHook {
             // this future has no size, so its box allocates nothing
             Ok(NextStep::Continue) => Box::pin(poll_fn(|_| Poll::Ready(Ok(())))),
             Ok(NextStep::Yield) => Box::pin(tokio::task::yield_now().map(Ok)),
-            Err(problem) => Box::pin(ready(Err(problem.into()))),
+            Err(error) => Box::pin(ready(Err(error))),
         }
     }
 }
@@ -176,7 +155,7 @@ enum NextStep {
 fn apply_limits(
     mut store: StoreContextMut<'_, StoreData>,
     hook: CallHook,
-) -> Result<NextStep, Problem> {
+) -> wasmtime::Result<NextStep> {
     // The guest can be interrupted after each transition, also before its first call of the host.
     if let Some(order) = &store.data().event_order {
         order.set_guest_idle(false);
@@ -190,7 +169,13 @@ fn apply_limits(
                 return Ok(NextStep::Yield);
             }
         }
-        CallHook::ReturningFromHost => store.data_mut().count_buffers(0)?,
+        CallHook::ReturningFromHost => {
+            // One import creates a request and a later one sends it, so none has left yet.
+            if store.data().http.is_some() {
+                store.data().check_effect()?;
+            }
+            store.data_mut().count_buffers(0)?;
+        }
         // the host reads the result next
         CallHook::ReturningFromWasm => {
             let StoreData { result, memory, .. } = store.data_mut();
@@ -214,10 +199,18 @@ impl WasiView for StoreData {
             call,
             access,
             loop_budget,
+            output,
             ..
         } = self;
-        let new = || Box::new(wasi_ctx(call, &**access, loop_budget.as_ref()));
-        let ctx = wasi.get_or_insert_with(new);
+        let ctx = wasi.get_or_insert_with(|| {
+            let output = output.get_or_insert_with(|| {
+                let logger = guest_logger(call, &**access);
+                [LogStream::Stdout, LogStream::Stderr].map(|stream| {
+                    GuestOutput::new(logger.clone(), stream).with_budget(loop_budget.clone())
+                })
+            });
+            Box::new(wasi_ctx(output.clone(), &**access))
+        });
         WasiCtxView { ctx, table }
     }
 }
@@ -231,6 +224,87 @@ impl WasiHttpView for StoreData {
 }
 
 impl StoreData {
+    /// Creates the data of one turn. `share` is an empty one.
+    pub(super) fn new(
+        http_client: &HttpClient,
+        call: Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+        deadline: Instant,
+        execution_time: &Arc<ExecutionTime>,
+        share: Share,
+    ) -> Self {
+        let limits = call.limits;
+        let bytes_max = usize_of(limits.memory_mib).saturating_mul(MIB);
+        let buffers = BufferMemory::new(share.another());
+        let payload_bytes_max = usize_of(limits.payload_kib).saturating_mul(KIB);
+        let result = ResultMemory::new(share.another(), payload_bytes_max);
+        let memory = MemoryLimiter::new(bytes_max, share);
+        let mut table = ResourceTable::new();
+        table.set_max_capacity(RESOURCES_MAX);
+        Self {
+            access,
+            call,
+            deadline,
+            memory,
+            buffers,
+            result,
+            pending_callee: None,
+            execution_time: Arc::clone(execution_time),
+            loop_budget: None,
+            last_tick: current_tick(),
+            missed_ticks: 0,
+            config: None,
+            http_method: None,
+            event_order: None,
+            ends_before_effect: false,
+            is_stopped: false,
+            output: None,
+            wasi: None,
+            http: None,
+            http_client: http_client.clone(),
+            table,
+        }
+    }
+
+    /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only what belongs to the instance
+    /// stays: its memory and its standard streams.
+    pub(super) fn replace_turn(&mut self, mut next: Self) -> Self {
+        mem::swap(&mut self.memory, &mut next.memory);
+        mem::swap(&mut self.table, &mut next.table);
+        next.output = self.output.take();
+        if let Some([stdout, stderr]) = &next.output {
+            let logger = guest_logger(&next.call, &*next.access);
+            stdout.begin_turn(logger.clone());
+            stderr.begin_turn(logger);
+        }
+        mem::replace(self, next)
+    }
+
+    /// Returns whether the instance may run another turn after this successful one.
+    ///
+    /// Standard libraries never close their standard streams, so those may remain. All other streams come from HTTP.
+    pub(super) fn is_reusable(&mut self) -> bool {
+        let resources_max = if self.http.is_some() {
+            0
+        } else {
+            KEPT_RESOURCES_MAX
+        };
+        let has_only_standard_streams =
+            self.table.iter_mut().enumerate().all(|(index, resource)| {
+                let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
+                index < resources_max && (is_stream || resource.is::<DynPollable>())
+            });
+        has_only_standard_streams && !self.is_stopped && self.memory.has_room_for_reuse()
+    }
+
+    /// Checks that the run may do something outside its object.
+    pub(super) fn check_effect(&self) -> Result<(), FreshInstanceNeeded> {
+        if self.ends_before_effect {
+            return Err(FreshInstanceNeeded);
+        }
+        Ok(())
+    }
+
     /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI 0.3.
     pub(super) fn async_http(&mut self) -> WasiHttpCtxView<'_> {
         let order = self.event_order.clone();
@@ -315,16 +389,10 @@ impl StoreData {
 
 /// Creates a context with clocks, random numbers and output; without arguments, files or network. A turn that may have to run
 /// again gets its clocks and random numbers from its journal. [`super::config_imports`] has the environment.
-fn wasi_ctx(
-    call: &CallContext,
-    access: &dyn ObjectAccess,
-    budget: Option<&Arc<LoopBudget>>,
-) -> WasiCtx {
-    let logger = guest_logger(call, access);
-    let output = |logger, stream| GuestOutput::new(logger, stream).with_budget(budget.cloned());
+fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
-    wasi.stdout(output(logger.clone(), LogStream::Stdout))
-        .stderr(output(logger, LogStream::Stderr))
+    wasi.stdout(stdout)
+        .stderr(stderr)
         .max_random_size(RANDOM_BYTES_MAX)
         .allow_tcp(false)
         .allow_udp(false)
@@ -359,8 +427,7 @@ mod tests {
     #[tokio::test]
     async fn guest_that_is_interrupted_after_any_transition_gets_no_event() {
         let call = Arc::new(call("Bench", "run").unwrap());
-        let mut store = new_store(
-            &new_async_compiler_engine(0).unwrap(),
+        let data = StoreData::new(
             &HttpClient::new(),
             Arc::clone(&call),
             Box::new(MapObject::default()),
@@ -368,6 +435,7 @@ mod tests {
             &Arc::new(ExecutionTime::new()),
             guest_memory().share(call.shareholder(), 0),
         );
+        let mut store = new_store(&new_async_compiler_engine(0).unwrap(), data);
         let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));
         store.data_mut().event_order = Some(Arc::clone(&order));
         let mut event = order.event();

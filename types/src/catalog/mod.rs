@@ -28,8 +28,8 @@ pub use deployment_limits::MissingScope;
 pub use partition_logs::{MERGED_LOGS_VERSION, SHARED_LOGS_VERSION};
 pub use redundancy::Redundancy;
 pub use settings::{
-    ClassLimits, ClassSettings, Colocation, Index, MissedRuns, OwnGrid, Schedule, SocketMethods,
-    StuckTurnPolicy, Trigger, TriggerEvent,
+    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, MissedRuns, OwnGrid, Schedule,
+    SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
 };
 pub use supported_settings::{
     ATOMIC_CALLERS_VERSION, CLASS_ACCESS_VERSION, CLASS_CONFIG_VERSION, INDEXES_VERSION,

@@ -50,6 +50,9 @@ pub struct ClassSettings {
     /// The methods that serve WebSockets of the class's objects; absent if the objects accept none.
     #[prost(message, optional, tag = "34")]
     pub socket: Option<SocketMethods>,
+    /// Whether a host may run several turns in one instance. A host that does not know this setting uses fresh ones.
+    #[prost(enumeration = "InstancePolicy", tag = "35")]
+    pub instances: i32,
     /// Origins that the class may send HTTP requests to, in the form of
     /// [`crate::egress::EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
@@ -67,6 +70,17 @@ pub enum Colocation {
     None = 0,
     /// Objects whose ids have the same text before the first `:` are stored together.
     Prefix = 1,
+}
+
+/// Which instance of its component a turn runs in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[repr(i32)]
+pub enum InstancePolicy {
+    /// Always a new one.
+    Fresh = 0,
+    /// If possible, one that has run earlier turns of the class. It still has their memory.
+    Reused = 1,
 }
 
 /// What becomes of a turn that called others, and can neither be finished nor undone.

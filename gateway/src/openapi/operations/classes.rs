@@ -216,6 +216,7 @@ fn deploy() -> Operation {
             "readonly",
             "atomic",
             "colocate",
+            "instances",
             "grid",
             "partitions",
             "replicas",

@@ -49,6 +49,18 @@ impl TurnDurability {
         }
     }
 
+    /// Whether the run finishes a held turn.
+    pub(crate) fn is_resumed(&self) -> bool {
+        self.hold.get().is_some_and(|hold| hold.is_resumed())
+    }
+
+    /// Forgets the inputs of a first run that had no effect.
+    pub(crate) fn restart(&mut self) {
+        debug_assert!(self.hold.get().is_none_or(|hold| hold.id().is_none()));
+        self.journal.take();
+        self.hold.take();
+    }
+
     /// The journal of the run's inputs.
     pub(crate) fn journal(&self) -> Arc<Journal> {
         self.journal

@@ -16,8 +16,8 @@ use super::remote_objects::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::external_write::{check_fields, check_size};
 use crate::wasm::{
-    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, EffectPermission, ObjectAccess,
-    OutgoingContext, RemoteObjects,
+    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse,
+    ObjectAccess, OutgoingContext, RemoteObjects,
 };
 
 /// The grid as a function sees it.
@@ -136,6 +136,13 @@ impl ObjectAccess for FunctionAccess {
 
     fn outgoing_http(&self, _: &CallContext) -> OutgoingContext {
         self.external.outgoing_http(None)
+    }
+
+    fn instance_reuse(&self) -> InstanceReuse {
+        match self.scope {
+            Some(_) => InstanceReuse::Never,
+            None => InstanceReuse::Always,
+        }
     }
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {

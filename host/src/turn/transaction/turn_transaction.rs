@@ -24,8 +24,8 @@ use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::{SnapshotPage, TurnSnapshot};
 use crate::wasm::{
-    BufferMemory, CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, ObjectAccess,
-    OutgoingContext, RemoteObjects,
+    BufferMemory, CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
+    InstanceReuse, ObjectAccess, OutgoingContext, RemoteObjects,
 };
 
 /// A method's run on its object.
@@ -36,6 +36,7 @@ pub(crate) struct TurnTransaction {
     external: ExternalAccess,
     /// Set at the end of the run.
     memory: Option<BufferMemory>,
+    lease: Option<InstanceLease>,
 }
 
 /// What becomes of the changes and calls of a run.
@@ -58,6 +59,8 @@ pub(crate) struct EndedTransaction {
     pub(crate) changes: BufferedChanges,
     /// The memory for the changes.
     pub(crate) memory: Option<BufferMemory>,
+    /// The lease of the instance, if it may run further turns.
+    pub(crate) lease: Option<InstanceLease>,
     pub(crate) effects: ExternalEffects,
     /// `None` if the turn did nothing outside its object.
     pub(crate) hold: Option<Arc<TurnHold>>,
@@ -80,6 +83,7 @@ impl TurnTransaction {
             changes: BufferedChanges::default(),
             external,
             memory: None,
+            lease: None,
         }
     }
 
@@ -104,6 +108,7 @@ impl TurnTransaction {
             changes,
             external,
             memory: None,
+            lease: None,
         }
     }
 
@@ -117,6 +122,7 @@ impl TurnTransaction {
             changes,
             external,
             memory: None,
+            lease: None,
         }
     }
 
@@ -127,12 +133,14 @@ impl TurnTransaction {
             changes,
             external,
             memory,
+            lease,
         } = self;
         let effects = external.effects();
         let ended = EndedTransaction {
             snapshot,
             changes,
             memory,
+            lease,
             effects,
             hold: None,
             scope: None,
@@ -353,6 +361,31 @@ impl ObjectAccess for TurnTransaction {
 
     fn keep_buffers(&mut self, memory: BufferMemory) {
         self.memory = Some(memory);
+    }
+
+    fn instance_reuse(&self) -> InstanceReuse {
+        match &self.mode {
+            RunMode::ReadOnly => InstanceReuse::Always,
+            RunMode::Durable(durability) if !durability.is_resumed() => InstanceReuse::UntilEffect,
+            // A rerun must do the same as the first run. A transaction can be rolled back long after the run.
+            RunMode::Durable(_) | RunMode::Atomic { .. } => InstanceReuse::Never,
+        }
+    }
+
+    fn restart(&mut self) {
+        self.changes = BufferedChanges::default();
+        self.memory = None;
+        if let RunMode::Durable(durability) = &mut self.mode {
+            durability.restart();
+        }
+    }
+
+    fn keep_instance(&mut self, lease: InstanceLease) {
+        if matches!(self.mode, RunMode::ReadOnly) {
+            lease.release();
+        } else {
+            self.lease = Some(lease);
+        }
     }
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {

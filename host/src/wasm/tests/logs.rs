@@ -11,7 +11,7 @@ use super::{json, run, types};
 
 /// Collects the log events of guests as text.
 #[derive(Clone, Default)]
-struct CollectedEvents(Arc<Mutex<Vec<String>>>);
+pub(super) struct CollectedEvents(pub(super) Arc<Mutex<Vec<String>>>);
 
 struct Text(String);
 

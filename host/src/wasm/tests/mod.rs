@@ -9,6 +9,7 @@ mod deploy;
 mod files;
 mod footprint;
 mod hostile;
+mod instance_reuse;
 mod limits;
 mod loaded_code;
 mod logs;
@@ -97,7 +98,7 @@ pub(crate) fn guest(name: &str) -> Vec<u8> {
             .join("guests");
         let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/Cargo.toml");
         // cargo does not notice if another clone of the repository built into the same directory
-        for name in ["empty", "handler", "types", "walker"] {
+        for name in ["empty", "handler", "tally", "types", "walker"] {
             let source = format!(
                 "{}/tests/guests/{name}/src/lib.rs",
                 env!("CARGO_MANIFEST_DIR")

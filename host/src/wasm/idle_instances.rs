@@ -1,0 +1,165 @@
+//! The instances that wait for another turn of a class with `instances = "reused"`.
+//!
+//! An idle instance keeps the place and the memory share of its last turn. Both pools evict idle instances before they reject a
+//! turn. Instances are always dropped outside the lock, because that takes time and locks the pools.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use oprc_types::id::MethodName;
+use parking_lot::Mutex;
+use wasmtime::Store;
+use wasmtime::component::Instance;
+
+use super::call_context::ClassRevision;
+use super::grid_access::InstanceLease;
+use super::store_data::StoreData;
+use crate::fairness::{Evictable, FairPool, Share};
+
+/// Idle instances of one revision of a class, with those whose turn waits for its commit.
+pub(super) const IDLE_INSTANCES_MAX: usize = 64;
+/// An instance expires after this time without a turn.
+pub(super) const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Methods of one revision that are known to need a fresh instance. A generic handler has any number of methods.
+const FRESH_METHODS_MAX: usize = 1_024;
+
+/// An instance between two turns.
+pub(super) struct IdleInstance {
+    pub(super) store: Store<StoreData>,
+    pub(super) instance: Instance,
+    /// Dropped after the store, so that the pool has room for the next turn that gets the place.
+    _place: Share,
+    lease: InstanceLease,
+    since: Instant,
+}
+
+impl IdleInstance {
+    pub(super) fn new(store: Store<StoreData>, instance: Instance, place: Share) -> Self {
+        Self {
+            store,
+            instance,
+            _place: place,
+            lease: InstanceLease::default(),
+            since: Instant::now(),
+        }
+    }
+}
+
+/// Identifies the turns that may share instances.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct InstanceKey {
+    /// Identifies the loaded component. An instance does not fit the same code after it was loaded again.
+    pub(super) component: usize,
+    pub(super) class: Arc<ClassRevision>,
+}
+
+#[derive(Default)]
+struct ClassInstances {
+    /// The oldest first.
+    idle: Vec<IdleInstance>,
+    fresh_methods: HashSet<MethodName>,
+}
+
+/// The idle instances of all classes.
+pub(super) struct IdleInstances {
+    classes: Mutex<HashMap<InstanceKey, ClassInstances>>,
+    memory: FairPool,
+}
+
+impl IdleInstances {
+    /// Creates an empty cache, from which both pools evict.
+    pub(super) fn new(places: &FairPool, memory: &FairPool) -> Arc<Self> {
+        let instances = Arc::new(Self {
+            classes: Mutex::default(),
+            memory: memory.clone(),
+        });
+        for pool in [places, memory] {
+            pool.set_cache(Arc::<Self>::downgrade(&instances));
+        }
+        instances
+    }
+
+    /// Takes the instance that was used last. So those that only a burst has needed expire.
+    pub(super) fn take(&self, key: &InstanceKey) -> Option<IdleInstance> {
+        let mut classes = self.classes.lock();
+        let idle = &mut classes.get_mut(key)?.idle;
+        let index = idle.iter().rposition(|idle| idle.lease.is_released())?;
+        Some(idle.remove(index))
+    }
+
+    /// Adds an instance if there is room. No turn gets it until the returned lease is released.
+    pub(super) fn put(&self, key: InstanceKey, instance: IdleInstance) -> InstanceLease {
+        let lease = instance.lease.clone();
+        let mut classes = self.classes.lock();
+        let idle = &mut classes.entry(key).or_default().idle;
+        let mut dropped: Vec<_> = idle
+            .extract_if(.., |idle| idle.lease.is_abandoned())
+            .collect();
+        if idle.len() < IDLE_INSTANCES_MAX {
+            idle.push(instance);
+        } else {
+            dropped.push(instance);
+        }
+        drop(classes);
+        drop(dropped);
+        // The copy of a large result takes only memory that is free, and evicts nothing.
+        while self.is_memory_half_used() && self.evict() {}
+        lease
+    }
+
+    fn is_memory_half_used(&self) -> bool {
+        let usage = self.memory.usage();
+        usage.in_use > usage.max / 2
+    }
+
+    /// Returns whether a run of the method had to begin again in a fresh instance.
+    pub(super) fn needs_fresh(&self, key: &InstanceKey, method: &MethodName) -> bool {
+        let classes = self.classes.lock();
+        classes
+            .get(key)
+            .is_some_and(|class| class.fresh_methods.contains(method))
+    }
+
+    /// Records that a run of the method has to begin again in a fresh instance.
+    pub(super) fn add_fresh_method(&self, key: InstanceKey, method: &MethodName) {
+        let mut classes = self.classes.lock();
+        let methods = &mut classes.entry(key).or_default().fresh_methods;
+        if methods.len() < FRESH_METHODS_MAX {
+            methods.insert(method.clone());
+        }
+    }
+
+    /// Drops all instances with the keys for which `is_obsolete` is true.
+    pub(super) fn remove(&self, is_obsolete: impl Fn(&InstanceKey) -> bool) {
+        let mut classes = self.classes.lock();
+        let dropped: Vec<_> = classes.extract_if(|key, _| is_obsolete(key)).collect();
+        drop(classes);
+        drop(dropped);
+    }
+
+    /// Drops the instances that have expired at `now`, or whose last turn has not taken effect.
+    pub(super) fn expire(&self, now: Instant) {
+        let has_ended = |idle: &mut IdleInstance| {
+            now >= idle.since + IDLE_TIME_MAX || idle.lease.is_abandoned()
+        };
+        let mut dropped = Vec::new();
+        for class in self.classes.lock().values_mut() {
+            dropped.extend(class.idle.extract_if(.., has_ended));
+        }
+    }
+}
+
+impl Evictable for IdleInstances {
+    /// Drops the instance that has been idle for the longest time.
+    fn evict(&self) -> bool {
+        let mut classes = self.classes.lock();
+        let lists = classes.values_mut().map(|class| &mut class.idle);
+        let oldest = lists
+            .filter(|idle| !idle.is_empty())
+            .min_by_key(|idle| idle[0].since);
+        let evicted = oldest.map(|idle| idle.remove(0));
+        drop(classes);
+        evicted.is_some()
+    }
+}

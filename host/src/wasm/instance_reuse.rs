@@ -1,0 +1,101 @@
+//! Runs a call of a class with `instances = "reused"`: in an idle instance if there is one, and keeps the instance afterwards.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use wasmtime::Store;
+use wasmtime::component::Instance;
+
+use super::call_context::{CallContext, ClassRevision};
+use super::component::LoadedComponent;
+use super::grid_access::{InstanceReuse, ObjectAccess};
+use super::idle_instances::InstanceKey;
+use super::instance_run::{InstanceRun, RunResult};
+use super::store_data::{FreshInstanceNeeded, StoreData};
+use crate::value::CallOutput;
+
+impl LoadedComponent {
+    /// Runs a call to its result, or gives `access` back if the call needs a fresh instance.
+    pub(super) async fn run_with_reuse(
+        &self,
+        class: &Arc<ClassRevision>,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+    ) -> ControlFlow<RunResult<CallOutput>, Box<dyn ObjectAccess>> {
+        let limits = &self.limits;
+        let key = InstanceKey {
+            component: self.address(),
+            class: Arc::clone(class),
+        };
+        let reuse = access.instance_reuse();
+        let needs_fresh = match reuse {
+            InstanceReuse::Never => true,
+            InstanceReuse::UntilEffect => limits.idle.needs_fresh(&key, &call.method),
+            InstanceReuse::Always => false,
+        };
+        // the tasks of the async engine end only with their store
+        if needs_fresh || self.engine.get_concurrency_support() {
+            return ControlFlow::Continue(access);
+        }
+        let place = match limits.take_places(call, self.places) {
+            Ok(place) => place,
+            Err(problem) => return ControlFlow::Break((Err(problem), access)),
+        };
+        let (store, mut instance) = self.take_idle(&key, call).unzip();
+        let mut run = match store {
+            Some(store) => InstanceRun::resume(limits, place, store, call, access),
+            None => InstanceRun::begin(limits, place, &self.engine, call, access),
+        };
+        run.store.data_mut().ends_before_effect =
+            instance.is_some() && reuse == InstanceReuse::UntilEffect;
+        let output = self.run_guest(&mut run, &mut instance, call).await;
+        let data = run.store.data_mut();
+        match (output, instance) {
+            (Some(Err(error)), _) if error.is::<FreshInstanceNeeded>() => {
+                limits.idle.add_fresh_method(key, &call.method);
+                let (_, mut access) = run.end(Some(Ok(())));
+                access.restart();
+                ControlFlow::Continue(access)
+            }
+            (Some(Ok(output)), Some(instance)) => {
+                if let Some(misuse) = data.take_http_misuse() {
+                    return ControlFlow::Break(run.end(Some(Err(misuse.into()))));
+                }
+                if !data.is_reusable() {
+                    return ControlFlow::Break(run.end(Some(Ok(output))));
+                }
+                let (idle, mut access) = run.suspend(limits, instance);
+                access.keep_instance(limits.idle.put(key, idle));
+                ControlFlow::Break((Ok(output), access))
+            }
+            (output, _) => ControlFlow::Break(run.end(output)),
+        }
+    }
+
+    /// Takes an idle instance, and counts its memory for `call`, which has its own place.
+    fn take_idle(
+        &self,
+        key: &InstanceKey,
+        call: &CallContext,
+    ) -> Option<(Store<StoreData>, Instance)> {
+        let mut idle = self.limits.idle.take(key)?;
+        let memory = &mut idle.store.data_mut().memory;
+        if !memory.transfer_to(self.limits.memory_share(call)) {
+            return None;
+        }
+        Some((idle.store, idle.instance))
+    }
+
+    /// Identifies the component while it is loaded: it stays in one `Arc`.
+    fn address(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+}
+
+/// Idle instances would keep the code in memory without being counted for it.
+impl Drop for LoadedComponent {
+    fn drop(&mut self) {
+        let address = self.address();
+        self.limits.idle.remove(|key| key.component == address);
+    }
+}

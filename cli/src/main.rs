@@ -41,6 +41,7 @@ mod standard_input;
 mod test_server;
 mod traces;
 mod zenoh_log;
+mod zenoh_threads;
 
 use std::process::ExitCode;
 
@@ -59,6 +60,15 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 const TASKS_PER_IO_POLL: u32 = 8;
 
 fn main() -> ExitCode {
+    if let Some(value) = zenoh_threads::default_value() {
+        #[allow(
+            unsafe_code,
+            reason = "no other thread may read the environment: this is the first statement, so there is none"
+        )]
+        unsafe {
+            std::env::set_var(zenoh_threads::VARIABLE, value);
+        }
+    }
     if let Some(code) = oprc_host::run_as_compiler(std::env::args_os()) {
         return code;
     }

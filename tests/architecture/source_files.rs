@@ -47,21 +47,16 @@ fn no_unfinished_work_is_marked() {
     assert_none(&found);
 }
 
-/// Only the host may use `unsafe`, in one file: where it loads code that it compiled itself.
+/// The program sets an environment variable before it has threads, and the host loads code that it compiled itself.
 #[test]
-fn unsafe_code_is_in_one_file_of_the_host() {
-    let allow = format!("allow({}", "unsafe_code");
+fn only_two_files_may_use_unsafe() {
+    let lint = ["unsafe", "_code"].concat();
     let allowed: Vec<_> = with_extension("rs")
         .into_iter()
-        .filter(|path| is_in_workspace(path) && fs::read_to_string(path).unwrap().contains(&allow))
+        .filter(|path| is_in_workspace(path) && fs::read_to_string(path).unwrap().contains(&lint))
         .collect();
-    assert!(allowed.len() <= 1, "{allowed:?}");
-    assert!(
-        allowed
-            .iter()
-            .all(|path| path.starts_with(root().join("host"))),
-        "{allowed:?}"
-    );
+    let expected = ["cli/src/main.rs", "host/src/wasm/compiled_cache.rs"];
+    assert_eq!(allowed, expected.map(|path| root().join(path)));
 }
 
 /// `CONTRIBUTING.md` says how many fuzz targets there are: the tests in modules named `fuzz_tests`.

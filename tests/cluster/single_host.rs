@@ -1,8 +1,30 @@
 //! A cluster of one host works like a single server. This also tests the cluster harness itself.
 
+use std::fs;
+
 use oprc_tests::{Cluster, Ledger, Party, Registers, seed};
 
 use crate::run_in_turn;
+
+/// Zenoh names each thread after its runtime.
+#[test]
+fn zenoh_receives_in_one_runtime_and_sends_in_another() {
+    run_in_turn(async {
+        let cluster = Cluster::start(1, false).await;
+        let pid = cluster
+            .with_process(Party::Host(0), |host| host.pid())
+            .unwrap();
+        let threads: Vec<String> = fs::read_dir(format!("/proc/{pid}/task"))
+            .unwrap()
+            .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok())
+            .collect();
+        let runtimes: Vec<_> = ["acc-", "net-", "rx-", "tx-"]
+            .into_iter()
+            .filter(|runtime| threads.iter().any(|name| name.starts_with(runtime)))
+            .collect();
+        assert_eq!(runtimes, ["rx-", "tx-"], "{threads:?}");
+    });
+}
 
 #[test]
 fn single_host_serves_and_restarts() {

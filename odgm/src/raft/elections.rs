@@ -29,6 +29,8 @@ const SILENCE: Duration = Duration::from_millis(LEASE_MS);
 /// Each follower waits this much longer than the one before it, so that they do not all start an election at once. It is more than
 /// the interval at which they look for their leader.
 const STAGGER: Duration = Duration::from_millis(300);
+/// If there is no new leader after this silence, a majority is probably missing. Then only openraft tries again, less often.
+const EARLY_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The elections of one replica. They are disabled at first.
 pub(super) struct Elections {
@@ -72,9 +74,16 @@ impl Elections {
             && silence >= SILENCE + STAGGER * self.rank(leader)
     }
 
-    /// Whether this replica may replace a missing leader at once, because its host is not among the `live` ones.
-    pub(super) fn may_begin_early(&self, live: &BTreeSet<NodeId>) -> bool {
-        let is_lost = |leader| !live.contains(&NodeId(leader));
+    /// Whether this replica may replace a missing leader at once, because its host has just left the `live` ones.
+    pub(super) fn may_begin_early(
+        &self,
+        live: &BTreeSet<NodeId>,
+        heartbeats: &HostHeartbeats,
+        now: Instant,
+    ) -> bool {
+        let is_lost = |leader| {
+            !live.contains(&NodeId(leader)) && heartbeats.silence(leader, now) < EARLY_SILENCE_MAX
+        };
         self.is_enabled.load(Ordering::Relaxed) && self.leader().is_some_and(is_lost)
     }
 

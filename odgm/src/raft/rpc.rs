@@ -255,11 +255,12 @@ impl RaftRpc {
     /// groups hibernate.
     fn check_groups(&self, live: &BTreeSet<NodeId>, hibernate: bool) {
         let now = Instant::now();
+        let heartbeats = self.client.heartbeats();
         let groups: Vec<Arc<RequestHandler>> = self.groups.read().values().cloned().collect();
         for group in groups.iter().filter(|group| !group.poison.is_halted()) {
-            if group.elections.misses_leader(self.client.heartbeats(), now) {
+            if group.elections.misses_leader(heartbeats, now) {
                 group.hibernation.wake();
-                if group.elections.may_begin_early(live) {
+                if group.elections.may_begin_early(live, heartbeats, now) {
                     self.spawn(group.elections.clone().begin());
                 }
             } else if hibernate

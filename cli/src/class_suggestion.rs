@@ -12,6 +12,8 @@ use crate::problem::Problem;
 
 /// The context is optional: the error is printed without it after this time.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The subject of operations on partitions, which concern no class.
+const CLUSTER_SUBJECT: &str = "cluster";
 
 /// Adds to a problem of the server what further requests find out. JSON output gets the server's document unchanged.
 pub(crate) async fn explain(failure: Failure, args: &ClientArgs) -> Failure {
@@ -26,6 +28,7 @@ pub(crate) async fn explain(failure: Failure, args: &ClientArgs) -> Failure {
 /// Adds what further requests find out. If they fail, returns the problem unchanged.
 async fn with_context(mut problem: Problem, args: &ClientArgs) -> Problem {
     if problem.member("code") == "not-found"
+        && problem.member("subject") != CLUSTER_SUBJECT
         && let Ok(client) = Client::new(args)
     {
         let found = timeout(

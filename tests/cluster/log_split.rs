@@ -46,6 +46,14 @@ fn a_split_refuses_no_call() {
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await.deadline_ms(60_000);
         let load = ledger.load(&cluster.gateways()[0], 8);
+        for (partitions, expected) in [
+            (&["default/0-7"][..], "hint: name one partition"),
+            (&["default/0", "default/1"], "takes one partition"),
+        ] {
+            let split = [&["partition", "split"], partitions].concat();
+            let refused = cluster.cli(&split).await;
+            assert!(refused.err.contains(expected), "{refused:?}");
+        }
         for (count, partition) in (2..).zip(["default/0", "default/15", "default/0"]) {
             ledger.progress(100).await;
             begin_split(&cluster, partition).await;

@@ -12,6 +12,7 @@ use hdrhistogram::Histogram;
 
 use crate::bench::connection::Connection;
 use crate::failure::Failure;
+use crate::problem::{self, Problem};
 
 /// Upper end of the histogram; longer latencies are counted as this.
 const LATENCY_MAX_NS: u64 = 120_000_000_000;
@@ -251,8 +252,11 @@ fn is_success(status: u16) -> bool {
     (200..300).contains(&status)
 }
 
-/// Status and beginning of a response.
+/// The status of a response, and its problem or its beginning.
 fn excerpt(status: u16, body: &[u8]) -> String {
+    if let Some(problem) = Problem::parse(body) {
+        return format!("{status} {}", problem::text(&problem));
+    }
     format!(
         "{status} {}",
         String::from_utf8_lossy(&body[..body.len().min(EXCERPT_BYTES)])

@@ -34,6 +34,10 @@ struct BegunMerge {
 pub(crate) async fn run(args: PartitionArgs) -> Result<(), Failure> {
     let client = Client::new(&args.client)?;
     let action = match args.action {
+        PartitionAction::Split if args.partitions.len() > 1 => {
+            let detail = "`oprc partition split` takes one partition, and splits its log";
+            return Err(Failure::Usage(detail.to_owned()));
+        }
         PartitionAction::Split => "split",
         PartitionAction::Merge => "merge",
     };

@@ -59,7 +59,8 @@ pub(super) fn find_partition<'v>(
             .get(index.parse::<usize>().ok()?)
     });
     found.ok_or_else(|| {
-        ApiError::new(Code::NotFound, format!("there is no partition {name:?}"))
-            .hint("name it like `oprc status` does, such as default/3")
+        ApiError::new(Code::NotFound, format!("there is no partition {name:?}")).hint(
+            "name one partition by its grid and index, such as default/3; `oprc status` lists them",
+        )
     })
 }

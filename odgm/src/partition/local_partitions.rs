@@ -426,7 +426,7 @@ impl LocalPartitions {
             tracing::info!(
                 group,
                 is_group_deleted,
-                "deleting the data of a partition that this host no longer holds"
+                "deleting the replica of a log that was moved, merged or removed"
             );
             // If the partition's own log was merged, the state belongs to the new log.
             if !self.context.store.partitions.contains(group) {

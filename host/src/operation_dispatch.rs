@@ -327,6 +327,7 @@ impl Server {
             disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
             exceeded_teams: self.odgm.exceeded_teams(),
             processor_percent: self.odgm.processor_percent(),
+            split_log_bytes: self.odgm.split_log_bytes(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             halted: self
                 .odgm

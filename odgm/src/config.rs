@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use oprc_types::limits::MIB_U64;
+use oprc_types::limits::{MIB_U64, SPLIT_LOG_MIB_DEFAULT};
 
 /// How a host without a cluster gets one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,8 +31,11 @@ pub struct OdgmConfig {
     /// Number of logs that the partitions of the default grid share at first. With 0, each has a log of its own. Only the
     /// founder's value counts, and all hosts that found the cluster must run this version.
     pub logs: u32,
-    /// Whether this host splits a shared log that it leads when its machine is busy and that of another replica is idle.
+    /// Whether this host splits a shared log that it leads: if the log is large, or if its machine is busy and that of another
+    /// replica is idle.
     pub split_logs: bool,
+    /// A log is large if its partitions together use more disk space than this.
+    pub split_log_bytes: u64,
     /// This host cancels a merge of its logs that has not ended after this time.
     pub merge_timeout: Duration,
     /// A host without contact for this time is replaced.
@@ -69,6 +72,7 @@ impl OdgmConfig {
             replicas: 3,
             logs: 0,
             split_logs: true,
+            split_log_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,
             merge_timeout: Duration::from_secs(30),
             replace_after: Duration::from_mins(5),
             moves_max: 2,

@@ -159,6 +159,7 @@ impl OpenedDataDir {
             marks: HostBackup::new(context.rpc.clone()),
             is_ready: AtomicBool::new(false),
             stalled: watch::Sender::default(),
+            split_log_bytes: config.split_logs.then_some(config.split_log_bytes),
             bootstrap: Bootstrap {
                 identity,
                 peers: client.clone(),
@@ -188,7 +189,7 @@ impl OpenedDataDir {
         spawn_storage_tasks(&odgm);
         spawn_relays(&odgm, &shared_catalog, client.clone());
         spawn_wrong_clock_handover(&odgm);
-        spawn_load_monitor(&odgm, config.split_logs);
+        spawn_load_monitor(&odgm, &*peers);
         spawn_replica_checks(&odgm, &shared_catalog, &client, config.verify_interval);
         spawn_catalog_followers(&odgm, &shared_catalog, client, config.merge_timeout);
         Ok(Arc::new(odgm))
@@ -378,13 +379,14 @@ fn spawn_replica_checks(
     ));
 }
 
-fn spawn_load_monitor(odgm: &Odgm, splits_logs: bool) {
+fn spawn_load_monitor(odgm: &Odgm, peers: &dyn PeerNetwork) {
     let monitor = LoadMonitor {
         me: odgm.node_id(),
         partitions: odgm.partitions.clone(),
         catalog: odgm.catalog.clone(),
         rpc: odgm.context.rpc.clone(),
-        splits_logs,
+        live_hosts: peers.watch_live_nodes(),
+        split_log_bytes: odgm.split_log_bytes,
     };
     odgm.tasks.spawn(monitor.run(odgm.stop.clone()));
 }

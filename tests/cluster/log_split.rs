@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, seed, within};
+use oprc_tests::{Class, Cluster, ClusterStatus, Ledger, Party, Plan, guests, seed, within};
 use rand::Rng as _;
 use serde_json::Value;
 
 use crate::run_in_turn;
+use crate::snapshot_transfer::fill;
 
 const PATIENCE: Duration = Duration::from_mins(2);
 
@@ -80,6 +81,41 @@ fn a_split_refuses_no_call() {
         load.stop().await;
         ledger.check().await;
         assert_eq!((ledger.refused(), ledger.unknown()), (0, 0));
+    });
+}
+
+#[test]
+fn large_log_splits_by_itself_and_is_not_merged_again() {
+    run_in_turn(async {
+        let plan = Plan::of(3).default_logs();
+        let cluster = plan.host_args(&["--split-log-mib", "16"]).start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let ledger = Ledger::open(&cluster).await.deadline_ms(60_000);
+        let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
+        // Data counts once it is in files. These 20 MiB get there with the checkpoint after 24 MiB, when the calls have begun.
+        fill(&class, 0..320).await;
+        let load = ledger.load(&cluster.gateways()[0], 2);
+        fill(&class, 320..400).await;
+        within(
+            PATIENCE,
+            "two logs have about half of the data each",
+            || async {
+                let logs = logs(&cluster).await;
+                let has_half = |log: &Value| log["size_bytes"].as_u64() > Some(8 << 20);
+                (logs.len() == 2 && logs.iter().all(has_half)).then_some(())
+            },
+        )
+        .await;
+        ledger.progress(20).await;
+        load.stop().await;
+        ledger.check().await;
+        assert_eq!((ledger.refused(), ledger.unknown()), (0, 0));
+        // The gateway leaves out hosts that respond late. If all do, the logs are merged, and then split again.
+        within(PATIENCE, "the merge is refused with a hint", || async {
+            let merge = cluster.cli(&["partition", "merge", "default"]).await;
+            merge.err.contains("a larger --split-log-mib").then_some(())
+        })
+        .await;
     });
 }
 

@@ -1,6 +1,7 @@
 //! A host that lost its disk or lags behind the logs gets snapshots under write load, also if it dies during the
 //! transfer. Afterwards it has the same data as the other hosts.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,12 +26,14 @@ fn content(number: usize) -> Bytes {
     (0..BYTES / 8).flat_map(|_| next().to_le_bytes()).collect()
 }
 
-async fn fill(class: &Class) {
+/// Writes 64 KiB to each of these objects.
+pub(crate) async fn fill(class: &Class, objects: Range<usize>) {
     let mut writers = JoinSet::new();
     for writer in 0..8 {
         let class = class.clone();
+        let objects = objects.clone();
         writers.spawn(async move {
-            for number in (writer..OBJECTS).step_by(8) {
+            for number in objects.skip(writer).step_by(8) {
                 let put = class
                     .object(format!("o{number}"))
                     .field("PUT", "blob")
@@ -95,7 +98,7 @@ fn wiped_host_is_rebuilt_under_load() {
             .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
-        fill(&class).await;
+        fill(&class, 0..OBJECTS).await;
         let ledger = Ledger::open(&cluster).await;
         let load = ledger.load(&cluster.gateways()[0], 6);
         let host = rng.random_range(0..3);
@@ -130,7 +133,7 @@ fn lagging_host_catches_up_under_load() {
         cluster.kill(Party::Host(host));
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
         for _ in 0..2 {
-            fill(&class).await;
+            fill(&class, 0..OBJECTS).await;
         }
         let load = ledger.load(&cluster.gateways()[0], 6);
         ledger.progress(100).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{ArgAction, Args, ValueEnum};
+use clap::{Args, ValueEnum};
 
 use super::client::ClientArgs;
 use crate::duration;
@@ -26,9 +26,6 @@ pub(crate) struct ClusterArgs {
     /// Time in which the replicas of each partition are compared once, if the partition has changed
     #[arg(long, env = "OPRC_VERIFY_INTERVAL", value_name = "DURATION", default_value = "1d", value_parser = duration::parse, hide_short_help = true)]
     pub(crate) verify_interval: Duration,
-    /// Split a shared log that this host leads when this machine is busy and that of another replica is idle
-    #[arg(long, env = "OPRC_SPLIT_LOGS", value_name = "BOOL", default_value_t = true, action = ArgAction::Set, hide_short_help = true)]
-    pub(crate) split_logs: bool,
 }
 
 /// `oprc verify`.

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgAction, Args};
+use oprc_types::limits::SPLIT_LOG_MIB_DEFAULT;
 
 use super::authentication::{AccessArgs, TlsArgs};
 use super::cluster::ClusterArgs;
@@ -138,8 +139,8 @@ pub(crate) struct StoreArgs {
     pub(crate) team_quota_mib: Option<u64>,
     /// Logs that the partitions of the shared grid use at first; takes effect when the cluster is created
     ///
-    /// One log commits the calls of all its partitions together. `oprc partition split` adds logs. With 0, each partition
-    /// has a log of its own.
+    /// One log commits the calls of all its partitions together. Hosts add logs unless --split-logs is false, and so
+    /// does `oprc partition split`. With 0, each partition has a log of its own.
     #[arg(
         long,
         env = "OPRC_LOGS",
@@ -149,6 +150,21 @@ pub(crate) struct StoreArgs {
         hide_short_help = true
     )]
     pub(crate) logs: u32,
+    /// Split a shared log that this host leads if it is large, or if this machine is busy and that of another replica is idle
+    #[arg(long, env = "OPRC_SPLIT_LOGS", value_name = "BOOL", default_value_t = true, action = ArgAction::Set, hide_short_help = true)]
+    pub(crate) split_logs: bool,
+    /// Disk space of the partitions that share a log, beyond which the log is split
+    ///
+    /// A log is copied to another host as a whole. A single partition is never split. Use the same value on all hosts.
+    #[arg(
+        long,
+        env = "OPRC_SPLIT_LOG_MIB",
+        value_name = "MIB",
+        default_value_t = SPLIT_LOG_MIB_DEFAULT,
+        value_parser = clap::value_parser!(u64).range(1..),
+        hide_short_help = true
+    )]
+    pub(crate) split_log_mib: u64,
 }
 
 impl StoreArgs {

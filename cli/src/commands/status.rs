@@ -1,7 +1,8 @@
-//! `oprc status`: shows nodes, logs with their partitions, leaders, load and replication lag.
+//! `oprc status`: shows nodes, logs with their partitions, leaders, load, size and replication lag.
 
 use std::collections::BTreeSet;
 
+use oprc_types::limits::MIB_U64;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -68,6 +69,9 @@ struct Log {
     /// The indexes of its partitions.
     partitions: Vec<u64>,
     commits_per_minute: u64,
+    /// `None` if the hosts or the gateway do not report it.
+    #[serde(default)]
+    size_bytes: Option<u64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -237,6 +241,11 @@ impl Log {
         let tenths = self.commits_per_minute / 6;
         format!("{}.{}", tenths / 10, tenths % 10)
     }
+
+    fn size_mib(&self) -> String {
+        let mib = |bytes: u64| bytes.div_ceil(MIB_U64).to_string();
+        self.size_bytes.map_or_else(|| "-".to_owned(), mib)
+    }
 }
 
 pub(crate) async fn run(args: ClientArgs) -> Result<(), Failure> {
@@ -334,7 +343,7 @@ fn node_table(cluster: &Cluster) -> String {
 fn log_table(cluster: &Cluster) -> String {
     let digits = short_digits(cluster);
     let short = |node: &str| node.get(..digits).unwrap_or(node).to_owned();
-    let row = |[log, partitions, commits]: [String; 3], group: &RaftGroup| {
+    let row = |[log, partitions, commits, size]: [String; 4], group: &RaftGroup| {
         let leader = group
             .leader
             .as_deref()
@@ -346,6 +355,7 @@ fn log_table(cluster: &Cluster) -> String {
             partitions,
             leader,
             commits,
+            size,
             cell(&group.term),
             cell(&group.applied),
             lags.join(" "),
@@ -354,13 +364,14 @@ fn log_table(cluster: &Cluster) -> String {
     let catalog = cluster
         .catalog
         .iter()
-        .map(|group| row(["-", "(catalog)", "-"].map(str::to_owned), group));
+        .map(|group| row(["-", "(catalog)", "-", "-"].map(str::to_owned), group));
     let log = |(log, group): (&Log, &RaftGroup)| {
         row(
             [
                 log.number.to_string(),
                 log.partitions(),
                 log.commits_per_second(),
+                log.size_mib(),
             ],
             group,
         )
@@ -371,6 +382,7 @@ fn log_table(cluster: &Cluster) -> String {
             "partitions",
             "leader",
             "commits/s",
+            "MiB",
             "term",
             "applied",
             "lag by replica",

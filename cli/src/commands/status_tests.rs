@@ -5,14 +5,14 @@ use super::*;
 use serde_json::json;
 
 fn log(partitions: &[u64]) -> Value {
-    json!({ "group": 17, "grid": "default", "partitions": partitions, "commits_per_minute": 90 })
+    json!({ "group": 17, "grid": "default", "partitions": partitions, "commits_per_minute": 90, "size_bytes": 5 << 20 })
 }
 
 #[test]
 fn unknown_values_are_dashes() {
     let cluster = json!({
         "nodes": [{ "id": "00000000000000ab", "zone": "", "state": "lost" }],
-        "logs": [log(&[3])],
+        "logs": [{ "group": 17, "grid": "default", "partitions": [3], "commits_per_minute": 90 }],
         "partitions": [{ "group": 17, "leader": null, "term": 2, "applied": 17,
                          "replicas": [{ "node": "00000000000000ab", "lag": null }] }]
     });

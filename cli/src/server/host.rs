@@ -27,7 +27,6 @@ pub(crate) async fn run(args: HostArgs) -> Result<(), Failure> {
         replicas: args.cluster.replicas,
         replace_after: args.cluster.replace_after,
         verify_interval: args.cluster.verify_interval,
-        split_logs: args.cluster.split_logs,
         ..OpenFiles::raise_limit()?.limit_databases(node::store_config(args.store))
     };
     let listen = mesh_config::listen_endpoints(args.listen.mesh_listen, &args.mesh.links);

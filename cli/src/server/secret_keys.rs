@@ -45,6 +45,8 @@ mod tests {
             disk_reserve_mib: None,
             team_quota_mib: None,
             logs: 0,
+            split_logs: false,
+            split_log_mib: 1,
         }
     }
 

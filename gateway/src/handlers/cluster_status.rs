@@ -3,17 +3,15 @@
 //! shown as unknown.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::time::Duration;
 
-use futures::future::join_all;
 use hyper::StatusCode;
 use oprc_types::catalog::{CatalogView, Grid, Node, NodeState, Redundancy};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Empty, NodeStatus, Op, ReplicaStatus, StalledReplica};
+use oprc_types::wire::{NodeStatus, ReplicaStatus, StalledReplica};
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::time::Instant;
 
+use crate::handlers::host_reports::{log_sizes, read_statuses};
 use crate::handlers::replica_verification::VerificationDocument;
 use crate::http::api_error::ApiError;
 use crate::http::request::query_params::Query;
@@ -22,8 +20,6 @@ use crate::http::response::{ApiResponse, json};
 
 /// The Raft group of the catalog.
 const CATALOG_GROUP: u64 = 0;
-/// Timeout for the status of a host.
-const STATUS_MS: u64 = 1_000;
 /// The reason of a host that others refuse.
 const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
 
@@ -131,6 +127,8 @@ struct LogDocument {
     leader: Option<String>,
     /// The commits of the last minute.
     commits_per_minute: u64,
+    /// An estimate of the disk space of its partitions on one host; null if unknown.
+    size_bytes: Option<u64>,
 }
 
 /// A partition of a grid.
@@ -194,18 +192,7 @@ pub(crate) async fn read(context: &RequestContext<'_>) -> Result<ApiResponse, Ap
     Query::parse(context.query(), &[])?;
     let mesh = &context.state.mesh;
     let alive = context.state.live_hosts();
-    let deadline = context
-        .deadline
-        .at
-        .min(Instant::now() + Duration::from_millis(STATUS_MS));
-    let requests = alive.iter().map(|&node| async move {
-        match mesh.call(node, Op::ReadStatus(Empty {}), deadline).await {
-            Ok(Answer::Status(status)) => Some((node, status)),
-            Ok(_) | Err(_) => None,
-        }
-    });
-    let reported: HashMap<NodeId, NodeStatus> =
-        join_all(requests).await.into_iter().flatten().collect();
+    let reported = read_statuses(context, &alive).await;
     let known_leader = |group| mesh.directory().leader(group);
     let is_alive = |node| alive.contains(&node);
     Ok(json(
@@ -338,6 +325,7 @@ fn log_documents(
     let commits: HashMap<u64, u64> = replicas
         .map(|replica| (replica.group, replica.commits_per_minute))
         .collect();
+    let sizes = log_sizes(view, reported);
     let mut logs: BTreeMap<u64, LogDocument> = BTreeMap::new();
     for (info, partition) in view.partitions().zip(partitions) {
         let log = logs.entry(partition.group).or_insert_with(|| LogDocument {
@@ -346,6 +334,7 @@ fn log_documents(
             partitions: Vec::new(),
             leader: partition.status.leader.clone(),
             commits_per_minute: 0,
+            size_bytes: sizes.get(&partition.group).copied(),
         });
         log.partitions.push(partition.index);
         log.commits_per_minute += commits.get(&info.group).copied().unwrap_or(0);

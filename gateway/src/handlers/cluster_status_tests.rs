@@ -14,6 +14,7 @@ fn status(leader: u64, term: u64, last: u64, applied: u64) -> NodeStatus {
         last_index: last,
         applied_index: applied,
         commits_per_minute: 60,
+        size_bytes: None,
     };
     let catalog = Some(ReplicaStatus {
         group: CATALOG_GROUP,
@@ -125,17 +126,22 @@ fn log_has_the_commits_of_its_partitions_from_their_leaders() {
         },
         partition(10),
     ];
-    let replica = |group, commits_per_minute| ReplicaStatus {
+    let replica = |group, commits_per_minute, size_bytes| ReplicaStatus {
         group,
         leader: 2,
         commits_per_minute,
+        size_bytes,
         ..ReplicaStatus::default()
     };
     let follower = NodeStatus {
-        replicas: vec![replica(7, 900)],
+        replicas: vec![replica(7, 900, Some(2_000))],
         ..NodeStatus::default()
     };
-    let replicas = vec![replica(7, 5), replica(8, 30), replica(10, 600)];
+    let replicas = vec![
+        replica(7, 5, Some(1_000)),
+        replica(8, 30, None),
+        replica(10, 600, Some(50)),
+    ];
     let leader = NodeStatus {
         replicas,
         processor_percent: Some(40),
@@ -145,8 +151,8 @@ fn log_has_the_commits_of_its_partitions_from_their_leaders() {
     let cluster = cluster_document(&view, |_| true, &reported, |_| None);
     let node = NodeId(2).to_string();
     let expected = json!([
-        { "group": 8, "grid": "default", "partitions": [1], "leader": node, "commits_per_minute": 30 },
-        { "group": 9, "grid": "default", "partitions": [0, 2], "leader": node, "commits_per_minute": 605 },
+        { "group": 8, "grid": "default", "partitions": [1], "leader": node, "commits_per_minute": 30, "size_bytes": null },
+        { "group": 9, "grid": "default", "partitions": [0, 2], "leader": node, "commits_per_minute": 605, "size_bytes": 2_050 },
     ]);
     assert_eq!(serde_json::to_value(&cluster.logs).unwrap(), expected);
     let loads = cluster.nodes.iter().map(|node| node.processor_percent);

@@ -30,6 +30,7 @@ pub(crate) mod events;
 pub(crate) mod fields;
 pub(crate) mod health;
 pub(crate) mod held_turns;
+mod host_reports;
 pub(crate) mod index_status;
 pub(crate) mod invocation_request;
 pub(crate) mod invoke;

@@ -32,7 +32,7 @@ async fn cluster_shows_leaders_and_lag() {
     );
     assert_eq!(
         cluster["logs"][1],
-        value!({"group": 2, "grid": "default", "partitions": [1], "leader": node, "commits_per_minute": 90})
+        value!({"group": 2, "grid": "default", "partitions": [1], "leader": node, "commits_per_minute": 90, "size_bytes": 4096})
     );
     assert_eq!(
         cluster["partitions"].as_array().unwrap().len(),

@@ -135,11 +135,11 @@ pub(super) fn split_log(
     if !info.is_settled() {
         return reject("is moving to other hosts");
     }
-    let is_by_load = !split.moved.is_empty();
-    if is_by_load && state.partitions().any(|info| info.next_log != 0) {
+    let is_automatic = !split.moved.is_empty();
+    if is_automatic && state.partitions().any(|info| info.next_log != 0) {
         return reject("is split later, because another one is being split");
     }
-    let moved = if is_by_load {
+    let moved = if is_automatic {
         &split.moved[..]
     } else {
         &users[users.len() / 2..]

@@ -1,18 +1,21 @@
-//! Measures the load of this host, and splits its logs by load.
+//! Measures the load of this host and the sizes of its partitions, and splits its busy and its large logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use oprc_types::id::NodeId;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::automatic_split::{ClusterLoad, choose_split};
+use super::automatic_split::{
+    ClusterLoad, StoredSizes, choose_split_by_load, choose_split_by_size,
+};
 use crate::catalog::client::Catalog;
 use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::RaftRpc;
-use crate::storage::records::CatalogCommand;
+use crate::storage::records::{CatalogCommand, SplitLogCommand};
 
 /// Takes the samples of all load that this host reports.
 pub(crate) struct LoadMonitor {
@@ -20,8 +23,9 @@ pub(crate) struct LoadMonitor {
     pub(crate) partitions: Arc<LocalPartitions>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) rpc: Arc<RaftRpc>,
-    /// Whether this host splits the logs that it leads.
-    pub(crate) splits_logs: bool,
+    pub(crate) live_hosts: watch::Receiver<BTreeSet<NodeId>>,
+    /// The size beyond which this host splits a log that it leads. With `None`, it splits no log, not by load either.
+    pub(crate) split_log_bytes: Option<u64>,
 }
 
 impl LoadMonitor {
@@ -53,16 +57,41 @@ impl LoadMonitor {
                 newest_log = newest;
                 newest_log_since = now;
             }
-            if let Some(own) = own.filter(|_| self.splits_logs) {
+            let bytes = self.sample_sizes().await;
+            let Some(log_bytes_max) = self.split_log_bytes else {
+                continue;
+            };
+            if let Some(own) = own {
                 let load = ClusterLoad {
                     own,
                     machines: self.rpc.loads().reported(now),
                     commits: self.commits(),
                     since_last_split: now - newest_log_since,
                 };
-                stop.run_until_cancelled(self.split_log(&load)).await;
+                stop.run_until_cancelled(self.split_busy_log(&load)).await;
             }
+            let sizes = StoredSizes {
+                bytes,
+                log_bytes_max,
+                live_hosts: self.live_hosts.borrow().clone(),
+            };
+            stop.run_until_cancelled(self.split_large_log(&sizes)).await;
         }
+    }
+
+    /// Estimates the size of each partition on this host.
+    async fn sample_sizes(&self) -> BTreeMap<u64, u64> {
+        let partitions = self.partitions.all();
+        let sample = move || {
+            let sizes = partitions
+                .iter()
+                .map(|partition| (partition.group(), partition.state().sample_size()));
+            sizes.collect::<BTreeMap<_, _>>()
+        };
+        // a panic only delays a split
+        tokio::task::spawn_blocking(sample)
+            .await
+            .unwrap_or_default()
     }
 
     /// The commits per minute of each partition that this host leads.
@@ -82,12 +111,29 @@ impl LoadMonitor {
     }
 
     /// Splits a log that this host leads, if the load demands it.
-    async fn split_log(&self, load: &ClusterLoad) {
-        let Some(split) = choose_split(&self.catalog.view(), self.me, load) else {
+    async fn split_busy_log(&self, load: &ClusterLoad) {
+        let Some(split) = choose_split_by_load(&self.catalog.view(), self.me, load) else {
             return;
         };
         let machine_percent = load.own.machine_percent;
         tracing::info!(log = split.log, new_leader = %NodeId(split.leader), machine_percent, "splitting a log by load");
+        self.request(split).await;
+    }
+
+    /// Splits a log that this host leads, if it is too large.
+    async fn split_large_log(&self, sizes: &StoredSizes) {
+        let Some(split) = choose_split_by_size(&self.catalog.view(), self.me, sizes) else {
+            return;
+        };
+        tracing::info!(
+            log = split.log,
+            bytes_max = sizes.log_bytes_max,
+            "splitting a log by size"
+        );
+        self.request(split).await;
+    }
+
+    async fn request(&self, split: SplitLogCommand) {
         if let Err(problem) = self.catalog.run(CatalogCommand::SplitLog(split)).await {
             tracing::debug!(%problem, "a log is split later");
         }

@@ -34,7 +34,8 @@ async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader()
         partitions: busy.partitions.clone(),
         catalog: busy.catalog.clone(),
         rpc: busy.context.rpc.clone(),
-        splits_logs: true,
+        live_hosts: watch::channel(BTreeSet::new()).1,
+        split_log_bytes: Some(u64::MAX),
     };
     let load = ClusterLoad {
         own: ProcessorLoad {
@@ -45,7 +46,7 @@ async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader()
         commits: view.partitions().map(|info| (info.group, 1_000)).collect(),
         since_last_split: Duration::MAX,
     };
-    monitor.split_log(&load).await;
+    monitor.split_busy_log(&load).await;
     until("half of the partitions have moved", || {
         let view = catalog.view();
         let moved = view

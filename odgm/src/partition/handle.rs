@@ -458,11 +458,12 @@ impl Partition {
         self.state.read_events(filter, after)
     }
 
-    /// The term, leader, log position and commits of this replica.
+    /// The term, leader, log position, commits and size of this replica.
     pub fn status(&self) -> ReplicaStatus {
         ReplicaStatus {
             group: self.number,
             commits_per_minute: self.state.commit_rate().per_minute(),
+            size_bytes: self.state.size_bytes(),
             ..self.log.group.status()
         }
     }

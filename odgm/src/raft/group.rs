@@ -459,6 +459,7 @@ impl Group {
             last_index: metrics.last_log_index.unwrap_or(0),
             applied_index: metrics.last_applied.map_or(0, |applied| applied.index),
             commits_per_minute: 0,
+            size_bytes: None,
         }
     }
 

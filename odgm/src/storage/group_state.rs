@@ -43,6 +43,8 @@ pub(crate) struct GroupState {
     pub(super) earliest_expiry_ms: AtomicU64,
     message_notify: MessageNotify,
     commit_rate: CommitRate,
+    /// The last result of [`Self::sample_size`].
+    pub(super) size_bytes: Mutex<Option<u64>>,
     pub(super) holds: HoldIndex,
     pub(super) cached: CachedState,
     /// See `verification_state.rs`.
@@ -76,6 +78,7 @@ impl GroupState {
             earliest_expiry_ms: AtomicU64::new(0),
             message_notify: MessageNotify::default(),
             commit_rate: CommitRate::default(),
+            size_bytes: Mutex::new(None),
             holds: HoldIndex::default(),
             cached: CachedState::new(&db.objects),
             quarantine: watch::Sender::new(None),
@@ -99,6 +102,11 @@ impl GroupState {
     /// The commits that have taken effect since this state was opened.
     pub(crate) fn commit_rate(&self) -> &CommitRate {
         &self.commit_rate
+    }
+
+    /// The last result of [`Self::sample_size`]; `None` before the first one.
+    pub(crate) fn size_bytes(&self) -> Option<u64> {
+        *self.size_bytes.lock()
     }
 
     /// The keys of the current generation.

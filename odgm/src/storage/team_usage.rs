@@ -1,8 +1,8 @@
-//! Estimates the disk space that classes use in one partition. All functions block.
+//! Estimates the disk space of one partition, and what classes use of it. All functions block.
 //!
 //! Most records have their class in the key, so `RocksDB` estimates their size from the indexes of its files. The estimate
 //! is after compression. It includes deleted data until a compaction, and nothing that is only in memory. Timers and
-//! outboxes are not ordered by class. Events are left out, because the event log has a fixed limit.
+//! outboxes are not ordered by class. Events count for no class, because the event log has a fixed limit.
 
 use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
@@ -31,6 +31,14 @@ impl StateDb {
 }
 
 impl GroupState {
+    /// Estimates the size of all records of the partition, and keeps the result for [`Self::size_bytes`]. This reads no records.
+    pub(crate) fn sample_size(&self) -> u64 {
+        let range = prefix_range(self.space().prefix());
+        let bytes = range.map_or(0, |range| self.db.estimate_bytes(&range));
+        *self.size_bytes.lock() = Some(bytes);
+        bytes
+    }
+
     /// The objects, indexes, stored outcomes and held turns of a class.
     pub(crate) fn class_ranges(&self, class: u64) -> impl Iterator<Item = KeyRange> + use<> {
         let space = self.space();

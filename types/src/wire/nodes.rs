@@ -196,6 +196,9 @@ pub struct NodeStatus {
     /// The hosts that it refuses, because they have started from old copies of their data directories.
     #[prost(uint64, repeated, tag = "42")]
     pub old_copies: Vec<u64>,
+    /// The size beyond which it splits a log that it leads; absent if it does not.
+    #[prost(uint64, optional, tag = "43")]
+    pub split_log_bytes: Option<u64>,
 }
 
 /// A replica that does not catch up with its leader.
@@ -241,6 +244,9 @@ pub struct ReplicaStatus {
     /// The commits that it applied in the last minute.
     #[prost(uint64, tag = "6")]
     pub commits_per_minute: u64,
+    /// An estimate of its disk space; absent until it is measured, and for a build from before this field.
+    #[prost(uint64, optional, tag = "7")]
+    pub size_bytes: Option<u64>,
 }
 
 #[cfg(test)]

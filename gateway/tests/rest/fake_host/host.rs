@@ -275,6 +275,7 @@ impl FakeHost {
             last_index: 42,
             applied_index: 40,
             commits_per_minute: 90,
+            size_bytes: Some(4096),
         };
         let replicas = self.view().grids[0]
             .partitions

@@ -165,8 +165,8 @@ pub(crate) struct SplitLogCommand {
     /// repeated.
     #[prost(uint64, tag = "2")]
     pub(crate) partitions: u64,
-    /// The partitions that move, if the log is split by load; otherwise empty, and the second half moves. The first partition
-    /// of the log must stay.
+    /// The partitions that move, if the log is split by load or size; otherwise empty, and the second half moves. The first
+    /// partition of the log must stay.
     #[prost(uint64, repeated, tag = "3")]
     pub(crate) moved: Vec<u64>,
     /// The preferred leader of the new log; 0 for that of the old one.

@@ -39,6 +39,11 @@ impl Class {
         }
     }
 
+    /// Whether this is the variant with these numbers. A class and its canary have the same revision, but not the same version.
+    pub fn is_variant(&self, revision: u64, version: u64) -> bool {
+        self.revision == revision && self.version == version
+    }
+
     /// The class itself and its canary, if it has one.
     pub fn variants(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.canary.iter().map(|canary| &canary.class))

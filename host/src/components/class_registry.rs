@@ -120,9 +120,8 @@ impl ClassRegistry {
     }
 
     async fn get_or_load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
-        let matches = |loaded: &&Arc<ClassDefinition>| {
-            loaded.class.revision == class.revision && loaded.class.version == class.version
-        };
+        let matches =
+            |loaded: &&Arc<ClassDefinition>| loaded.class.is_variant(class.revision, class.version);
         let loaded = self
             .loaded
             .read()
@@ -160,8 +159,7 @@ impl ClassRegistry {
         class: &Class,
     ) -> Result<LoadedClass, Problem> {
         let view = self.odgm.catalog().view();
-        let is_same =
-            |other: &&Class| other.revision == class.revision && other.version == class.version;
+        let is_same = |other: &&Class| other.is_variant(class.revision, class.version);
         let deployed = view
             .class(name.as_str())
             .and_then(|deployed| deployed.variants().find(is_same));

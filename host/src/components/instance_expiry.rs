@@ -20,17 +20,17 @@ pub(crate) async fn run(odgm: Arc<Odgm>, runtime: Runtime) {
             () = tokio::time::sleep(INTERVAL) => {}
         }
         let view = views.borrow_and_update().clone();
-        let runtime = runtime.clone();
-        let expire =
-            move || runtime.expire_instances(Instant::now(), |class| is_deployed(&view, class));
-        // a panic only delays the expiry
-        let _ = tokio::task::spawn_blocking(expire).await;
+        let expired =
+            runtime.take_expired_instances(Instant::now(), |class| is_deployed(&view, class));
+        if !expired.is_empty() {
+            // a panic must not end later expiries
+            let _ = tokio::task::spawn_blocking(move || drop(expired)).await;
+        }
     }
 }
 
 fn is_deployed(view: &CatalogView, class: &ClassRevision) -> bool {
-    let is_same =
-        |other: &Class| other.revision == class.revision && other.version == class.version;
+    let is_same = |other: &Class| other.is_variant(class.revision, class.version);
     let deployed = view.class(class.class.as_str());
     deployed.is_some_and(|deployed| deployed.variants().any(is_same))
 }

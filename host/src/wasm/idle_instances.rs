@@ -25,7 +25,7 @@ pub(super) const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 const FRESH_METHODS_MAX: usize = 1_024;
 
 /// An instance between two turns.
-pub(super) struct IdleInstance {
+pub(crate) struct IdleInstance {
     pub(super) store: Store<StoreData>,
     pub(super) instance: Instance,
     /// Dropped after the store, so that the pool has room for the next turn that gets the place.
@@ -138,15 +138,22 @@ impl IdleInstances {
         drop(dropped);
     }
 
-    /// Drops the instances that have expired at `now`, or whose last turn has not taken effect.
-    pub(super) fn expire(&self, now: Instant) {
+    /// Takes the instances that have expired at `now`, whose last turn has not taken effect, or whose key is obsolete.
+    pub(super) fn take_expired(
+        &self,
+        now: Instant,
+        is_obsolete: impl Fn(&InstanceKey) -> bool,
+    ) -> Vec<IdleInstance> {
         let has_ended = |idle: &mut IdleInstance| {
             now >= idle.since + IDLE_TIME_MAX || idle.lease.is_abandoned()
         };
-        let mut dropped = Vec::new();
-        for class in self.classes.lock().values_mut() {
-            dropped.extend(class.idle.extract_if(.., has_ended));
+        let mut classes = self.classes.lock();
+        let obsolete = classes.extract_if(|key, _| is_obsolete(key));
+        let mut expired: Vec<_> = obsolete.flat_map(|(_, class)| class.idle).collect();
+        for class in classes.values_mut() {
+            expired.extend(class.idle.extract_if(.., has_ended));
         }
+        expired
     }
 }
 

@@ -21,7 +21,7 @@ use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
 use super::error::{RuntimeError, invalid};
 use super::error_mapping;
-use super::idle_instances::IdleInstances;
+use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
 use super::linkers::Linkers;
 use super::loaded_components::LoadedComponents;
@@ -294,14 +294,14 @@ impl Runtime {
         self.0.compiled.set_deployed(deployed);
     }
 
-    /// Drops the idle instances that have expired at `now`, and those of revisions that are not deployed. Blocks meanwhile.
-    pub(crate) fn expire_instances(
+    /// Takes the idle instances that have expired at `now`, and those of revisions that are not deployed. Dropping them blocks.
+    pub(crate) fn take_expired_instances(
         &self,
         now: Instant,
         is_deployed: impl Fn(&ClassRevision) -> bool,
-    ) {
-        self.0.limits.idle.remove(|key| !is_deployed(&key.class));
-        self.0.limits.idle.expire(now);
+    ) -> Vec<IdleInstance> {
+        let idle = &self.0.limits.idle;
+        idle.take_expired(now, |key| !is_deployed(&key.class))
     }
 
     /// Forgets that the host refused to compile a component, so that the next load tries it again.

@@ -171,9 +171,9 @@ async fn idle_instances_give_way_and_expire() {
     assert_eq!(runtime.usage().instances, 16);
     let before = Instant::now();
     assert_eq!(runs(&tally, step_of("C31", 1, "")).await, 2);
-    runtime.expire_instances(before, |class| class.class.as_str() == "C31");
+    drop(runtime.take_expired_instances(before, |class| class.class.as_str() == "C31"));
     assert_eq!(runtime.usage().instances, 1);
-    runtime.expire_instances(Instant::now() + IDLE_TIME_MAX, |_| true);
+    drop(runtime.take_expired_instances(Instant::now() + IDLE_TIME_MAX, |_| true));
     assert_eq!(runtime.usage().instances, 0);
     assert_eq!(runtime.usage().memory_bytes, 0);
 

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
@@ -78,6 +79,7 @@ struct ClassTable {
     atomic: Vec<String>,
     colocate: Option<ColocationSetting>,
     expire_after_hours: Option<u32>,
+    #[serde(default, deserialize_with = "instance_policy")]
     instances: Option<InstancePolicy>,
     #[serde(default)]
     limits: BTreeMap<String, u64>,
@@ -96,6 +98,15 @@ struct ClassTable {
     #[serde(default)]
     schedule: Vec<ScheduleTable>,
     socket: Option<SocketTable>,
+}
+
+/// The derived error names the allowed values only if the value is a string.
+fn instance_policy<'de, D: Deserializer<'de>>(
+    value: D,
+) -> Result<Option<InstancePolicy>, D::Error> {
+    InstancePolicy::deserialize(value)
+        .map(Some)
+        .map_err(|_| D::Error::custom(r#"instances may be "fresh" or "reused""#))
 }
 
 /// What the class may reach, and which classes may use it. By default all classes, and nothing outside the cluster.

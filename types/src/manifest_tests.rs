@@ -236,7 +236,11 @@ fn instances_are_reused_only_on_request() {
         policy("[class]\ninstances = \"reused\""),
         InstancePolicy::Reused
     );
-    assert!(error("[class]\ninstances = \"shared\"").contains("reused"));
+    for value in ["\"shared\"", "true", "2"] {
+        let error = error(&format!("[class]\ninstances = {value}"));
+        assert!(error.contains(r#"may be "fresh" or "reused""#), "{error}");
+        assert!(error.contains("line 2"), "{error}");
+    }
 }
 
 #[test]

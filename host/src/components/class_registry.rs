@@ -104,6 +104,11 @@ impl ClassRegistry {
         }
     }
 
+    /// The runtime that loads the components.
+    pub(crate) fn runtime(&self) -> &Runtime {
+        &self.runtime
+    }
+
     /// Returns the class or canary that serves `target`, at the newest revision that this host knows. All code runs through
     /// here, so every call of an object runs the same code at one revision.
     ///

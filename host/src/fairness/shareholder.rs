@@ -5,6 +5,7 @@ use std::fmt;
 use oprc_types::access::Team;
 use oprc_types::catalog::CatalogView;
 use oprc_types::id::ClassName;
+use oprc_types::wire::WaitingCaller;
 
 /// Has one share of each pool. A key with `deploy` for some classes cannot create further shareholders.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,6 +22,13 @@ impl Shareholder {
     /// The shareholder of a class with this team.
     pub(crate) fn new(class: &ClassName, team: Option<Team>) -> Self {
         team.map_or_else(|| Self::Class(class.clone()), Self::Team)
+    }
+
+    /// The shareholder of the outermost caller, if there is one.
+    pub(crate) fn of_chain(chain: &[WaitingCaller]) -> Option<Self> {
+        let caller = chain.first()?;
+        let class = ClassName::parse(&caller.class).ok()?;
+        Some(Self::new(&class, Team::from_number(caller.team)))
     }
 
     /// The shareholder of a class by the catalog.

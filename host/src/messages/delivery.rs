@@ -4,7 +4,7 @@ use oprc_odgm::{CommitOutcome, Message, ReadyMessage, SettleMessage, StoredResul
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassSettings};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, PayloadForm};
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{FieldExpiry, MethodCall, TurnRequest, TurnSource, receiver};
 use crate::turn::span_attributes::{describe, partition, run_name};
 use crate::turn::stateless_function::run_function;
+use crate::turn::trigger_depth;
 
 /// What an attempt to deliver a message came to, if it did not fail.
 #[derive(Debug, PartialEq)]
@@ -157,11 +158,8 @@ async fn run(
     {
         return Ok(DeliveryOutcome::Rejected(denied));
     }
-    if u64::from(message.depth) > depth_max {
-        return Ok(DeliveryOutcome::Rejected(too_deep(
-            message.depth,
-            depth_max,
-        )));
+    if let Err(too_deep) = trigger_depth::check(message, depth_max) {
+        return Ok(DeliveryOutcome::Rejected(too_deep));
     }
     let invoke = Invoke {
         class: message.class.clone(),
@@ -285,13 +283,4 @@ fn receiver_settings<'v>(catalog: &'v CatalogView, message: &Message) -> Option<
     let invocation = invocation(message);
     let target = CallTarget::new(object.as_ref(), &invocation);
     Some(&catalog.class(&message.class)?.serving(target).settings)
-}
-
-fn too_deep(depth: u32, depth_max: u64) -> Problem {
-    let detail = format!(
-        "a chain of {depth} triggers led to this message; the class allows call_depth = {depth_max}"
-    );
-    Problem::new(Code::Invalid, detail)
-        .with_execution(Execution::NotRun)
-        .hint("make sure that the changes of a triggered method do not fire its own trigger")
 }

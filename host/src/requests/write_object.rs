@@ -15,7 +15,7 @@ use crate::turn::span_attributes::describe;
 ///
 /// # Errors
 /// `invalid` for names; `version-mismatch`; `not-found` if there is nothing to delete or to merge into;
-/// `payload-too-large`; `write-limit`; and what a commit fails with.
+/// `payload-too-large`; `write-limit`; `overloaded`; and what a commit fails with.
 pub(crate) async fn write_object(
     turns: &TurnExecutor,
     write: WriteObject,
@@ -49,6 +49,7 @@ async fn run(
         .classes
         .wait_for_class(&class, write.revision, deadline)
         .await?;
+    let _memory = turns.write_memory(&class, &write)?;
     turns
         .execute(&TurnRequest::write(&class, &object, &write, deadline))
         .await?

@@ -9,13 +9,16 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::CALL_DEPTH;
-use oprc_types::wire::{Answer, Invoke, Invoked, Op};
+use oprc_types::id::ObjectId;
+use oprc_types::limits::{CALL_DEPTH, MIB};
+use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
 use tokio::time::{Instant, sleep};
 
 use super::test_host::{TestHost, soon};
+use crate::fairness::Shareholder;
 use crate::requests::invoke::invoke;
 use crate::turn::TurnExecutor;
+use crate::turn::mailbox::QueuedCall;
 use crate::wasm::tests::guest;
 
 /// Serves only calls.
@@ -98,5 +101,54 @@ async fn call_beyond_the_maximum_depth_is_not_made() {
         length(walk(&host, "a".into(), CALL_DEPTH.default + 1).await),
         0
     );
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_nested_calls_use_the_memory_share_of_their_caller() {
+    let host = TestHost::new().await;
+    let class = host.turns.locator.catalog().class("C").unwrap().id;
+    let object = ObjectId::parse("busy").unwrap();
+    let mailboxes = &host.turns.mailboxes;
+    let _turn = mailboxes
+        .enter(class, &object, QueuedCall::default())
+        .await
+        .unwrap();
+    let call = |caller: &str, depth, bytes| {
+        let caller = WaitingCaller {
+            class: caller.into(),
+            ..WaitingCaller::default()
+        };
+        let call = Invoke {
+            class: "C".into(),
+            object: Some("busy".into()),
+            method: "other".into(),
+            payload: vec![0; bytes].into(),
+            chain: vec![caller; depth],
+            ..Invoke::default()
+        };
+        invoke(&host.turns, call, soon()).boxed()
+    };
+    let in_use = || host.runtime.usage().memory_bytes;
+    let mut waiting = call("Red", 1, MIB);
+    assert!((&mut waiting).now_or_never().is_none() && in_use() > MIB);
+    drop(waiting);
+    assert_eq!(in_use(), 0);
+
+    let take = || {
+        host.runtime
+            .take_memory(Shareholder::class("Red"), 1, MIB)
+            .ok()
+    };
+    let _share: Vec<_> = std::iter::from_fn(take).collect();
+    let rejected = call("Red", 1, MIB).now_or_never().unwrap().unwrap_err();
+    assert_eq!(rejected.kind(), Code::Overloaded);
+    for admitted in [
+        call("Blue", 1, MIB),
+        call("Red", 16, MIB),
+        call("Red", 1, 9),
+    ] {
+        assert!(admitted.now_or_never().is_none());
+    }
     host.odgm.shutdown().await;
 }

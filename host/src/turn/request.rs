@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::idempotency::IdempotencyKey;
 use super::mailbox::QueuedCall;
 use super::mailbox_call::MailboxCall;
+use super::trigger_depth;
 use super::turn_queue::QueuePlace;
 
 /// A turn to be run on an object.
@@ -71,7 +72,7 @@ pub(crate) enum TurnSource {
     /// A message of an object.
     Message {
         delivery: Delivery,
-        /// Length of the chain of triggers that led to the message.
+        /// The triggers that led to the message; see [`trigger_depth`].
         trigger_depth: u32,
     },
     /// An asynchronous invocation. It is delivered like a message, and its outcome is stored for the client.
@@ -249,7 +250,7 @@ impl TurnSource {
             },
             None => Self::Message {
                 delivery,
-                trigger_depth: message.depth,
+                trigger_depth: trigger_depth::of(message),
             },
         }
     }
@@ -276,7 +277,7 @@ impl TurnSource {
         }
     }
 
-    /// Length of the chain of triggers that led to this call.
+    /// The triggers that led to this call; see [`trigger_depth`].
     pub(super) fn trigger_depth(self) -> u32 {
         match self {
             Self::Message { trigger_depth, .. } => trigger_depth,

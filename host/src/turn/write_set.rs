@@ -22,6 +22,7 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::BufferedChanges;
 use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
+use super::trigger_depth;
 use super::triggers;
 use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
@@ -127,7 +128,7 @@ impl WriteSet {
         let mut messages = MessageEffects {
             sends: sent
                 .into_iter()
-                .map(|message| addressed(snapshot, message, depth, false))
+                .map(|message| addressed(class, snapshot, message, depth, false))
                 .collect(),
             cancels: cancelled,
             settle: source
@@ -273,7 +274,7 @@ impl WriteSet {
         self.messages.sends.extend(
             messages
                 .into_iter()
-                .map(|message| addressed(snapshot, message, depth, true)),
+                .map(|message| addressed(class, snapshot, message, depth, true)),
         );
         if self.messages.sends.is_empty() {
             return Ok(());
@@ -378,9 +379,10 @@ fn check_timers(waiting: TimerTotals, new: &MessageEffects) -> Result<(), Proble
 }
 
 fn addressed(
+    class: &Class,
     snapshot: &TurnSnapshot,
     message: GuestMessage,
-    trigger_depth: u32,
+    depth: u32,
     triggered: bool,
 ) -> OutgoingMessage {
     let group = snapshot.location.partition.group();
@@ -389,12 +391,9 @@ fn addressed(
         object: &snapshot.object,
         group,
     };
-    sender.address(
-        &snapshot.location.catalog,
-        message,
-        trigger_depth,
-        triggered,
-    )
+    let catalog = &snapshot.location.catalog;
+    let depth = trigger_depth::on_arrival(depth, class, &message.class, catalog);
+    sender.address(catalog, message, depth, triggered)
 }
 
 /// The event of a method that has ended, if a trigger listens to it. `None` if it did not run, or will run again.

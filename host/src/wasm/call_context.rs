@@ -105,11 +105,8 @@ impl CallContext {
     /// Returns the class or team that the call's places and memory count for: the one of the outermost caller. So a class cannot
     /// use up the shares of those that it calls.
     pub(crate) fn shareholder(&self) -> Shareholder {
-        let outermost = self.chain.first().and_then(|caller| {
-            let class = ClassName::parse(&caller.class).ok()?;
-            Some(Shareholder::new(&class, Team::from_number(caller.team)))
-        });
-        outermost.unwrap_or_else(|| Shareholder::new(&self.class, self.team))
+        Shareholder::of_chain(&self.chain)
+            .unwrap_or_else(|| Shareholder::new(&self.class, self.team))
     }
 }
 

@@ -27,7 +27,7 @@ use super::linkers::Linkers;
 use super::loaded_components::LoadedComponents;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
-use super::overload::no_memory_to_load;
+use super::overload::{no_memory, no_memory_to_load};
 use super::store_data::StoreData;
 use super::total_memory::{code_memory_bytes, guest_memory};
 use crate::fairness::{FairPool, PoolSize, Share, Shareholder};
@@ -168,6 +168,18 @@ impl Runtime {
     /// The components on this host's disk.
     pub(crate) fn components(&self) -> &ComponentStore {
         &self.0.components
+    }
+
+    /// Takes memory for guests, for a request with `depth` waiting callers. Fails with `overloaded` beyond the share.
+    pub(crate) fn take_memory(
+        &self,
+        holder: Shareholder,
+        depth: usize,
+        bytes: usize,
+    ) -> Result<Share, Problem> {
+        let mut share = self.0.limits.memory.share(holder, depth);
+        share.grow(bytes).map_err(|reached| no_memory(&reached))?;
+        Ok(share)
     }
 
     /// The compiler of this host.

@@ -19,6 +19,7 @@ use crate::peer_network::{DatagramReceiver, Priority};
 use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
+use crate::transport::owner::Owner;
 use crate::transport::session::MeshSession;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
@@ -252,6 +253,7 @@ impl MeshNode {
             return Err(unreachable(node));
         };
         let mut call = self.pending_calls.register(node);
+        let owner = Owner::of(op.as_ref(), &self.directory.catalog());
         let request = Request {
             version: VERSION,
             correlation: call.correlation,
@@ -262,13 +264,14 @@ impl MeshNode {
             cancelled: false,
         };
         let route = peer_route.apply(Route::Requests(node));
-        if let Err(error) = session.send(route.clone(), request.encode_to_vec()) {
+        if let Err(error) = session.send(route.clone(), owner, request.encode_to_vec()) {
             return Err(Problem::new(Code::Unavailable, error.to_string())
                 .with_execution(Execution::NotRun));
         }
         let mut cancel = CancelGuard {
             node: self,
             route: Some(route),
+            owner,
             correlation: call.correlation,
         };
         match timeout_at(deadline, &mut call.reply).await {
@@ -287,6 +290,8 @@ struct CancelGuard<'a> {
     node: &'a MeshNode,
     /// The route of the request; `None` after the reply.
     route: Option<Route>,
+    /// That of the request, so that the cancellation does not overtake it.
+    owner: Owner,
     correlation: u64,
 }
 
@@ -303,7 +308,7 @@ impl Drop for CancelGuard<'_> {
         };
         if let Some(session) = &self.node.session {
             // the message may be lost: the request also ends at its deadline
-            let _ = session.send(route, cancellation.encode_to_vec());
+            let _ = session.send(route, self.owner, cancellation.encode_to_vec());
         }
     }
 }

@@ -2,6 +2,7 @@
 //! Zenoh's callback never blocks.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,7 +11,6 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -19,11 +19,12 @@ use crate::operation_handler::OperationHandler;
 use crate::routing::peer_routes::PeerRoute;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
+use crate::transport::owner::Owner;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Op, Reply, Request, UNKNOWN_OPERATION, VERSION};
 
-/// Concurrent requests from the mesh; one more is `overloaded`. Nested calls have a limit of their own with
+/// Concurrent requests of one owner; one more is `overloaded`. Nested calls have a limit of their own with
 /// the same value, because the requests that wait for them must not keep them out.
 const REQUESTS_MAX: usize = 8_192;
 /// Concurrent reads for streams and waiting clients; one more is `overloaded`. Clients decide how long these
@@ -42,34 +43,64 @@ pub(crate) struct RequestServer {
 }
 
 /// The limits of concurrent requests, by their kind.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct RequestPermits {
-    general: Arc<Semaphore>,
-    nested: Arc<Semaphore>,
-    polls: Arc<Semaphore>,
+    general: Arc<Mutex<RequestCounts>>,
+    nested: Arc<Mutex<RequestCounts>>,
+    polls: Arc<Mutex<RequestCounts>>,
+}
+
+/// The running requests of one kind.
+#[derive(Default)]
+struct RequestCounts {
+    all: usize,
+    by_owner: HashMap<Owner, usize>,
+}
+
+/// Counts a request until it is dropped.
+struct RequestPermit {
+    counts: Arc<Mutex<RequestCounts>>,
+    owner: Owner,
 }
 
 impl RequestPermits {
-    fn new() -> Self {
-        Self {
-            general: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            nested: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            polls: Arc::new(Semaphore::new(POLLS_MAX)),
-        }
-    }
-
-    /// A permit for `op`; `None` if too many requests of its kind are running.
-    fn try_acquire(&self, op: Option<&Op>) -> Option<OwnedSemaphorePermit> {
-        let permits = match op {
-            // a turn waits for these
-            Some(Op::Invoke(invoke)) if !invoke.chain.is_empty() => &self.nested,
-            Some(Op::Transaction(_) | Op::AwaitObject(_)) => &self.nested,
-            Some(Op::ReadEvents(_)) => &self.polls,
-            Some(Op::ReadLogs(read)) if read.wait_ms > 0 => &self.polls,
-            Some(Op::ReadInvocation(read)) if read.wait_ms > 0 => &self.polls,
-            _ => &self.general,
+    /// A permit for `op`; `None` if its owner has its share of the requests of this kind.
+    fn try_acquire(&self, op: Option<&Op>, owner: Owner) -> Option<RequestPermit> {
+        let depth = op.and_then(Op::call).map_or(0, |call| call.chain.len());
+        let (counts, max) = match op {
+            // A turn waits for these. A deeper call gets in if its callers have used up the share.
+            _ if depth > 0 => (&self.nested, REQUESTS_MAX + depth),
+            Some(Op::Transaction(_) | Op::AwaitObject(_)) => (&self.nested, REQUESTS_MAX),
+            Some(Op::ReadEvents(_)) => (&self.polls, POLLS_MAX),
+            Some(Op::ReadLogs(read)) if read.wait_ms > 0 => (&self.polls, POLLS_MAX),
+            Some(Op::ReadInvocation(read)) if read.wait_ms > 0 => (&self.polls, POLLS_MAX),
+            _ => (&self.general, REQUESTS_MAX),
         };
-        permits.clone().try_acquire_owned().ok()
+        let mut running = counts.lock();
+        let own = running.by_owner.get(&owner).copied().unwrap_or_default();
+        // The requests of other owners count half. So no owner can keep the others out.
+        if own.midpoint(running.all) >= max {
+            return None;
+        }
+        running.by_owner.insert(owner, own + 1);
+        running.all += 1;
+        Some(RequestPermit {
+            counts: counts.clone(),
+            owner,
+        })
+    }
+}
+
+impl Drop for RequestPermit {
+    fn drop(&mut self) {
+        let mut running = self.counts.lock();
+        running.all -= 1;
+        if let Entry::Occupied(mut own) = running.by_owner.entry(self.owner) {
+            *own.get_mut() -= 1;
+            if *own.get() == 0 {
+                own.remove();
+            }
+        }
     }
 }
 
@@ -107,7 +138,7 @@ impl RequestServer {
         Self {
             node,
             handler,
-            permits: RequestPermits::new(),
+            permits: RequestPermits::default(),
             running: Arc::default(),
             runtime: tokio::runtime::Handle::current(),
         }
@@ -127,7 +158,9 @@ impl RequestServer {
             Ok(request) => request,
             Err(error) => return tracing::warn!(%error, bytes, "dropped a malformed request"),
         };
+        let owner = Owner::of(request.op.as_ref(), &node.directory.catalog());
         let reply_route = ReplyRoute {
+            owner,
             peer_route: PeerRoute::from_router(sender.router),
             inbox: request.reply_to,
             correlation: request.correlation,
@@ -137,7 +170,7 @@ impl RequestServer {
                 .with_execution(Execution::NotRun);
             return reply_route.reply(&node, Err(problem));
         }
-        let Some(permit) = self.permits.try_acquire(request.op.as_ref()) else {
+        let Some(permit) = self.permits.try_acquire(request.op.as_ref(), owner) else {
             let problem = Problem::new(Code::Overloaded, "too many requests from the mesh")
                 .with_execution(Execution::NotRun)
                 .retry_after_ms(100);
@@ -201,6 +234,7 @@ fn panicked() -> Problem {
 
 /// Where to send a reply.
 struct ReplyRoute {
+    owner: Owner,
     peer_route: PeerRoute,
     inbox: String,
     correlation: u64,
@@ -219,7 +253,7 @@ impl ReplyRoute {
         }
         let route = self.peer_route.apply(Route::Replies(self.inbox));
         if let Some(session) = &node.session
-            && let Err(error) = session.send(route, reply.encode_to_vec())
+            && let Err(error) = session.send(route, self.owner, reply.encode_to_vec())
         {
             tracing::warn!(%error, "a reply was lost");
         }
@@ -228,7 +262,7 @@ impl ReplyRoute {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::wire::{Empty, ReadEvents, ReadInvocation, ReadLogs};
+    use oprc_types::wire::{Empty, Invoke, ReadEvents, ReadInvocation, ReadLogs, WaitingCaller};
 
     use super::*;
 
@@ -246,12 +280,32 @@ mod tests {
                 ..ReadInvocation::default()
             }),
         ] {
-            let permits = RequestPermits::new();
-            let take_all =
-                |op| std::iter::from_fn(|| permits.try_acquire(Some(op))).collect::<Vec<_>>();
+            let permits = RequestPermits::default();
+            let take_all = |op| {
+                std::iter::from_fn(|| permits.try_acquire(Some(op), Owner::NONE))
+                    .collect::<Vec<_>>()
+            };
             let polls = take_all(&poll);
             let others = take_all(&status);
             assert_eq!((polls.len(), others.len()), (POLLS_MAX, REQUESTS_MAX));
         }
+    }
+
+    #[test]
+    fn waiting_nested_calls_keep_out_neither_other_owners_nor_deeper_calls() {
+        let permits = RequestPermits::default();
+        let take_all = |owner, depth| {
+            let op = Op::Invoke(Invoke {
+                chain: vec![WaitingCaller::default(); depth],
+                ..Invoke::default()
+            });
+            std::iter::from_fn(|| permits.try_acquire(Some(&op), Owner(owner))).collect::<Vec<_>>()
+        };
+        let waiting = take_all(1, 1);
+        assert_eq!(waiting.len(), REQUESTS_MAX + 1);
+        assert_eq!(take_all(1, 2).len(), 1);
+        assert_eq!(take_all(2, 1).len(), REQUESTS_MAX / 2 + 1);
+        drop(waiting);
+        assert!(permits.nested.lock().by_owner.is_empty());
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod frame;
 pub(crate) mod key_expressions;
 pub(crate) mod open_endpoints;
+pub(crate) mod owner;
 pub(crate) mod send_queue;
 pub(crate) mod session;
 pub(crate) mod zenoh_config;

@@ -4,6 +4,9 @@
 //! increases. No message waits for others to arrive. Zenoh blocks the thread while a link is congested; this
 //! delays neither callers nor other routes. A full queue rejects messages at once. A thread ends when its
 //! queue was empty for a while.
+//!
+//! If more than a frame waits, each [`Owner`] has a lane with a share of the queue, and the lanes send in
+//! rotation. The messages of one owner keep their order.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -18,19 +21,22 @@ use crate::error::MeshError;
 use crate::transport::frame;
 use crate::transport::frame::{FRAME_BYTES_MAX, FrameSender};
 use crate::transport::key_expressions::Route;
+use crate::transport::owner::Owner;
 use oprc_types::id::NodeId;
 
 /// How long an empty queue stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long [`SendQueues::close`] waits for unsent messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// One part in this many of a queue's messages can wait outside the lanes.
+const FIRST_FRAME_DIVISOR: usize = 8;
 
-/// Limits of the send queues.
+/// Limits of the send queues. Several owners together can have up to twice as much in a queue as one alone.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
-    /// Messages in one queue.
+    /// Messages of one owner in one queue.
     pub(crate) messages: usize,
-    /// Size of the messages in one queue. A single message may be larger.
+    /// Size of these messages. A single message may be larger.
     pub(crate) bytes: usize,
     /// Open queues. Beyond it, empty ones are closed early.
     pub(crate) queues: usize,
@@ -82,12 +88,81 @@ struct SendQueue {
 
 #[derive(Default)]
 struct QueueState {
-    messages: VecDeque<Bytes>,
+    /// Messages that arrived while there were no lanes. They are the next frame, whatever their owners.
+    first_frame: Vec<Bytes>,
+    /// The other messages. No lane is empty.
+    lanes: VecDeque<Lane>,
+    /// Number and size of all messages.
+    messages: usize,
     bytes: usize,
     /// The thread is sending a frame.
     sending: bool,
     /// The queue accepts no more messages; the thread still sends those in it.
     closed: bool,
+}
+
+/// The waiting messages of one owner.
+struct Lane {
+    owner: Owner,
+    messages: VecDeque<Bytes>,
+    bytes: usize,
+}
+
+impl QueueState {
+    /// Adds a message. Returns `false` if its owner has its share.
+    fn add(&mut self, owner: Owner, message: Bytes, limits: QueueLimits) -> bool {
+        let bytes = message.len();
+        let fits_first_frame = self.lanes.is_empty()
+            && self.messages < limits.messages / FIRST_FRAME_DIVISOR
+            && self.bytes + bytes <= FRAME_BYTES_MAX;
+        let lane = self.lanes.iter_mut().find(|lane| lane.owner == owner);
+        let own_messages = lane.as_ref().map_or(0, |lane| lane.messages.len());
+        let own_bytes = lane.as_ref().map_or(0, |lane| lane.bytes);
+        // The messages of other owners count half. So no owner can use up the room of the others.
+        let is_full = own_messages.midpoint(self.messages) >= limits.messages
+            || (self.bytes > 0 && own_bytes.midpoint(self.bytes) + bytes > limits.bytes);
+        if is_full {
+            return false;
+        }
+        match lane {
+            Some(lane) => {
+                lane.messages.push_back(message);
+                lane.bytes += bytes;
+            }
+            None if fits_first_frame => self.first_frame.push(message),
+            None => self.lanes.push_back(Lane {
+                owner,
+                messages: [message].into(),
+                bytes,
+            }),
+        }
+        self.messages += 1;
+        self.bytes += bytes;
+        true
+    }
+
+    /// Removes the messages of the next frame.
+    fn take_frame(&mut self) -> Vec<Bytes> {
+        let mut frame = std::mem::take(&mut self.first_frame);
+        let mut bytes: usize = frame.iter().map(Bytes::len).sum();
+        if frame.is_empty()
+            && let Some(mut lane) = self.lanes.pop_front()
+        {
+            while let Some(next) = lane.messages.front().map(Bytes::len)
+                && (frame.is_empty() || bytes + next <= FRAME_BYTES_MAX)
+            {
+                bytes += next;
+                frame.extend(lane.messages.pop_front());
+            }
+            lane.bytes -= bytes;
+            if !lane.messages.is_empty() {
+                self.lanes.push_back(lane);
+            }
+        }
+        self.messages -= frame.len();
+        self.bytes -= bytes;
+        frame
+    }
 }
 
 impl SendQueues {
@@ -110,21 +185,17 @@ impl SendQueues {
     ///
     /// # Errors
     /// [`MeshError::Congested`], [`MeshError::Thread`] or [`MeshError::Closed`]. The message was not sent.
-    pub(crate) fn push(&self, route: Route, message: Bytes) -> Result<(), MeshError> {
+    pub(crate) fn push(&self, route: Route, owner: Owner, message: Bytes) -> Result<(), MeshError> {
         let queue = self.queue(&route)?;
         let mut state = queue.state.lock();
         if state.closed {
             drop(state); // it was closed just now, with nothing left to send: open another one
-            return self.push(route, message);
+            return self.push(route, owner, message);
         }
-        let is_full = state.messages.len() >= self.limits.messages
-            || (state.bytes > 0 && state.bytes + message.len() > self.limits.bytes);
-        if is_full {
+        if !state.add(owner, message, self.limits) {
             return Err(self.congested(&route));
         }
-        state.bytes += message.len();
-        state.messages.push_back(message);
-        if state.messages.len() == 1 {
+        if state.messages == 1 {
             queue.filled.notify_one();
         }
         Ok(())
@@ -143,7 +214,7 @@ impl SendQueues {
         };
         for queue in queues {
             let state = queue.state.lock();
-            load.messages += state.messages.len();
+            load.messages += state.messages;
             load.bytes += state.bytes;
         }
         load
@@ -245,22 +316,12 @@ impl SendQueue {
     fn next_frame(&self) -> Option<Vec<Bytes>> {
         let mut state = self.state.lock();
         state.sending = false;
-        while state.messages.is_empty() && !state.closed {
-            if self.filled.wait_for(&mut state, IDLE_TIMEOUT).timed_out()
-                && state.messages.is_empty()
-            {
+        while state.messages == 0 && !state.closed {
+            if self.filled.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.messages == 0 {
                 state.closed = true;
             }
         }
-        let mut frame = Vec::new();
-        let mut bytes = 0;
-        while let Some(next) = state.messages.front().map(Bytes::len)
-            && (frame.is_empty() || bytes + next <= FRAME_BYTES_MAX)
-        {
-            bytes += next;
-            frame.extend(state.messages.pop_front());
-        }
-        state.bytes -= bytes;
+        let frame = state.take_frame();
         state.sending = !frame.is_empty();
         (!frame.is_empty()).then_some(frame)
     }
@@ -274,7 +335,7 @@ impl SendQueue {
     /// not overtake others.
     fn close_if_idle(&self) -> bool {
         let mut state = self.state.lock();
-        let is_idle = state.messages.is_empty() && !state.sending;
+        let is_idle = state.messages == 0 && !state.sending;
         state.closed |= is_idle;
         drop(state);
         if is_idle {
@@ -285,134 +346,5 @@ impl SendQueue {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::mpsc;
-
-    const SMALL_LIMITS: QueueLimits = QueueLimits {
-        messages: 4,
-        bytes: 100,
-        queues: 2,
-    };
-
-    type Frames = mpsc::Receiver<(Route, Vec<Bytes>)>;
-
-    fn to(node: u64) -> Route {
-        Route::Requests(NodeId(node))
-    }
-
-    /// Queues whose frames arrive at the receiver. Each frame waits for a permit from the sender.
-    fn gated(limits: QueueLimits) -> (SendQueues, mpsc::Sender<()>, Frames) {
-        let (permits, gate) = mpsc::channel();
-        let (sent, frames) = mpsc::channel();
-        let gate = Arc::new(Mutex::new(gate));
-        let open = move |route: &Route| -> SendFrame {
-            let route = route.clone();
-            let gate = gate.clone();
-            let sent = sent.clone();
-            Box::new(move |frame| {
-                let _ = gate.lock().recv();
-                let frame = frame::unpack(&route.key(), &frame);
-                assert_eq!(
-                    frame.sender,
-                    FrameSender {
-                        node: NodeId(9),
-                        router: None
-                    }
-                );
-                let _ = sent.send((route.clone(), frame.messages));
-            })
-        };
-        (
-            SendQueues::new(Some(NodeId(9)), limits, Arc::new(open)),
-            permits,
-            frames,
-        )
-    }
-
-    fn until(condition: impl Fn() -> bool) {
-        while !condition() {
-            std::thread::yield_now();
-        }
-    }
-
-    fn waiting(queues: &SendQueues, route: &Route) -> usize {
-        queues.queues.lock().open[route].state.lock().messages.len()
-    }
-
-    #[test]
-    fn waiting_messages_are_sent_in_one_frame_in_order() {
-        let (queues, permits, frames) = gated(SMALL_LIMITS);
-        queues.push(to(1), Bytes::from_static(b"a")).unwrap();
-        until(|| waiting(&queues, &to(1)) == 0);
-        for message in ["b", "c", "d"] {
-            queues.push(to(1), Bytes::from(message)).unwrap();
-        }
-        (0..2).for_each(|_| permits.send(()).unwrap());
-        assert_eq!(frames.recv().unwrap().1, ["a"]);
-        assert_eq!(frames.recv().unwrap().1, ["b", "c", "d"]);
-    }
-
-    #[test]
-    fn full_queue_rejects_messages_and_others_accept_them() {
-        let (queues, _permits, _frames) = gated(SMALL_LIMITS);
-        queues.push(to(1), Bytes::from(vec![0; 1_000])).unwrap(); // a single message may exceed the limit
-        until(|| waiting(&queues, &to(1)) == 0);
-        queues.push(to(1), Bytes::from(vec![0; 99])).unwrap();
-        assert!(matches!(
-            queues.push(to(1), Bytes::from(vec![0; 2])),
-            Err(MeshError::Congested { .. })
-        ));
-        for _ in 0..3 {
-            queues.push(to(1), Bytes::new()).unwrap();
-        }
-        assert!(matches!(
-            queues.push(to(1), Bytes::new()),
-            Err(MeshError::Congested { .. })
-        ));
-        queues.push(to(2), Bytes::new()).unwrap();
-    }
-
-    #[test]
-    fn frames_have_a_maximum_size() {
-        let (queues, permits, frames) = gated(QUEUE_LIMITS);
-        let half = Bytes::from(vec![0; FRAME_BYTES_MAX / 2]);
-        queues.push(to(1), half.clone()).unwrap();
-        until(|| waiting(&queues, &to(1)) == 0);
-        (0..5).for_each(|_| queues.push(to(1), half.clone()).unwrap());
-        (0..4).for_each(|_| permits.send(()).unwrap());
-        let sizes: Vec<_> = (0..4).map(|_| frames.recv().unwrap().1.len()).collect();
-        assert_eq!(sizes, [1, 2, 2, 1]);
-    }
-
-    #[test]
-    fn idle_queues_are_closed_when_the_limit_is_reached() {
-        let (queues, permits, frames) = gated(SMALL_LIMITS);
-        queues.push(to(1), Bytes::from_static(b"1")).unwrap();
-        queues.push(to(2), Bytes::from_static(b"2")).unwrap();
-        assert!(matches!(
-            queues.push(to(3), Bytes::new()),
-            Err(MeshError::Congested { .. })
-        ));
-        (0..3).for_each(|_| permits.send(()).unwrap());
-        (0..2).for_each(|_| drop(frames.recv().unwrap()));
-        until(|| queues.push(to(3), Bytes::from_static(b"3")).is_ok());
-        assert_eq!(
-            frames.recv().unwrap(),
-            (to(3), vec![Bytes::from_static(b"3")])
-        );
-    }
-
-    #[tokio::test]
-    async fn close_sends_waiting_messages_and_rejects_new_ones() {
-        let (queues, permits, frames) = gated(SMALL_LIMITS);
-        queues.push(to(1), Bytes::from_static(b"a")).unwrap();
-        permits.send(()).unwrap();
-        queues.close().await;
-        assert_eq!(frames.recv().unwrap().1, ["a"]);
-        assert!(matches!(
-            queues.push(to(1), Bytes::new()),
-            Err(MeshError::Closed)
-        ));
-    }
-}
+#[path = "send_queue_tests.rs"]
+mod tests;

@@ -19,6 +19,7 @@ use crate::error::MeshError;
 use crate::transport::frame;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
+use crate::transport::owner::Owner;
 use crate::transport::send_queue::{QUEUE_LIMITS, QueueLoad, SendFrame, SendQueues};
 use crate::transport::zenoh_config;
 
@@ -86,8 +87,13 @@ impl MeshSession {
     ///
     /// # Errors
     /// See [`SendQueues::push`].
-    pub(crate) fn send(&self, route: Route, message: impl Into<Bytes>) -> Result<(), MeshError> {
-        self.send_queues.push(route, message.into())
+    pub(crate) fn send(
+        &self,
+        route: Route,
+        owner: Owner,
+        message: impl Into<Bytes>,
+    ) -> Result<(), MeshError> {
+        self.send_queues.push(route, owner, message.into())
     }
 
     pub(crate) fn queue_load(&self) -> QueueLoad {

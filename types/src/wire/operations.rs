@@ -217,6 +217,18 @@ pub struct AuditedRequest {
 }
 
 impl Op {
+    /// The call that the operation runs, also within a transaction.
+    pub fn call(&self) -> Option<&Invoke> {
+        match self {
+            Self::Invoke(invoke)
+            | Self::Transaction(TransactionRequest {
+                step: Some(super::TransactionStep::Call(invoke)),
+                ..
+            }) => Some(invoke),
+            _ => None,
+        }
+    }
+
     /// The longest timeout of the operation in milliseconds. Deployments wait for the compiler.
     pub fn timeout_ms_max(&self) -> u64 {
         match self {

@@ -37,6 +37,7 @@ pub(crate) async fn call(
     let class = ClassName::parse(&invoke.class)?;
     let method = MethodName::parse(&invoke.method)?;
     let object = invoke.object.as_deref().map(ObjectId::parse).transpose()?;
+    let _memory = turns.call_memory(&invoke)?;
     turns
         .classes
         .wait_for_class(&class, invoke.revision, deadline)

@@ -14,6 +14,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::limits::{CALL_DEPTH, KIB};
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -25,6 +26,11 @@ use crate::wasm::{CallContext, CallOutcome, Callee};
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
+
+/// Callers of one team in a row that can wait for a class of another team. So one team cannot use up a chain.
+const TEAM_CALLERS_MAX: u64 = CALL_DEPTH.default;
+/// Callers of all teams that can wait for a class of another team. It then still has the default depth.
+const ALL_CALLERS_MAX: u64 = CALL_DEPTH.cap - CALL_DEPTH.default;
 
 /// A run of a method or function that makes a call.
 pub(super) struct CallingRun<'a> {
@@ -100,13 +106,12 @@ impl CallingRun<'_> {
         if self.waits_for_this_run(&callee) {
             return Ok(CallPlan::Reject(reentrant(&callee)));
         }
-        let depth_max = self.call.limits.call_depth;
-        if self.call.chain.len() as u64 >= depth_max {
-            return Ok(CallPlan::Reject(too_deep(&callee, depth_max)));
-        }
         let Some(class) = catalog.class(callee.class.as_str()) else {
             return Ok(CallPlan::Reject(no_class(&callee.class)));
         };
+        if let Err(problem) = self.check_depth(&callee, class) {
+            return Ok(CallPlan::Reject(problem));
+        }
         let serving = callee
             .object
             .as_ref()
@@ -115,7 +120,37 @@ impl CallingRun<'_> {
         if self.reads_only && !readonly {
             return Err(not_readonly(&callee));
         }
+        if let Err(problem) = check_size(&callee, class) {
+            return Ok(CallPlan::Reject(problem));
+        }
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
+    }
+
+    /// Checks the length of the chain. `call_depth` counts only the callers since the chain entered this team. Otherwise another
+    /// team could make the calls of a turn fail, and the turn could still commit.
+    fn check_depth(&self, callee: &Callee, class: &Class) -> Result<(), Problem> {
+        let team = self.call.team.map_or(0, Team::number);
+        let callers = self.call.chain.iter().rev();
+        let own = callers.take_while(|caller| caller.team == team).count() as u64;
+        let all = self.call.chain.len() as u64;
+        let depth_max = self.call.limits.call_depth;
+        let leaves_team = || {
+            let mut teams = class.variants().map(|version| version.settings.team());
+            teams.any(|team| team != self.call.team)
+        };
+        let limit = if own >= depth_max {
+            format!("call_depth = {depth_max}")
+        } else if all >= CALL_DEPTH.cap {
+            format!("all teams together can make {}", CALL_DEPTH.cap)
+        } else if (own >= TEAM_CALLERS_MAX || all >= ALL_CALLERS_MAX) && leaves_team() {
+            format!(
+                "a class of another team accepts {ALL_CALLERS_MAX} callers, and {TEAM_CALLERS_MAX} of the calling team"
+            )
+        } else {
+            return Ok(());
+        };
+        let detail = format!("{callee} would be call {} of the chain; {limit}", all + 1);
+        Err(Problem::new(Code::CallDepth, detail).with_execution(Execution::NotRun))
     }
 
     /// Whether the callee's object is in the chain of callers. It would wait for itself.
@@ -366,12 +401,20 @@ fn reentrant(callee: &Callee) -> Problem {
     Problem::new(Code::ReentrantCall, detail).with_execution(Execution::NotRun)
 }
 
-fn too_deep(callee: &Callee, depth_max: u64) -> Problem {
+/// Keeps arguments off the mesh that no version of the class accepts.
+fn check_size(callee: &Callee, class: &Class) -> Result<(), Problem> {
+    let limits = class
+        .variants()
+        .map(|version| version.settings.limits.payload_kib);
+    let bytes_max = limits.max().unwrap_or_default() as usize * KIB;
+    let bytes = callee.payload.len();
+    if bytes <= bytes_max {
+        return Ok(());
+    }
     let detail = format!(
-        "{callee} would be call {} of the chain; call_depth = {depth_max}",
-        depth_max + 1
+        "the request for {callee} has {bytes} bytes; the limit of the class is {bytes_max}"
     );
-    Problem::new(Code::CallDepth, detail).with_execution(Execution::NotRun)
+    Err(Problem::new(Code::PayloadTooLarge, detail).with_execution(Execution::NotRun))
 }
 
 fn no_class(class: &ClassName) -> Problem {

@@ -31,6 +31,7 @@ fn catalog() -> CatalogView {
         ..Class::default()
     };
     class.settings.readonly = vec!["value".into()];
+    class.settings.limits.payload_kib = 1;
     CatalogView {
         classes: [class].into(),
         ..CatalogView::default()
@@ -103,6 +104,56 @@ fn reentrant_and_too_deep_calls_are_rejected() {
     planned(&call_with_callers(depth_max - 1), false, callee(None, "f")).sent();
     let too_deep = planned(&call_with_callers(depth_max), false, callee(None, "f"));
     assert_eq!(too_deep, Planned::Rejected(Code::CallDepth));
+}
+
+#[test]
+fn arguments_beyond_the_limit_of_the_callee_are_not_sent() {
+    let plan = |bytes| {
+        let callee = Callee {
+            payload: vec![0; bytes].into(),
+            ..callee(Some("b"), "m")
+        };
+        planned(&call_with_callers(0), false, callee)
+    };
+    plan(KIB).sent();
+    assert_eq!(plan(KIB + 1), Planned::Rejected(Code::PayloadTooLarge));
+}
+
+#[test]
+fn callers_of_another_team_do_not_use_up_the_depth_of_a_class() {
+    let red = ClassSettings::of_team("Red*").team();
+    // A class of `team` calls `C`, which has none. The first `foreign` callers are of a third team.
+    let is_sent = |team: Option<Team>, call_depth, foreign, own| {
+        let mut call = call_with_callers(foreign + own);
+        call.team = team;
+        call.limits.call_depth = call_depth;
+        for (n, caller) in call.chain.iter_mut().enumerate() {
+            caller.team = if n < foreign {
+                u64::MAX
+            } else {
+                team.map_or(0, Team::number)
+            };
+        }
+        match planned(&call, false, callee(None, "f")) {
+            Planned::Sent(_) => true,
+            Planned::Rejected(Code::CallDepth) => false,
+            other => panic!("{other:?}"),
+        }
+    };
+    for (team, call_depth, foreign, own) in [
+        (None, 16, 16, 15),
+        (None, 16, 48, 15),
+        (None, 64, 16, 47),
+        (None, 64, 0, 63),
+        (red, 64, 0, 15),
+        (red, 16, 47, 0),
+    ] {
+        assert!(is_sent(team, call_depth, foreign, own), "{foreign} + {own}");
+        assert!(
+            !is_sent(team, call_depth, foreign, own + 1),
+            "{foreign} + {own}"
+        );
+    }
 }
 
 #[test]

@@ -40,7 +40,8 @@ pub struct Message {
     /// The encoding of `payload`: an [`oprc_types::wire::PayloadForm`].
     #[prost(int32, tag = "8")]
     pub form: i32,
-    /// Number of triggers in the chain that led to this message.
+    /// The chain of triggers that led to this message. The low 16 bits count those of the receiver's team, the others
+    /// how often the chain passed to another team.
     #[prost(uint32, tag = "9")]
     pub depth: u32,
     /// When it was sent, by the clock of the sender's partition.

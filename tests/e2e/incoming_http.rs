@@ -1,7 +1,9 @@
 //! Requests to the HTTP handler of a class. The handler gets them unchanged, except for headers meant for the gateway.
 //! Its response is passed on unchanged, and failures become problem documents.
 
-use oprc_tests::{Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, both_kinds, guests};
+use oprc_tests::{
+    Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, both_kinds, guests, run,
+};
 use oprc_types::error::Code;
 use oprc_types::limits::{
     CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, CLASS_HTTP_PATH_BYTES_MAX,
@@ -452,3 +454,21 @@ async fn keys_are_required_and_hidden_from_the_class(kind: Kind) {
 }
 
 both_kinds!(keys_are_required_and_hidden_from_the_class);
+
+#[test]
+fn streamed_response_ends_with_its_key() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.limits]\nwall_ms = 60000";
+        let class = Class::deploy(&root, "Web", guests::web(), manifest).await;
+        let (name, client) = key(&root, &[format!("call:{}", class.name)]).await;
+        let path = format!("/classes/{}/http/ticks/50/1000", class.name);
+        let mut ticks = Events::follow(&client, &path).await.unwrap();
+        let revoked = root.delete(format!("/api/v1/keys/{name}")).send().await;
+        revoked.ok();
+        while let Some(tick) = ticks.next().await {
+            assert_ne!(tick.data, json!(49), "the client got the whole response");
+        }
+    });
+}

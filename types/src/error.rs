@@ -3,7 +3,17 @@
 //! A [`Problem`] is sent over the mesh unchanged. The gateway turns it into `application/problem+json` (RFC
 //! 9457).
 
+use std::borrow::Cow;
 use std::fmt;
+
+use crate::limits::KIB;
+
+/// Size of the detail, the subject and the hint of a problem. A longer text loses its middle.
+const TEXT_BYTES_MAX: usize = 8 * KIB;
+/// How much an error message repeats of one text of a client or guest.
+const EXCERPT_BYTES_MAX: usize = 256;
+/// Stands for the omitted part of a text.
+const OMISSION: &str = "...";
 
 /// Declares [`Code`] with its table: variant, number, text, HTTP status, gRPC code, title.
 macro_rules! codes {
@@ -177,7 +187,7 @@ impl Problem {
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Self {
             code: code as i32,
-            detail: detail.into(),
+            detail: bounded(detail.into()),
             ..Self::default()
         }
     }
@@ -187,7 +197,7 @@ impl Problem {
     pub fn on(mut self, operation: &str, subject: impl fmt::Display) -> Self {
         if self.operation.is_empty() {
             operation.clone_into(&mut self.operation);
-            self.subject = subject.to_string();
+            self.subject = bounded(subject.to_string());
         }
         self
     }
@@ -195,7 +205,7 @@ impl Problem {
     /// Sets the advice for the client.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hint = hint.into();
+        self.hint = bounded(hint.into());
         self
     }
 
@@ -217,6 +227,26 @@ impl Problem {
     pub fn kind(&self) -> Code {
         Code::try_from(self.code).unwrap_or(Code::Internal)
     }
+}
+
+/// Limits a text to [`TEXT_BYTES_MAX`]. The end remains, because parsers put their reason after the input that they repeat.
+fn bounded(text: String) -> String {
+    if text.len() <= TEXT_BYTES_MAX {
+        return text;
+    }
+    let half = (TEXT_BYTES_MAX - OMISSION.len()) / 2;
+    let start = &text[..text.floor_char_boundary(half)];
+    let end = &text[text.ceil_char_boundary(text.len() - half)..];
+    [start, OMISSION, end].concat()
+}
+
+/// Returns the start of an unchecked text, for an error message. With `{:?}`, the whole text could grow to six times its size.
+pub fn excerpt(text: &str) -> Cow<'_, str> {
+    if text.len() <= EXCERPT_BYTES_MAX {
+        return Cow::Borrowed(text);
+    }
+    let start = &text[..text.floor_char_boundary(EXCERPT_BYTES_MAX)];
+    Cow::Owned([start, OMISSION].concat())
 }
 
 impl fmt::Display for Problem {
@@ -257,5 +287,31 @@ mod tests {
             .on("get", "A/b.c")
             .on("invoke", "A/b");
         assert_eq!(problem.to_string(), "get A/b.c: no such field (not-found)");
+    }
+
+    #[test]
+    fn text_past_the_limit_loses_its_middle() {
+        let longest = "a".repeat(TEXT_BYTES_MAX);
+        assert_eq!(Problem::new(Code::Invalid, &longest).detail, longest);
+        let long = format!("start{}end.", "\u{e9}".repeat(TEXT_BYTES_MAX / 2 - 4));
+        assert_eq!(long.len(), TEXT_BYTES_MAX + 1);
+        let problem = Problem::new(Code::Invalid, &long)
+            .hint(&long)
+            .on("get", &long);
+        for text in [problem.detail, problem.hint, problem.subject] {
+            assert!(text.capacity() <= TEXT_BYTES_MAX && text.contains(OMISSION));
+            assert!(text.starts_with("start") && text.ends_with("end."));
+        }
+    }
+
+    #[test]
+    fn excerpt_ends_between_characters() {
+        let longest = "a".repeat(EXCERPT_BYTES_MAX);
+        assert_eq!(excerpt(&longest), longest);
+        let shorter = &longest[1..];
+        assert_eq!(
+            excerpt(&format!("{shorter}\u{e9}")),
+            format!("{shorter}...")
+        );
     }
 }

@@ -10,10 +10,11 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
-use serde::de::{Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
+use serde::de::{self, Deserializer, Error as _, IgnoredAny, MapAccess, Unexpected, Visitor};
 use serde_json::value::RawValue;
 
-use crate::limits::WRITE_KEYS;
+use crate::error::excerpt;
+use crate::limits::{KIB, WRITE_KEYS};
 
 /// Writes a field value.
 pub fn write_value(out: &mut Vec<u8>, value: &[u8]) {
@@ -62,6 +63,55 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
     }
 }
 
+/// Returns the number of bytes that [`write_string`] writes.
+pub fn string_bytes(text: &str) -> usize {
+    let escaped_bytes = |byte| match byte {
+        b'"' | b'\\' | b'\x08' | b'\t' | b'\n' | b'\x0c' | b'\r' => 2,
+        0..0x20 => 6,
+        _ => 1,
+    };
+    text.bytes().map(escaped_bytes).sum::<usize>() + 2
+}
+
+/// [`parse_document`] does not check a document up to this size, because its errors are small enough.
+const UNCHECKED_BYTES_MAX: usize = 64 * KIB;
+/// Size of a name or a string in a larger document. An id or a key fits, even if all its characters are escapes.
+const SHORT_STRING_BYTES_MAX: usize = 4 * KIB;
+
+/// Parses a large object of a client. All members of `T` must be scalars, except for `large_member`. Its type must be
+/// [`RawValue`] or [`JsonMembers`].
+///
+/// An error of serde contains an unexpected name or string in full, with escapes of up to six bytes for one. So long
+/// ones must not reach it.
+///
+/// # Errors
+/// Those of [`serde_json::from_slice`], and for such a name or string.
+pub fn parse_document<'a, T: Deserialize<'a>>(
+    text: &'a [u8],
+    large_member: &str,
+) -> serde_json::Result<T> {
+    if text.len() > UNCHECKED_BYTES_MAX {
+        let JsonMembers(members) = serde_json::from_slice(text)?;
+        for (name, value) in members.iter().filter(|(name, _)| name != large_member) {
+            let value = value.get();
+            if name.len() > SHORT_STRING_BYTES_MAX
+                || (value.starts_with('"') && value.len() > SHORT_STRING_BYTES_MAX)
+            {
+                return Err(serde_json::Error::custom(format_args!(
+                    "member `{}` is too long; only `{large_member}` may be large",
+                    excerpt(name)
+                )));
+            }
+        }
+    }
+    serde_json::from_slice(text)
+}
+
+/// The error of a visitor that expects no string. Unlike the default of serde, it repeats only the start of the string.
+pub(crate) fn unexpected_string<E: de::Error>(text: &str, expected: &dyn de::Expected) -> E {
+    E::invalid_type(Unexpected::Str(&excerpt(text)), expected)
+}
+
 /// Returns a JSON text without the byte order mark that some editors and programs begin it with. A parser may ignore the mark
 /// (RFC 8259, 8.1).
 pub fn without_byte_order_mark(text: &[u8]) -> &[u8] {
@@ -85,6 +135,10 @@ impl<'de: 'a, 'a> Deserialize<'de> for JsonMembers<'a> {
                 f.write_str("an object of fields")
             }
 
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
+                Err(unexpected_string(text, &self))
+            }
+
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut entries = Vec::new();
                 while let Some((Text(key), value)) = map.next_entry()? {
@@ -98,7 +152,8 @@ impl<'de: 'a, 'a> Deserialize<'de> for JsonMembers<'a> {
                 Ok(JsonMembers(entries))
             }
         }
-        deserializer.deserialize_map(Members)
+        // `deserialize_map` would reject a string without the visitor
+        deserializer.deserialize_any(Members)
     }
 }
 
@@ -158,5 +213,44 @@ impl<'de: 'a, 'a> Deserialize<'de> for CheckedObject<'a> {
             }
         }
         deserializer.deserialize_map(Object)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Document<'a> {
+        id: Option<String>,
+        #[serde(borrow)]
+        large: &'a RawValue,
+    }
+
+    #[test]
+    fn only_one_member_of_a_large_document_may_be_long() {
+        let large = format!("\"{}\"", "x".repeat(UNCHECKED_BYTES_MAX));
+        let parse = |id_bytes: usize| {
+            let text = format!(r#"{{"id":"{}","large":{large}}}"#, "i".repeat(id_bytes - 2));
+            parse_document::<Document<'_>>(text.as_bytes(), "large")
+                .map(|document| document.id.is_some() && document.large.get() == large)
+                .map_err(|error| error.to_string())
+        };
+        assert_eq!(parse(SHORT_STRING_BYTES_MAX), Ok(true));
+        assert_eq!(
+            parse(SHORT_STRING_BYTES_MAX + 1).unwrap_err(),
+            "member `id` is too long; only `large` may be large"
+        );
+    }
+
+    #[test]
+    fn size_of_a_string_is_known_before_it_is_written() {
+        for character in '\0'..='\u{100}' {
+            let text = character.to_string();
+            let mut out = Vec::new();
+            write_string(&mut out, &text);
+            assert_eq!(string_bytes(&text), out.len(), "{character:?}");
+        }
     }
 }

@@ -7,10 +7,10 @@ use std::borrow::Cow;
 use std::fmt;
 
 use serde::Deserialize as _;
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::json::Text;
+use crate::json::{Text, unexpected_string};
 
 /// A value without members.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +101,10 @@ impl<'de> Visitor<'de> for Container<'_> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object or an array")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
+        Err(unexpected_string(text, &self))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
@@ -195,5 +199,11 @@ mod tests {
             Scalar::Null,
             "it is not JSON"
         );
+    }
+
+    #[test]
+    fn error_for_a_string_on_the_way_is_short() {
+        let document = format!("\"{}\"", "\x7f".repeat(10_000));
+        assert!(find(&document, "/a").unwrap_err().to_string().len() < 2_000);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use oprc_types::access::KEY_CALLER_PREFIX;
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
 
@@ -18,7 +19,8 @@ const UNSATISFIED_MS: u64 = 1_000;
 const IDLE_MS_MAX: u64 = 60_000;
 /// Minimum time between two removals of idle tenants.
 const CLEANUP_INTERVAL_MS: u64 = 10_000;
-/// Maximum of tenants with limits of their own; further ones share the entry [`OVERFLOW`].
+/// Maximum of tenants with limits of their own; further ones share the entry [`OVERFLOW`]. API keys never share it, because
+/// their rates differ. The catalog limits their number.
 const TENANTS_MAX: usize = 10_000;
 const OVERFLOW: &str = "";
 
@@ -156,7 +158,7 @@ impl TenantLimits {
             self.next_cleanup_ms
                 .store(now_ms + CLEANUP_INTERVAL_MS, Ordering::Relaxed);
         }
-        let name = if tenants.len() < TENANTS_MAX {
+        let name = if tenants.len() < TENANTS_MAX || name.starts_with(KEY_CALLER_PREFIX) {
             name
         } else {
             OVERFLOW
@@ -324,11 +326,17 @@ mod tests {
     }
 
     #[test]
-    fn tenants_beyond_the_maximum_share_one_entry() {
+    fn tenants_beyond_the_maximum_share_one_entry_except_for_api_keys() {
         let limits = TenantLimits::new();
         for number in 0..TENANTS_MAX + 10 {
             drop(limits.admit(&number.to_string(), &UNLIMITED, capacity(0), 1));
         }
         assert_eq!(limits.tenants.read().len(), TENANTS_MAX + 1);
+        let one = RateLimits {
+            concurrency: 1,
+            ..UNLIMITED
+        };
+        let permits = ["key:a", "key:b"].map(|name| limits.admit(name, &one, capacity(0), 1));
+        assert!(permits.iter().all(Result::is_ok));
     }
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use oprc_mesh::Directory;
-use oprc_types::access::{Action, ApiKey, ROOT_KEY, Scopes, Token, TokenHash, bearer_token};
+use oprc_types::access::{
+    Action, ApiKey, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token, TokenHash, bearer_token,
+};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::id::ClassName;
@@ -324,7 +326,7 @@ impl KeyEntry {
 
 /// Name of a caller that uses the key `key`.
 fn caller_name(key: &str) -> Arc<str> {
-    format!("key:{key}").into()
+    format!("{KEY_CALLER_PREFIX}{key}").into()
 }
 
 /// Compares two hashes in a time that does not depend on their content.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::access::{Action, ROOT_KEY, Scopes, Team, Token};
+use oprc_types::access::{Action, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Team, Token};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
@@ -62,7 +62,7 @@ impl Caller {
     pub(crate) fn token_id(&self) -> Option<u64> {
         match &self.principal {
             Some(Principal::Key { token, name, .. })
-                if name.strip_prefix("key:") != Some(ROOT_KEY) =>
+                if name.strip_prefix(KEY_CALLER_PREFIX) != Some(ROOT_KEY) =>
             {
                 Some(token.id())
             }

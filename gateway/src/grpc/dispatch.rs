@@ -86,7 +86,8 @@ pub(crate) async fn handle_request(
     });
     // health and reflection streams have no end of their own
     let shutdown = service.starts_with("grpc.").then(|| state.shutdown.clone());
-    let response = result.unwrap_or_else(Status::into_http);
+    let mut response = result.unwrap_or_else(Status::into_http);
+    status::shorten_message(response.headers_mut());
     // the headers contain the status only if the call failed without a response message
     let code = response
         .headers()
@@ -133,9 +134,7 @@ async fn dispatch(
         _ if service.starts_with("grpc.reflection.") => {
             reflection::handle_request(state, service, without_head(parts, body)).await
         }
-        _ => Err(Status::unimplemented(format!(
-            "the gateway has no service {service:?}"
-        ))),
+        _ => Err(status::unknown_service()),
     }
 }
 

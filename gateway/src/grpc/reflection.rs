@@ -2,15 +2,18 @@
 
 use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
+use hyper::body::Frame;
 use hyper::{Request, Response};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic_reflection::server::{Builder, Error};
 
+use super::status;
 use crate::shared_state::GatewayState;
 
 /// The compiled `.proto` files with their comments.
@@ -62,11 +65,7 @@ pub(super) async fn handle_request(
     let server = match service {
         "grpc.reflection.v1.ServerReflection" => &*V1,
         "grpc.reflection.v1alpha.ServerReflection" => &*V1_ALPHA,
-        _ => {
-            return Err(Status::unimplemented(format!(
-                "the gateway has no service {service:?}"
-            )));
-        }
+        _ => return Err(status::unknown_service()),
     };
     let permit = state.reflection_streams.clone().try_acquire_owned();
     let permit = permit.map_err(|_| {
@@ -82,11 +81,19 @@ pub(super) async fn handle_request(
     match server {
         Ok(server) => Ok(server(request)
             .await
-            .map(|body| Body::new(body.map_frame(keep_permit)))),
+            .map(|body| Body::new(body.map_frame(keep_permit).map_frame(with_short_status)))),
         Err(error) => Err(Status::internal(format!(
             "cannot read the service descriptors: {error}"
         ))),
     }
+}
+
+/// The status for an unknown symbol or file repeats its name.
+fn with_short_status(mut frame: Frame<Bytes>) -> Frame<Bytes> {
+    if let Some(trailers) = frame.trailers_mut() {
+        status::shorten_message(trailers);
+    }
+    frame
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use tonic::Request;
 use super::pb;
 use crate::auth::Caller;
 use crate::http::api_error::ApiError;
+use crate::http::request::body::detached;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::query_params::Page;
@@ -110,7 +111,7 @@ pub(super) fn payload(payload: Option<pb::call::Payload>) -> (Bytes, PayloadForm
     match payload {
         None => (Bytes::new(), PayloadForm::Json),
         Some(pb::call::Payload::Json(text)) => (text.into(), PayloadForm::Json),
-        Some(pb::call::Payload::Raw(bytes)) => (bytes, PayloadForm::Raw),
+        Some(pb::call::Payload::Raw(bytes)) => (detached(bytes), PayloadForm::Raw),
     }
 }
 
@@ -271,5 +272,12 @@ mod tests {
             PAGE_ITEMS_DEFAULT
         );
         assert!(first_page(String::new(), String::new(), PAGE_ITEMS_MAX as u32 + 1, 0).is_err());
+    }
+
+    #[test]
+    fn raw_arguments_do_not_keep_their_message() {
+        let message = Bytes::from(vec![7; 100]);
+        let (arguments, _) = payload(Some(pb::call::Payload::Raw(message.slice(..1))));
+        assert!(arguments == [7][..] && message.is_unique());
     }
 }

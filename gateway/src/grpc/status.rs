@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use hyper::HeaderMap;
 use oprc_types::error::{Code, Execution, Problem};
 use prost_types::{Any, Duration};
 use tonic::Status;
@@ -56,6 +57,26 @@ pub(super) fn from_error(error: ApiError) -> Status {
     };
     let encoded = prost::Message::encode_to_vec(&status);
     Status::with_details(tonic::Code::from_i32(code), detail, encoded.into())
+}
+
+/// The status of a call to a service that does not exist. It does not repeat the name, because the client needs no key.
+pub(super) fn unknown_service() -> Status {
+    Status::unimplemented("the gateway has no service of this name")
+}
+
+/// Shortens the message of the status in these headers or trailers. tonic repeats input of the client in its own statuses.
+pub(super) fn shorten_message(headers: &mut HeaderMap) {
+    // percent-encoding takes up to three bytes for one
+    if headers
+        .get(Status::GRPC_MESSAGE)
+        .is_some_and(|message| message.len() > 3 * TEXT_BYTES_MAX)
+        && let Some(status) = Status::from_header_map(headers)
+    {
+        let mut message = status.message().to_owned();
+        truncate(&mut message, TEXT_BYTES_MAX);
+        let added = Status::new(status.code(), message).add_header(headers);
+        debug_assert!(added.is_ok(), "an encoded message is a valid header");
+    }
 }
 
 /// The problem as a message, with all its texts.

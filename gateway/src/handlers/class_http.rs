@@ -18,7 +18,7 @@ use oprc_types::limits::{
 use oprc_types::wire::{Answer, HandleHttp, HttpHeader, HttpResponse, Op};
 
 use super::class_http_confinement::request_headers;
-use super::class_http_response::{StreamedResponse, read_rest};
+use super::class_http_response::{StreamedResponse, detached_body, read_rest};
 use super::class_http_upload::{upload, upload_bytes_max};
 use crate::handlers::invoke::guest_headers;
 use crate::http::api_error::{ApiError, INVOCATION_ID};
@@ -106,7 +106,7 @@ async fn forward_whole(
     let Answer::HttpHandled(head) = answer else {
         return Err(ApiError::unexpected_answer());
     };
-    Ok(StreamedResponse::new(head, |rest| {
+    Ok(StreamedResponse::new(context, class, head, |rest| {
         read_rest(context.state.clone(), rest, deadline)
     }))
 }
@@ -212,7 +212,8 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<ApiResponse, A
     let status = u16::try_from(response.status)
         .ok()
         .and_then(|status| StatusCode::from_u16(status).ok());
-    let mut forwarded = bytes(status.ok_or_else(malformed)?, OCTETS, response.body);
+    let body = detached_body(response.body);
+    let mut forwarded = bytes(status.ok_or_else(malformed)?, OCTETS, body);
     if *method == Method::HEAD {
         forwarded.extensions_mut().insert(UnknownLength); // a handler need not send the body that GET would have
     }
@@ -220,7 +221,8 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<ApiResponse, A
     headers.clear(); // only the handler knows the content type
     for HttpHeader { name, value } in response.headers {
         let name = HeaderName::try_from(name).map_err(|_| malformed())?;
-        let value = HeaderValue::from_maybe_shared(value).map_err(|_| malformed())?;
+        // a copy: the value is a slice of the reply with the body, and the HPACK table of the connection may keep it
+        let value = HeaderValue::from_bytes(&value).map_err(|_| malformed())?;
         let is_computed = name == CONTENT_LENGTH && *method != Method::HEAD;
         let is_reserved = name == INVOCATION_ID || name == SERVICE_WORKER_ALLOWED;
         if !is_connection_header(&name) && !is_computed && !is_reserved {
@@ -335,5 +337,22 @@ mod tests {
             )
             .is_err()
         );
+    }
+
+    #[test]
+    fn response_does_not_keep_the_reply_of_the_host() {
+        let reply = Bytes::from(b"value body".to_vec());
+        let from_handler = HttpResponse {
+            status: 200,
+            headers: vec![HttpHeader {
+                name: "x-a".into(),
+                value: reply.slice(..5),
+            }],
+            body: reply.slice(6..),
+            rest: None,
+        };
+        let response = to_response(from_handler, &Method::GET).unwrap();
+        assert!(reply.is_unique());
+        assert_eq!(response.headers()["x-a"], "value");
     }
 }

@@ -1,15 +1,20 @@
 //! Responses that the HTTP handler of a class sends piece by piece.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::NodeId;
+use oprc_types::access::Action;
+use oprc_types::id::{ClassName, NodeId};
+use oprc_types::limits::CLASS_HTTP_HEADERS_BYTES_MAX;
 use oprc_types::wire::{Answer, HttpResponse, Op, ReadResponse, ResponseRest};
 use tokio::time::Instant;
 
 use crate::http::api_error::ApiError;
+use crate::http::request_context::RequestContext;
 use crate::http::response::HandlerBody;
 use crate::shared_state::GatewayState;
 
@@ -21,13 +26,20 @@ pub(super) struct StreamedResponse {
 }
 
 impl StreamedResponse {
-    /// If `head` is incomplete, `read` returns the further pieces.
-    pub(super) fn new<S>(head: HttpResponse, read: impl FnOnce(ResponseRest) -> S) -> Self
+    /// If `head` is incomplete, `read` returns the further pieces. They end with an error when the caller may no longer call `class`.
+    pub(super) fn new<S>(
+        context: &RequestContext<'_>,
+        class: &ClassName,
+        head: HttpResponse,
+        read: impl FnOnce(ResponseRest) -> S,
+    ) -> Self
     where
         S: Stream<Item = Result<Bytes, ApiError>> + Send + 'static,
     {
         let body = head.rest.map(|rest| {
-            let pieces = stream::iter([Ok(head.body.clone())]).chain(read(rest));
+            let first = detached_body(head.body.clone());
+            let pieces = stream::iter([Ok(first)]).chain(read(rest));
+            let pieces = while_permitted(context, class, pieces.boxed());
             let pieces = pieces.map_err(|error| {
                 tracing::debug!(problem = %error.problem(), "a response of an HTTP handler is incomplete");
                 tonic::Status::unavailable(error.problem().to_string())
@@ -36,6 +48,39 @@ impl StreamedResponse {
         });
         Self { head, body }
     }
+}
+
+/// Copies a small body. It is a slice of the host's reply, and would keep the handler's headers in memory without counting them.
+pub(super) fn detached_body(body: Bytes) -> Bytes {
+    if body.len() > CLASS_HTTP_HEADERS_BYTES_MAX {
+        return body;
+    }
+    Bytes::copy_from_slice(&body)
+}
+
+/// Ends `pieces` with an error when the credentials of the caller are revoked or expire.
+fn while_permitted(
+    context: &RequestContext<'_>,
+    class: &ClassName,
+    mut pieces: BoxStream<'static, Result<Bytes, ApiError>>,
+) -> impl Stream<Item = Result<Bytes, ApiError>> + Send + use<> {
+    let state = context.state.clone();
+    let caller = context.caller.clone();
+    let class = class.clone();
+    let lost = async move {
+        let directory = state.mesh.directory();
+        state
+            .authenticator
+            .permission_lost(&caller, Action::Call, &class, directory)
+            .await
+    };
+    let mut lost = lost.boxed().fuse();
+    stream::poll_fn(move |cx| {
+        if let Poll::Ready(error) = lost.poll_unpin(cx) {
+            pieces = stream::iter([Err(error)]).boxed();
+        }
+        pieces.poll_next_unpin(cx)
+    })
 }
 
 /// Reads the rest of a response from the host that runs the handler. The next piece is read when the client has taken the one

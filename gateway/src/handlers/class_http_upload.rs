@@ -115,7 +115,7 @@ pub(super) async fn upload(
         drop((body_permit, memory));
     });
     state.background_tasks.spawn(task);
-    receive_response(parts).await
+    receive_response(context, class, parts).await
 }
 
 /// What the task of an upload sends to the request of its client.
@@ -128,6 +128,8 @@ enum ResponsePart {
 type PartResult = Result<ResponsePart, ApiError>;
 
 async fn receive_response(
+    context: &RequestContext<'_>,
+    class: &ClassName,
     mut parts: mpsc::Receiver<PartResult>,
 ) -> Result<StreamedResponse, ApiError> {
     let Some(ResponsePart::Head(head)) = parts.recv().await.transpose()? else {
@@ -144,7 +146,7 @@ async fn receive_response(
             Some(Ok(ResponsePart::Head(_))) | None => Err(ApiError::unexpected_answer()),
         }
     });
-    Ok(StreamedResponse::new(head, |_| rest))
+    Ok(StreamedResponse::new(context, class, head, |_| rest))
 }
 
 /// The task of one upload.

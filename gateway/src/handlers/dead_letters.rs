@@ -120,7 +120,7 @@ struct DeadLetterProblemDocument {
     /// The function's own error.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Value")]
-    error: Option<Value>,
+    error: Option<Box<RawValue>>, // a `Value` can take 85 times the size of its text
 }
 
 /// An object that sent a message.
@@ -369,5 +369,16 @@ mod tests {
         assert_eq!(serialize(b"{\"by\": 5}"), "{\"by\": 5}");
         assert_eq!(serialize(b"plain"), "{\"$text\":\"plain\"}");
         assert_eq!(serialize(&[0xff]), "{\"$base64\":\"/w==\"}");
+    }
+
+    #[test]
+    fn error_of_a_function_is_not_parsed() {
+        let problem = |error: &str| {
+            let mut letter = DeadLetter::default();
+            letter.problem.error = error.to_owned();
+            serde_json::to_string(&DeadLetterDocument::new(1, letter).problem).unwrap()
+        };
+        assert!(problem("[1,  1.50]").ends_with(r#""error":[1,  1.50]}"#));
+        assert!(!problem("[1, ...").contains("error"));
     }
 }

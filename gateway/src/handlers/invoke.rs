@@ -8,6 +8,7 @@ use oprc_types::access::Action;
 use oprc_types::id::{
     ClassName, METHOD_NAME_PATTERN, MethodName, NAME_PATTERN, OBJECT_ID_PATTERN, ObjectId,
 };
+use oprc_types::json::parse_document;
 use oprc_types::limits::REQUEST_BYTES_MAX;
 use oprc_types::wire::{Consistency, Header, Invoked, PayloadForm};
 use schemars::JsonSchema;
@@ -20,7 +21,7 @@ use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
 use crate::handlers::logs;
 use crate::handlers::proxy_tokens::is_withheld_from_methods;
 use crate::http::api_error::ApiError;
-use crate::http::request::body::RequestBody;
+use crate::http::request::body::{RequestBody, UNCOUNTED_BYTES, detached};
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::media_type::{accepted_form, body_form, json_text};
 use crate::http::request::query_params::{CONSISTENCY, Query};
@@ -68,7 +69,7 @@ pub(crate) async fn invoke_from_body(
 ) -> Result<ApiResponse, ApiError> {
     let consistency = Query::parse(context.query(), &[CONSISTENCY])?.consistency()?;
     let body = context.read_json(body, REQUEST_BYTES_MAX).await?;
-    let document: InvokeDocument<'_> = serde_json::from_slice(&body.bytes).map_err(|error| {
+    let document: InvokeDocument<'_> = parse_document(&body.bytes, "payload").map_err(|error| {
         ApiError::invalid(format!("invalid request body: {error}")).hint(
             "send {\"class\": ..., \"object\": ..., \"function\": ..., \"payload\": ...}; object and \
                 payload are optional",
@@ -127,6 +128,12 @@ impl ParsedCall {
     /// # Errors
     /// `invalid` for a malformed name.
     pub(crate) fn new(document: &InvokeDocument<'_>, text: &Bytes) -> Result<Self, ApiError> {
+        let mut payload = document
+            .payload
+            .map_or_else(Bytes::new, |json| text.slice_ref(json.get().as_bytes()));
+        if text.len() > UNCOUNTED_BYTES {
+            payload = detached(payload);
+        }
         Ok(Self {
             class: ClassName::parse(&document.class)?,
             object: document
@@ -135,9 +142,7 @@ impl ParsedCall {
                 .map(ObjectId::parse)
                 .transpose()?,
             method: MethodName::parse(&document.function)?,
-            payload: document
-                .payload
-                .map_or_else(Bytes::new, |json| text.slice_ref(json.get().as_bytes())),
+            payload,
         })
     }
 
@@ -315,5 +320,13 @@ mod tests {
             "null"
         );
         assert!(parse(r#"{"class":"A","function":"f"}"#).payload.is_none());
+    }
+
+    #[test]
+    fn arguments_do_not_keep_a_padded_body() {
+        let call = r#"{"class":"A","function":"f","payload":[1]}"#;
+        let body = Bytes::from(call.to_owned() + &" ".repeat(UNCOUNTED_BYTES));
+        let call = ParsedCall::new(&serde_json::from_slice(&body).unwrap(), &body).unwrap();
+        assert!(call.payload == "[1]" && body.is_unique());
     }
 }

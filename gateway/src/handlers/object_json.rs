@@ -16,7 +16,7 @@ use std::collections::HashSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use oprc_types::error::Code;
+use oprc_types::error::{Code, excerpt};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::json;
 use oprc_types::json::{JsonMembers, ReservedKey, reserved_key, write_string, write_value};
@@ -131,7 +131,7 @@ pub(crate) fn read_object(
     object: &ObjectId,
     kind: WriteKind,
 ) -> Result<Vec<FieldWrite>, ApiError> {
-    let document: ObjectDocument<'_> = serde_json::from_slice(body).map_err(|error| {
+    let document: ObjectDocument<'_> = json::parse_document(body, "fields").map_err(|error| {
         ApiError::invalid(format!("the body is not an object document: {error}"))
             .hint("send {\"fields\": {\"key\": value, ...}}; class, id and version are optional")
     })?;
@@ -227,8 +227,8 @@ pub(crate) fn read_value(
                 let bytes = STANDARD.decode(&*form.base64).map_err(|_| malformed())?;
                 Ok(Some(Bytes::from(bytes)))
             }
-            ("$delete", WriteKind::Merge) => match serde_json::from_str::<DeleteForm>(text) {
-                Ok(DeleteForm { delete: true }) => Ok(None),
+            ("$delete", WriteKind::Merge) => match serde_json::from_str::<DeleteForm<'_>>(text) {
+                Ok(form) if form.delete.get() == "true" => Ok(None),
                 _ => Err(malformed_form(key, "$delete must be true", kind)),
             },
             ("$delete", WriteKind::Replace) => {
@@ -236,7 +236,7 @@ pub(crate) fn read_value(
             }
             (name, _) => Err(malformed_form(
                 key,
-                &format!("the key {name:?} is reserved"),
+                &format!("the key {:?} is reserved", excerpt(name)),
                 kind,
             )),
         },
@@ -256,9 +256,10 @@ struct Base64Form<'a> {
 }
 
 #[derive(Deserialize)]
-struct DeleteForm {
-    #[serde(rename = "$delete")]
-    delete: bool,
+struct DeleteForm<'a> {
+    /// Not a `bool`: the error of serde would repeat a string of any size.
+    #[serde(rename = "$delete", borrow)]
+    delete: &'a RawValue,
 }
 
 fn malformed_form(key: &str, reason: &str, kind: WriteKind) -> ApiError {
@@ -267,6 +268,7 @@ fn malformed_form(key: &str, reason: &str, kind: WriteKind) -> ApiError {
     } else {
         ""
     };
+    let key = excerpt(key);
     ApiError::invalid(format!("field {key:?}: {reason}")).hint(format!(
         "an object with a single key that begins with $ must be {{\"$text\": \"...\"}} or \
          {{\"$base64\": \"...\"}}{delete}; send other JSON of this kind as the string of $text"

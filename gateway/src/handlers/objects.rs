@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::handlers::object_json::{WriteKind, read_object, write_object};
 use crate::http::api_error::ApiError;
-use crate::http::request::body::RequestBody;
+use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, detached};
 use crate::http::request::etag;
 use crate::http::request::etag::ReadCondition;
 use crate::http::request::idempotency_key::IdempotencyKey;
@@ -187,6 +187,17 @@ pub(crate) struct ObjectWrite {
     pub(crate) precondition: Option<Precondition>,
 }
 
+/// Copies the values of a small write out of their request; see [`detached`].
+fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
+    let values = fields.iter().filter_map(|field| field.value.as_deref());
+    if values.map(<[u8]>::len).sum::<usize>() <= DETACHED_BYTES_MAX {
+        for field in &mut fields {
+            field.value = field.value.take().map(detached);
+        }
+    }
+    fields
+}
+
 /// Writes an object. Writes with the same `id` take effect once.
 pub(crate) async fn apply_write(
     state: &GatewayState,
@@ -201,7 +212,7 @@ pub(crate) async fn apply_write(
         object: object.as_str().to_owned(),
         precondition: write.precondition,
         mode: write.mode as i32,
-        fields: write.fields,
+        fields: with_detached_values(write.fields),
         revision: 0,
         invocation: id.invocation.clone(),
         keyed: id.from_client,
@@ -225,5 +236,28 @@ pub(crate) async fn apply_write(
         Ok(Answer::Written(written)) => Ok(written),
         Ok(_) => Err(ApiError::unexpected_answer()),
         Err(error) => Err(error.invocation(&id.invocation)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn small_write_does_not_keep_its_body() {
+        let body = Bytes::from(vec![b'7'; DETACHED_BYTES_MAX + 1]);
+        let write = |bytes| {
+            let field = |value| FieldWrite {
+                key: "k".into(),
+                value: Some(value),
+            };
+            with_detached_values(vec![field(body.slice(..1)), field(body.slice(1..bytes))])
+        };
+        let _small = write(DETACHED_BYTES_MAX);
+        assert!(body.is_unique());
+        let _large = write(DETACHED_BYTES_MAX + 1);
+        assert!(!body.is_unique());
     }
 }

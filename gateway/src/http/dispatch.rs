@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, Request, StatusCode, Uri};
 use oprc_telemetry::metrics::OVERFLOW;
 use oprc_types::error::{Code, Execution};
 use tokio::time::Instant;
@@ -48,7 +48,8 @@ pub(crate) async fn handle_request(
     ends: &ConnectionEnds,
     request: Request<Incoming>,
 ) -> ApiResponse {
-    if grpc::is_grpc(&request) {
+    // a gRPC request with too long a path gets 414, too
+    if grpc::is_grpc(&request) && !is_too_long(request.uri()) {
         return Box::pin(grpc::handle_request(state, ends, request)).await;
     }
     let (parts, body) = request.into_parts();
@@ -97,12 +98,11 @@ pub(crate) async fn handle_request(
         }
         error.into_response()
     });
-    response.body_mut().count_for(caller_name);
     if parts.method == Method::HEAD {
-        without_body(response)
-    } else {
-        response
+        response = without_body(response);
     }
+    response.body_mut().count_for(caller_name);
+    response
 }
 
 /// Name of the method in error messages. HEAD appears as GET, because both must return the same head.
@@ -125,11 +125,7 @@ async fn dispatch(
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<ApiResponse, ApiError> {
     csrf_protection::check(&state.config, parts)?;
-    if parts
-        .uri
-        .path_and_query()
-        .is_some_and(|uri| uri.as_str().len() > URI_BYTES_MAX)
-    {
+    if is_too_long(&parts.uri) {
         return Err(uri_too_long());
     }
     let resource = parse_path(parts.uri.path())?;
@@ -140,6 +136,11 @@ async fn dispatch(
     admit(state, ends, parts, body, &resource, verb, caller_name)
         .await
         .map_err(|error| error.on(operation, &resource))
+}
+
+fn is_too_long(uri: &Uri) -> bool {
+    uri.path_and_query()
+        .is_some_and(|uri| uri.as_str().len() > URI_BYTES_MAX)
 }
 
 fn uri_too_long() -> ApiError {

@@ -18,7 +18,9 @@ use serde::Serialize;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::event_stream::hubs::EventBody;
-use crate::response_buffer::{ConnectionBuffer, CountedBytes, MemoryOwner, ResponseProgress};
+use crate::response_buffer::{
+    BufferFull, ConnectionBuffer, CountedBytes, MemoryOwner, ResponseProgress,
+};
 
 /// The response of a handler.
 pub(crate) type ApiResponse = Response<ResponseContent>;
@@ -81,6 +83,16 @@ impl ResponseContent {
     /// If the body has no caller, counts its bytes in the share of all clients without valid credentials.
     pub(crate) fn count_unauthenticated(&mut self) {
         self.caller.get_or_insert_default();
+    }
+
+    /// Counts the headers or trailers of this body where its bytes count.
+    ///
+    /// # Errors
+    /// As [`ConnectionBuffer::add_headers`].
+    pub(crate) fn count_headers(&self, headers: &mut HeaderMap) -> Result<(), BufferFull> {
+        self.buffer.as_ref().map_or(Ok(()), |buffer| {
+            buffer.add_headers(headers, self.caller.as_ref(), self.progress.as_ref())
+        })
     }
 
     pub(crate) fn source_mut(&mut self) -> &mut BodySource {
@@ -198,6 +210,11 @@ pub(crate) fn rpc(
     })
 }
 
+/// Ends a response without memory. The request has taken effect: to the client this looks like a broken connection.
+fn cut_off(full: BufferFull) -> tonic::Status {
+    tonic::Status::unavailable(full.to_string())
+}
+
 impl Body for ResponseContent {
     type Data = CountedBytes;
     type Error = tonic::Status;
@@ -216,12 +233,11 @@ impl Body for ResponseContent {
         let bytes = match frame?.into_data() {
             Ok(bytes) => bytes,
             Err(frame) => {
-                return Poll::Ready(
-                    frame
-                        .into_trailers()
-                        .ok()
-                        .map(|trailers| Ok(Frame::trailers(trailers))),
-                );
+                let Ok(mut trailers) = frame.into_trailers() else {
+                    return Poll::Ready(None);
+                };
+                content.count_headers(&mut trailers).map_err(cut_off)?;
+                return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
             }
         };
         let counted = match &content.buffer {
@@ -233,8 +249,7 @@ impl Body for ResponseContent {
             ),
             _ => Ok(bytes.into()),
         };
-        // the request has taken effect: to the client this looks like a broken connection
-        let mut piece = counted.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
+        let mut piece = counted.map_err(cut_off)?;
         content.last_byte = piece.split_last().map(Box::new);
         content.progress = piece.progress().cloned();
         Poll::Ready(Some(Ok(Frame::data(piece))))
@@ -362,4 +377,28 @@ pub(crate) fn without_body(response: ApiResponse) -> ApiResponse {
             .or_insert_with(|| HeaderValue::from(length));
     }
     Response::from_parts(parts, ResponseContent::default())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use http_body_util::{BodyExt as _, StreamBody};
+
+    use super::*;
+    use crate::response_buffer::BufferMemory;
+    use crate::testing::headers;
+
+    #[tokio::test]
+    async fn trailers_count_until_they_are_sent() {
+        let trailers = headers(&[("grpc-status-details-bin", &"a".repeat(4_000))]);
+        let frame: FrameResult = Ok(Frame::trailers(trailers));
+        let body = tonic::body::Body::new(StreamBody::new(stream::iter([frame])));
+        let mut content = rpc(Response::new(body), None).into_body();
+        let memory = BufferMemory::new(usize::MAX);
+        content.count_in(ConnectionBuffer::new(&memory));
+        let frame = content.frame().await.unwrap().unwrap();
+        assert!(frame.is_trailers() && memory.bytes() > 4_000);
+        drop(frame);
+        assert_eq!(memory.bytes(), 0);
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Buf, Bytes};
 use futures::future::AbortHandle;
+use hyper::header::{HeaderMap, HeaderValue};
 
 use super::memory::{BufferFull, BufferMemory, MemoryOwner, PieceKind};
 use super::pending_responses::PendingResponses;
@@ -15,6 +16,10 @@ use super::progress::ResponseProgress;
 pub(super) const RESPONSE_OVERHEAD_BYTES: usize = 2 * 1024;
 /// Approximate memory of each further piece besides its bytes.
 pub(super) const PIECE_OVERHEAD_BYTES: usize = 512;
+/// Headers or trailers up to this size do not count, so that they cost small calls no time. The number of streams limits them.
+pub(super) const UNCOUNTED_HEADERS_BYTES: usize = 1024;
+/// Size of a header besides its name and value (RFC 9113, 6.5.2).
+pub(super) const HEADER_OVERHEAD_BYTES: usize = 32;
 /// Pieces up to this size can use the reserve of their connection.
 pub(super) const SMALL_RESPONSE_BYTES: usize = 64 * 1024;
 /// Memory of each connection for small pieces beyond the share of their caller. It is not part of the buffer. So errors
@@ -76,12 +81,56 @@ impl ConnectionBuffer {
             MemoryOwner::Other => 0,
         };
         let charge = self.charge(bytes.len(), memory_bytes, caller)?;
+        Ok(self.add_piece(bytes, charge, previous))
+    }
+
+    /// Counts large headers or trailers as [`Self::add`] counts a piece, until the connection has encoded them. HTTP/2 queues
+    /// them without a limit while the client does not read.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    pub(crate) fn add_headers(
+        self: &Arc<Self>,
+        headers: &mut HeaderMap,
+        caller: Option<&Arc<str>>,
+        previous: Option<&Arc<ResponseProgress>>,
+    ) -> Result<(), BufferFull> {
+        let bytes: usize = headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES)
+            .sum();
+        if bytes <= UNCOUNTED_HEADERS_BYTES {
+            return Ok(());
+        }
+        let charge = self.charge(bytes, bytes + RESPONSE_OVERHEAD_BYTES, caller)?;
+        // hyper does not report when it has sent headers, but it drops them then: so one value owns the charge
+        let value = headers.values_mut().max_by_key(|value| value.len());
+        let text = value
+            .as_deref()
+            .map(HeaderValue::as_bytes)
+            .unwrap_or_default();
+        let piece = self.add_piece(Bytes::copy_from_slice(text), charge, previous);
+        if let Some(value) = value
+            && let Ok(counted) = HeaderValue::from_maybe_shared(Bytes::from_owner(piece))
+        {
+            *value = counted;
+            value.set_sensitive(true); // otherwise the HPACK table would keep it
+        }
+        Ok(())
+    }
+
+    fn add_piece(
+        self: &Arc<Self>,
+        bytes: Bytes,
+        charge: Charge,
+        previous: Option<&Arc<ResponseProgress>>,
+    ) -> CountedBytes {
         let stream = || STREAM.try_with(AbortHandle::clone).ok();
         let now_ms = self.memory.now_ms();
         let progress =
             self.pending
                 .add_piece(bytes.len(), charge.buffer_bytes, previous, stream, now_ms);
-        Ok(CountedBytes::new(bytes, charge, self, &progress))
+        CountedBytes::new(bytes, charge, self, &progress)
     }
 
     /// Takes `memory_bytes` for a piece of `piece_bytes` from the buffer, or else from the reserve.
@@ -136,7 +185,7 @@ impl ConnectionBuffer {
     }
 }
 
-/// A piece of a response body, counted until it is dropped.
+/// A piece of a response, counted until it is dropped.
 pub(crate) struct CountedBytes {
     bytes: Bytes,
     /// `None` for bytes that are not counted.
@@ -212,6 +261,12 @@ impl CountedBytes {
             &accounting.buffer,
             &accounting.progress,
         ))
+    }
+}
+
+impl AsRef<[u8]> for CountedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -15,5 +15,5 @@ mod read_speed;
 mod tests;
 
 pub(crate) use self::connection_buffer::{ConnectionBuffer, CountedBytes, STREAM};
-pub(crate) use self::memory::{BufferMemory, MemoryOwner};
+pub(crate) use self::memory::{BufferFull, BufferMemory, MemoryOwner};
 pub(crate) use self::progress::ResponseProgress;

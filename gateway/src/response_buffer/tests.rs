@@ -9,10 +9,12 @@ use futures::future::{AbortHandle, Abortable, Aborted};
 use oprc_types::limits::KIB;
 
 use super::connection_buffer::{
-    PIECE_OVERHEAD_BYTES, RESERVE_BYTES, RESPONSE_OVERHEAD_BYTES, SMALL_RESPONSE_BYTES,
+    HEADER_OVERHEAD_BYTES, PIECE_OVERHEAD_BYTES, RESERVE_BYTES, RESPONSE_OVERHEAD_BYTES,
+    SMALL_RESPONSE_BYTES, UNCOUNTED_HEADERS_BYTES,
 };
-use super::memory::{BufferFull, SHARE_BYTES_MIN};
+use super::memory::SHARE_BYTES_MIN;
 use super::*;
+use crate::testing::headers;
 
 /// After this time, an aborted response whose connection writes nothing closes the connection.
 const QUIET_MS: usize = 2_000;
@@ -347,4 +349,27 @@ fn small_responses_beyond_the_share_end_at_the_reserve_of_their_connection() {
     );
     drop((last_byte, second));
     assert!(add_as(&buffer, "", RESERVE_BYTES).is_ok());
+}
+
+#[test]
+fn large_headers_count_until_they_are_dropped() {
+    let memory = BufferMemory::new(1_000 * KIB);
+    let buffer = ConnectionBuffer::new(&memory);
+    let add = |bytes: usize| {
+        let value = "v".repeat(bytes - "a".len() - HEADER_OVERHEAD_BYTES);
+        let mut given = headers(&[("a", &value)]);
+        buffer.add_headers(&mut given, Some(&"".into()), None)?;
+        assert_eq!(given["a"], value);
+        Ok::<_, BufferFull>(given)
+    };
+    let _small = add(UNCOUNTED_HEADERS_BYTES).unwrap();
+    assert_eq!((memory.bytes(), buffer.is_empty()), (0, true));
+    let large = add(UNCOUNTED_HEADERS_BYTES + 1).unwrap();
+    assert_eq!(
+        memory.bytes(),
+        UNCOUNTED_HEADERS_BYTES + 1 + RESPONSE_OVERHEAD_BYTES
+    );
+    assert_eq!(add(SHARE_BYTES_MIN).err(), Some(BufferFull::ShareInUse));
+    drop(large);
+    assert_eq!((memory.bytes(), buffer.is_empty()), (0, true));
 }

@@ -1,7 +1,6 @@
 //! Serves one connection: TLS handshake, then HTTP/1.1 or HTTP/2, until the client leaves, a timeout expires
 //! or the gateway shuts down. After an upgrade to a WebSocket, the connection lasts as long as the socket.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::response::{ApiResponse, BodySource, empty};
 use crate::http::upgraded_sessions::UpgradedSessions;
 use crate::http::{cors, request_spans};
-use crate::response_buffer::STREAM;
+use crate::response_buffer::{BufferFull, STREAM};
 use crate::server::connection_monitor::{ConnectionActivity, ConnectionMonitor};
 use crate::server::connection_timeouts::ConnectionAction;
 use crate::server::tls::Tls;
@@ -161,10 +160,10 @@ impl ConnectionHandler {
             // frees the headers before the task of the stream waits for a worker
             let request = Some(request).filter(|request| request.headers().len() <= HEADERS_MAX);
             async move {
-                Ok::<_, Infallible>(match request {
+                match request {
                     Some(request) => respond(&state, activity, ends, request).await,
-                    None => empty(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE),
-                })
+                    None => Ok(empty(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)),
+                }
             }
         });
         let stream = TokioIo::new(CountedIo::new(stream, byte_counts));
@@ -202,12 +201,15 @@ impl ConnectionHandler {
 }
 
 /// Handles one request, and marks the connection as active until the response is complete.
+///
+/// # Errors
+/// [`BufferFull`] without memory for the head of the response. hyper then resets the stream, or closes an HTTP/1.1 connection.
 async fn respond(
     state: &Arc<GatewayState>,
     activity: Arc<ConnectionActivity>,
     ends: ConnectionEnds,
     request: Request<Incoming>,
-) -> ApiResponse {
+) -> Result<ApiResponse, BufferFull> {
     let guard = activity.begin_request();
     let handler = |request| request_spans::handle_traced(state, &ends, request);
     let mut response = cors::apply(state.cors.as_ref(), request, handler).await;
@@ -226,5 +228,7 @@ async fn respond(
         }
         BodySource::Whole(..) => {}
     }
-    response
+    let (mut head, content) = response.into_parts();
+    content.count_headers(&mut head.headers)?;
+    Ok(ApiResponse::from_parts(head, content))
 }

@@ -284,3 +284,41 @@ async fn health_watch_past_the_limit_ends_the_oldest() {
     let oldest = timeout(Duration::from_mins(1), watches.remove(0).collect()).await;
     assert!(oldest.expect("it ends").is_err(), "it is reset");
 }
+
+#[tokio::test]
+async fn status_does_not_repeat_long_input() {
+    let server = start().await;
+    let mut sender = connect(&server).await;
+    let long = "\"".repeat(4_000);
+    let call = |path: &str, message: &[u8]| request(&server, path, Full::new(framed(message)));
+    let mut compressed = call(INVOKE, b"");
+    compressed
+        .headers_mut()
+        .insert("grpc-encoding", long.parse().unwrap());
+    // `file_containing_symbol`, with its length as a varint
+    let symbol = [&[4 << 3 | 2, 0xa0, 0x1f], long.as_bytes()].concat();
+    let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    for (request, code) in [
+        (call(&format!("/{long}/Get"), b""), "12"),
+        (call(&format!("/grpc.reflection.{long}/Get"), b""), "12"),
+        (compressed, "12"),
+        (call(reflection, &symbol), "5"),
+    ] {
+        let (head, body) = sender.send_request(request).await.unwrap().into_parts();
+        let body = body.collect().await.unwrap();
+        let status = body.trailers().unwrap_or(&head.headers);
+        assert_eq!(status["grpc-status"], code);
+        assert!(status["grpc-message"].len() < 1_200, "{status:?}");
+    }
+}
+
+#[tokio::test]
+async fn path_past_the_limit_is_rejected() {
+    let server = start().await;
+    let mut sender = connect(&server).await;
+    for (bytes, status) in [(8 * 1024, 200), (8 * 1024 + 1, 414)] {
+        let path = format!("/{}", "a".repeat(bytes - 1));
+        let request = request(&server, &path, Full::new(framed(b"")));
+        assert_eq!(sender.send_request(request).await.unwrap().status(), status);
+    }
+}

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod amplification;
 mod async_invocations;
 mod audit;
 mod calls;

@@ -32,7 +32,7 @@ pub(crate) async fn handle_http(
 ) -> Result<HttpResponse, Problem> {
     let name = ClassName::parse(&request.class)?;
     let can_stream = request.can_stream;
-    let response = Arc::<ReceivedResponse>::default();
+    let response = Arc::new(ReceivedResponse::for_method(&request.method));
     let run = Box::pin(run_measured(
         turns.clone(),
         name,

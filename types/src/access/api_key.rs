@@ -9,6 +9,8 @@ pub const API_KEYS_MAX: usize = 1_000;
 pub const TOKENS_PER_KEY_MAX: usize = 2;
 /// Name of the operator's root key. No key in the catalog may have it.
 pub const ROOT_KEY: &str = "root";
+/// The name of a caller with an API key is this prefix and the name of the key.
+pub const KEY_CALLER_PREFIX: &str = "key:";
 
 /// An API key as the catalog stores it, without its secret.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

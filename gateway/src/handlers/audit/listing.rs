@@ -7,6 +7,7 @@ use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{Answer, AuditPage, AuditRecord, Op, ReadAuditLog};
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::record::is_supported;
@@ -57,7 +58,8 @@ pub(crate) struct AuditRecordDocument {
     digest: Option<String>,
     /// Further properties of the operation, such as the `scopes` of a key or the `percent` of a canary.
     #[serde(skip_serializing_if = "Option::is_none")]
-    details: Option<Map<String, Value>>,
+    #[schemars(with = "Option<Map<String, Value>>")]
+    details: Option<Box<RawValue>>,
 }
 
 impl From<AuditRecord> for AuditRecordDocument {

@@ -21,6 +21,8 @@ use crate::http::api_error::ApiError;
 
 /// The first bytes of a body that need no share of the memory for bodies.
 pub(crate) const UNCOUNTED_BYTES: usize = 64 * 1024;
+/// Arguments and values up to this size are copied out of their request. Caches of a host keep no larger ones.
+pub(crate) const DETACHED_BYTES_MAX: usize = 256 * 1024;
 /// After an early response, the gateway still reads the rest of the body, up to this many bytes ...
 const DISCARDED_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// ... and for this long. Otherwise the client would see a broken connection instead of the response.
@@ -230,6 +232,15 @@ pub(crate) async fn read_to_end(
         bytes: bytes.freeze(),
         _memory: memory,
     })
+}
+
+/// Copies a small part of a request. A host in this process may keep the part after the request, and counts only its length.
+/// A slice would keep the whole body, which can be 32 MiB of padding.
+pub(crate) fn detached(part: Bytes) -> Bytes {
+    if part.len() > DETACHED_BYTES_MAX {
+        return part;
+    }
+    Bytes::copy_from_slice(&part)
 }
 
 pub(crate) fn too_large(bytes_max: usize) -> ApiError {

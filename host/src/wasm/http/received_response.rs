@@ -17,6 +17,8 @@ pub(crate) struct ReceivedResponse {
     changed: Notify,
     /// The body may be larger than a payload, so the handler waits until its pieces are taken.
     has_back_pressure: bool,
+    /// The response to HEAD has no body, whatever the handler sends.
+    drops_body: bool,
 }
 
 #[derive(Debug, Default)]
@@ -28,7 +30,22 @@ struct Parts {
     is_complete: bool,
 }
 
+impl Parts {
+    /// Takes the buffer too. If pieces shared it, a small unread one would keep the memory of a large one before it.
+    fn take_body(&mut self) -> Bytes {
+        std::mem::take(&mut self.body).freeze()
+    }
+}
+
 impl ReceivedResponse {
+    /// Creates the response to a request with this method.
+    pub(crate) fn for_method(method: &str) -> Self {
+        Self {
+            drops_body: method == "HEAD",
+            ..Self::default()
+        }
+    }
+
     /// Creates the response to an upload.
     pub(crate) fn with_back_pressure() -> Self {
         Self {
@@ -57,7 +74,9 @@ impl ReceivedResponse {
 
     /// Appends to the body.
     pub(super) fn append(&self, data: &[u8]) {
-        self.change(|parts| parts.body.extend_from_slice(data));
+        if !self.drops_body {
+            self.change(|parts| parts.body.extend_from_slice(data));
+        }
     }
 
     /// Marks the body as complete.
@@ -68,14 +87,14 @@ impl ReceivedResponse {
     /// Takes status, headers and the body so far.
     pub(crate) fn take(&self) -> HttpResponse {
         self.change(|parts| HttpResponse {
-            body: parts.body.split().freeze(),
+            body: parts.take_body(),
             ..parts.head.take().unwrap_or_default()
         })
     }
 
     /// Takes what follows of the body.
     pub(crate) fn take_body(&self) -> Bytes {
-        self.change(|parts| parts.body.split().freeze())
+        self.change(Parts::take_body)
     }
 
     /// Waits until there is more of the body.
@@ -126,5 +145,23 @@ mod tests {
         assert!((&mut room).now_or_never().is_none());
         response.take_body();
         assert!(room.now_or_never().is_some());
+    }
+
+    #[test]
+    fn response_to_head_has_no_body() {
+        for (method, body) in [("HEAD", ""), ("GET", "body")] {
+            let response = ReceivedResponse::for_method(method);
+            response.append(b"body");
+            assert_eq!(response.take().body, body);
+        }
+    }
+
+    #[test]
+    fn pieces_share_no_buffer() {
+        let response = ReceivedResponse::default();
+        response.append(b"first");
+        assert!(response.take().body.is_unique());
+        response.append(b"second");
+        assert!(response.take_body().is_unique());
     }
 }

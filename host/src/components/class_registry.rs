@@ -11,7 +11,8 @@ use oprc_odgm::Odgm;
 use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{
-    CatalogView, Class, ClassAccess, ClassList, ClassSettings, InstancePolicy, merge_config,
+    CatalogView, Class, ClassAccess, ClassList, ClassSettings, ConfigEntry, InstancePolicy,
+    merge_config,
 };
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Execution, Problem};
@@ -58,6 +59,8 @@ pub(crate) struct ClassDefinition {
     pub(crate) access: Arc<ClassAccess>,
     /// The configuration that its guests may read.
     pub(crate) config: Arc<ClassConfig>,
+    /// The part of `config` that was set without a deployment. Held turns store it.
+    pub(crate) set_config: Vec<ConfigEntry>,
     /// `None` unless its turns may share instances.
     pub(crate) reuse: Option<Arc<ClassRevision>>,
 }
@@ -113,7 +116,8 @@ impl ClassRegistry {
     /// here, so every call of an object runs the same code at one revision.
     ///
     /// # Errors
-    /// `not-found` for the class, `unavailable` if its component cannot be fetched, `overloaded` if it cannot be loaded now.
+    /// `not-found` for the class, `unavailable` if its component cannot be fetched, `overloaded` if it cannot be loaded now,
+    /// `stale-class` if it is replaced at this moment.
     pub(crate) async fn resolve(
         &self,
         name: &ClassName,
@@ -154,7 +158,10 @@ impl ClassRegistry {
         }
     }
 
-    /// Returns a class exactly as given. It may be older than the deployed one.
+    /// Returns the class of a held turn exactly as given. It may be older than the deployed one.
+    ///
+    /// Code that was replaced must not get later secrets, so it gets `stored_config`. Older builds stored none. Their turns get
+    /// only the secrets that were set before `begun_ms`.
     ///
     /// # Errors
     /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer.
@@ -162,22 +169,40 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         class: &Class,
+        stored_config: Option<&[ConfigEntry]>,
+        begun_ms: u64,
     ) -> Result<LoadedClass, Problem> {
-        let view = self.odgm.catalog().view();
+        let catalog = self.odgm.catalog();
+        let view = catalog.view();
         let is_same = |other: &&Class| other.is_variant(class.revision, class.version);
         let deployed = view
             .class(name.as_str())
             .and_then(|deployed| deployed.variants().find(is_same));
-        match deployed {
-            Some(deployed) => self.get_or_load(name, deployed).await,
-            None => self.load_component(name, class.clone()).await,
+        if let Some(deployed) = deployed {
+            return self.get_or_load(name, deployed).await;
         }
+        let set_config = catalog
+            .config_for(class)
+            .or_else(|| stored_config.map(<[_]>::to_vec))
+            .unwrap_or_else(|| {
+                let mut current = catalog.class_config(name);
+                current.retain(|entry| !entry.is_secret() || entry.changed_at_ms < begun_ms);
+                current
+            });
+        self.load_component(name, class.clone(), set_config).await
     }
 
     async fn load(&self, name: &ClassName, class: Class) -> Result<LoadedClass, Problem> {
         let revision = class.revision;
         let version = class.version;
-        let loaded = self.load_component(name, class).await?;
+        // Before the component: it can take minutes to load, and be replaced meanwhile. The configuration is not older than this
+        // revision of the class, because a change of it is a new one.
+        let set_config = self
+            .odgm
+            .catalog()
+            .config_for(&class)
+            .ok_or_else(replaced)?;
+        let loaded = self.load_component(name, class, set_config).await?;
         let mut classes = self.loaded.write();
         let view = self.odgm.catalog().view();
         let before = std::mem::replace(&mut *self.deployed.lock(), view.classes.clone());
@@ -201,7 +226,12 @@ impl ClassRegistry {
         Ok(loaded)
     }
 
-    async fn load_component(&self, name: &ClassName, class: Class) -> Result<LoadedClass, Problem> {
+    async fn load_component(
+        &self,
+        name: &ClassName,
+        class: Class,
+        set_config: Vec<ConfigEntry>,
+    ) -> Result<LoadedClass, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
         let purpose = LoadPurpose::Calls;
         let team = class.settings.team();
@@ -217,11 +247,7 @@ impl ClassRegistry {
         let component = component.map_err(component_missing)?;
         let egress = Arc::new(egress_policy(&class.settings)?);
         let access = Arc::new(class.settings.access.clone().unwrap_or_default());
-        // Not older than this revision of the class, because a change of the configuration is a new one.
-        let config = merge_config(
-            &class.settings.config,
-            &self.odgm.catalog().class_config(name),
-        );
+        let config = merge_config(&class.settings.config, &set_config);
         let config = Arc::new(ClassConfig::new(config, self.secret_keys.clone()));
         let reuse = (class.settings.instances() == InstancePolicy::Reused).then(|| {
             Arc::new(ClassRevision {
@@ -238,6 +264,7 @@ impl ClassRegistry {
             egress,
             access,
             config,
+            set_config,
             reuse,
         });
         Ok(LoadedClass {
@@ -362,6 +389,14 @@ pub(crate) fn component_missing(problem: Problem) -> Problem {
     Problem::new(Code::Internal, problem.detail)
         .with_execution(Execution::NotRun)
         .hint("deploy the class again")
+}
+
+fn replaced() -> Problem {
+    Problem::new(
+        Code::StaleClass,
+        "the class was replaced before its code was loaded",
+    )
+    .with_execution(Execution::NotRun)
 }
 
 fn not_found(name: &ClassName) -> Problem {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{BeginHold, Change, Commit, CommitReply, HoldChange, MessageEffects, Partition};
-use oprc_types::catalog::{Class, ClassSettings, StuckTurnPolicy};
+use oprc_types::catalog::{Class, ClassSettings, ConfigEntry, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::wire::{
     ChangeHeldTurn, FieldWrite, HeldTurnAction, HeldTurnState, HeldTurnStatus, Invoke,
-    ListHeldTurns, Tag, WriteMode, WriteObject, Written,
+    ListHeldTurns, Tag, Transaction, WriteMode, WriteObject, Written,
 };
 use prost::Message as _;
 
@@ -22,13 +22,29 @@ use crate::requests::write_object::write_object;
 
 /// The stored form of a held turn. Its tags never change.
 #[derive(Clone, PartialEq, prost::Message)]
-struct StoredTurn {
+pub(super) struct StoredTurn {
     #[prost(message, required, tag = "1")]
-    invoke: Invoke,
+    pub(super) invoke: Invoke,
     #[prost(message, required, tag = "2")]
-    class: Class,
+    pub(super) class: Class,
     #[prost(bytes = "bytes", tag = "3")]
-    seed: Bytes,
+    pub(super) seed: Bytes,
+    #[prost(message, optional, tag = "5")]
+    pub(super) prepared: Option<StoredChange>,
+    #[prost(message, optional, tag = "8")]
+    pub(super) config: Option<StoredConfig>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredChange {
+    #[prost(message, required, tag = "1")]
+    pub(super) transaction: Transaction,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct StoredConfig {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) entries: Vec<ConfigEntry>,
 }
 
 /// Inputs with one answer.
@@ -47,7 +63,7 @@ struct StoredAnswer {
 }
 
 /// The call of `C/o.other` that holds its object.
-fn call() -> Invoke {
+pub(super) fn call() -> Invoke {
     Invoke {
         class: "C".into(),
         object: Some("o".into()),
@@ -56,6 +72,55 @@ fn call() -> Invoke {
         keyed: true,
         ..Invoke::default()
     }
+}
+
+/// The deployed class `C`.
+pub(super) fn deployed(host: &TestHost) -> Class {
+    host.odgm.catalog().view().class("C").unwrap().clone()
+}
+
+/// The partition of an object of `C`.
+pub(super) fn partition_of(host: &TestHost, object: &ObjectId) -> Arc<Partition> {
+    let class = ClassName::parse("C").unwrap();
+    host.turns.locator.locate(&class, object).unwrap().partition
+}
+
+/// Holds an object of `C` in `partition`, for the call with the id `invocation`.
+pub(super) async fn hold(
+    host: &TestHost,
+    partition: &Partition,
+    object: &str,
+    invocation: &str,
+    turn: Vec<u8>,
+    inputs: Vec<u8>,
+) {
+    let class = deployed(host);
+    let begin = BeginHold {
+        id: 1,
+        message: None,
+        turn: turn.into(),
+        inputs: inputs.into(),
+        outcome: None,
+    };
+    let commit = Commit {
+        term: partition.leader_term().unwrap(),
+        class: class.id,
+        revision: class.revision,
+        object: ObjectId::parse(object).unwrap(),
+        base: Tag::default(),
+        change: Change::Keep,
+        writes: Vec::new(),
+        invocation: invocation.into(),
+        outcome: None,
+        emitted: Vec::new(),
+        messages: MessageEffects::default(),
+        hold: Some(HoldChange::Begin(begin)),
+        linked: Vec::new(),
+    };
+    assert_eq!(
+        partition.commit(commit).await.unwrap(),
+        CommitReply::Committed(None)
+    );
 }
 
 struct HeldObject {
@@ -67,50 +132,27 @@ impl HeldObject {
     /// Holds the object for [`call`], to be run by what `change` makes of the deployed class.
     async fn new(inputs: &StoredInputs, change: impl FnOnce(Class) -> Class) -> Self {
         let host = TestHost::new().await;
-        let view = host.odgm.catalog().view();
-        let class = view.class("C").unwrap();
-        let object = ObjectId::parse("o").unwrap();
-        let group = view
-            .locate(class, &ClassName::parse("C").unwrap(), &object)
-            .unwrap()
-            .group;
-        let partition = host.odgm.partition(group).unwrap();
+        let partition = partition_of(&host, &ObjectId::parse("o").unwrap());
         // A version that was never deployed, so that its settings are taken from here.
         let stored = change(Class {
             version: 99,
-            ..class.clone()
+            ..deployed(&host)
         });
         let turn = StoredTurn {
             invoke: call(),
             class: stored,
             seed: vec![7; 32].into(),
+            ..StoredTurn::default()
         };
-        let begin = BeginHold {
-            id: 1,
-            message: None,
-            turn: turn.encode_to_vec().into(),
-            inputs: inputs.encode_to_vec().into(),
-            outcome: None,
-        };
-        let commit = Commit {
-            term: partition.leader_term().unwrap(),
-            class: class.id,
-            revision: class.revision,
-            object,
-            base: Tag::default(),
-            change: Change::Keep,
-            writes: Vec::new(),
-            invocation: "k".into(),
-            outcome: None,
-            emitted: Vec::new(),
-            messages: MessageEffects::default(),
-            hold: Some(HoldChange::Begin(begin)),
-            linked: Vec::new(),
-        };
-        assert_eq!(
-            partition.commit(commit).await.unwrap(),
-            CommitReply::Committed(None)
-        );
+        hold(
+            &host,
+            &partition,
+            "o",
+            "k",
+            turn.encode_to_vec(),
+            inputs.encode_to_vec(),
+        )
+        .await;
         Self { host, partition }
     }
 

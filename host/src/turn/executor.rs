@@ -295,7 +295,9 @@ impl TurnExecutor {
         location: &ObjectLocation,
     ) -> Result<bool, Problem> {
         let partition = &location.partition;
-        let Some(held) = partition.held_turn(location.class, request.object)? else {
+        let held = partition.held_turn(location.class, request.object)?;
+        // Many calls can wait here. They must not keep the record, which can have 16 MiB.
+        let Some(invocation) = held.map(|held| held.invocation) else {
             return Ok(false);
         };
         let unfinished = self.holds.unfinished.finish(HeldObjectKey {
@@ -306,11 +308,21 @@ impl TurnExecutor {
         });
         ticket.release_turn();
         // An earlier attempt of this very call may hold the object. Then the call has begun, and cannot be given back.
-        let is_own = request.invocation() == Some(&held.invocation);
+        let is_own = request.invocation() == Some(&invocation);
         let pipeline = ticket.pipeline().clone();
         let yields = ticket.yields().filter(|_| !is_own);
-        let done = pipeline.calling_turn.wait_behind(yields, unfinished.done());
-        let finished = async { done.await.flatten() };
+        let done = pipeline
+            .calling_turn
+            .wait_behind(yields, unfinished.done_for(is_own));
+        let finished = async {
+            done.await.flatten()?;
+            // The recovery also ends without finishing the turn: if this host no longer leads, or stops.
+            self.locator.partition(partition.group())?.leader_term()?;
+            if partition.has_hold_on(location.class, request.object) {
+                tokio::time::sleep(TERM_PAUSE).await;
+            }
+            Ok(())
+        };
         let finished = timeout_at(request.deadline(), location.while_serving(finished)).await;
         let finished = finished.unwrap_or_else(|_| Err(still_held())).flatten();
         finished.map_err(|problem| {

@@ -237,6 +237,38 @@ mod tests {
     }
 
     #[test]
+    fn only_deployed_code_gets_the_configuration() {
+        let mut catalog = TestCatalog::with_nodes(1);
+        catalog.deploy("A", "one", None).unwrap();
+        let deploy = DeployRecord {
+            class: "A".into(),
+            digest: "two".into(),
+            ..DeployRecord::default()
+        };
+        catalog
+            .run(&CatalogCommand::Canary(CanaryRecord { deploy, share: 10 }))
+            .unwrap();
+        let view = catalog.view();
+        let is_allowed = |catalog: &TestCatalog| -> Vec<bool> {
+            let variants = view.class("A").unwrap().variants();
+            variants
+                .map(|code| catalog.state.config_for(code).is_some())
+                .collect()
+        };
+        assert_eq!(run(&mut catalog, true, vec![secret("a")], &[]), Ok(()));
+        assert_eq!(is_allowed(&catalog), [true, true]);
+        let remove = RemoveRecord {
+            class: "A".into(),
+            purge: false,
+            keeps_suspended: false,
+        };
+        catalog.run(&CatalogCommand::Remove(remove)).unwrap();
+        assert_eq!(is_allowed(&catalog), [false, false]);
+        catalog.deploy("A", "one", None).unwrap();
+        assert_eq!(is_allowed(&catalog), [true, false]);
+    }
+
+    #[test]
     fn number_of_values_is_limited() {
         let mut catalog = TestCatalog::with_nodes(1);
         catalog.deploy("A", "one", None).unwrap();

@@ -98,6 +98,12 @@ impl Catalog {
         self.shared.with(|state| state.class_config(class.as_str()))
     }
 
+    /// Like [`Self::class_config`], for the code that will read them. `None` if this code was replaced or removed: it must not
+    /// get later secrets. The check and the read see the same content.
+    pub fn config_for(&self, code: &Class) -> Option<Vec<ConfigEntry>> {
+        self.shared.with(|state| state.config_for(code))
+    }
+
     /// Whether the class with this number was purged. `false` if the local copy does not know the number yet.
     pub fn is_purged(&self, class: u64) -> bool {
         self.shared.with(|state| state.is_purged(class))

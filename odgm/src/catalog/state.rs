@@ -283,6 +283,16 @@ impl CatalogState {
             .unwrap_or_default()
     }
 
+    /// Like [`Self::class_config`] if the component of `code` is deployed with its settings, also as a canary. Otherwise `None`.
+    pub(crate) fn config_for(&self, code: &Class) -> Option<Vec<ConfigEntry>> {
+        let entry = self.classes.get(&code.name)?;
+        let is_same = |other: &Class| {
+            other.id == code.id && other.digest == code.digest && other.settings == code.settings
+        };
+        let is_deployed = entry.current()?.variants().any(is_same);
+        is_deployed.then(|| entry.record.config.clone())
+    }
+
     /// Whether the class with this number was purged, so that its data can be deleted.
     ///
     /// Returns `false` for a number that this copy of the catalog does not know yet.

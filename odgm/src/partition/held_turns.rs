@@ -80,9 +80,9 @@ impl Partition {
         self.state().oldest_hold_ms()
     }
 
-    /// Whether a call or a transaction with this id holds an object. This does not read the database.
-    pub fn has_hold_of(&self, invocation: &str) -> bool {
-        self.state().has_hold_of(invocation)
+    /// Class and id of the objects that a call or a transaction with this id holds. This does not read the database.
+    pub fn held_ids_of(&self, invocation: &str) -> Vec<(u64, String)> {
+        self.state().held_ids_of(invocation)
     }
 
     /// Whether a turn holds this object. This does not read the database.

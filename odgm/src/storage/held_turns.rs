@@ -73,9 +73,9 @@ impl GroupState {
         self.holds.oldest_ms()
     }
 
-    /// Whether a held turn has this invocation id.
-    pub(crate) fn has_hold_of(&self, invocation: &str) -> bool {
-        self.holds.has_invocation(invocation)
+    /// Class and id of the objects whose held turns have this invocation id.
+    pub(crate) fn held_ids_of(&self, invocation: &str) -> Vec<(u64, String)> {
+        self.holds.objects_of(invocation)
     }
 
     /// Whether a turn holds this object.

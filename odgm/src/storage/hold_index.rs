@@ -36,8 +36,8 @@ struct HeldRecords {
     objects: BTreeSet<(u64, String)>,
     /// The messages that held turns were run for.
     messages: HashSet<ReadyKey>,
-    /// The number of held turns with each invocation id. The objects of a transaction all have its id.
-    invocations: HashMap<String, u64>,
+    /// The same as `objects`, each after the invocation id of its turn. The objects of a transaction all have its id.
+    invocations: BTreeSet<(String, u64, String)>,
     /// When the held turns began, and how many at each time.
     begun: BTreeMap<u64, u64>,
 }
@@ -88,6 +88,11 @@ impl HoldIndex {
         } else if before.is_none() {
             held.objects.insert((class, object.to_owned()));
         }
+        let key = |turn: &HeldTurn| (turn.invocation.clone(), class, object.to_owned());
+        if let Some(before) = before {
+            held.invocations.remove(&key(before));
+        }
+        held.invocations.extend(after.map(key));
         self.is_used.store(held.totals.turns > 0, Ordering::Release);
     }
 
@@ -122,8 +127,14 @@ impl HoldIndex {
         following.take(limit).cloned().collect()
     }
 
-    pub(super) fn has_invocation(&self, invocation: &str) -> bool {
-        self.held.read().invocations.contains_key(invocation)
+    pub(super) fn objects_of(&self, invocation: &str) -> Vec<(u64, String)> {
+        let first = (invocation.to_owned(), 0, String::new());
+        let held = self.held.read();
+        held.invocations
+            .range(first..)
+            .take_while(|(other, ..)| other == invocation)
+            .map(|(_, class, object)| (*class, object.clone()))
+            .collect()
     }
 
     pub(super) fn totals(&self) -> HoldTotals {
@@ -165,18 +176,8 @@ impl HeldRecords {
         self.messages.extend(after.and_then(|turn| turn.message));
         if let Some(after) = after {
             *self.begun.entry(after.begun_ms).or_default() += 1;
-            *self
-                .invocations
-                .entry(after.invocation.clone())
-                .or_default() += 1;
         }
         let Some(before) = before else { return };
-        if let Some(count) = self.invocations.get_mut(&before.invocation) {
-            *count -= 1;
-            if *count == 0 {
-                self.invocations.remove(&before.invocation);
-            }
-        }
         if let Some(count) = self.begun.get_mut(&before.begun_ms) {
             *count -= 1;
             if *count == 0 {
@@ -234,9 +235,10 @@ mod tests {
         index.replace(2, "o", None, Some(&held));
         index.replace(2, "o", Some(&held), Some(&held));
         index.replace(1, "o", Some(&held), None);
-        assert!(index.has_invocation("t") && !index.has_invocation("u"));
+        assert_eq!(index.objects_of("t"), [(2, "o".to_owned())]);
+        assert!(index.objects_of("s").is_empty() && index.objects_of("u").is_empty());
         index.replace(2, "o", Some(&held), None);
-        assert!(!index.has_invocation("t"));
+        assert!(index.objects_of("t").is_empty());
     }
 
     #[test]

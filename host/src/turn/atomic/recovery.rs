@@ -25,8 +25,6 @@ use crate::turn::mailbox::MailboxTicket;
 
 /// How long another partition may take to answer.
 const REQUEST_MAX: Duration = Duration::from_secs(10);
-/// Held objects that are read at a time.
-const PAGE_ITEMS: usize = 256;
 
 /// Finishes what a transaction has left at an object: its stored change, or its record of the decision.
 ///
@@ -136,37 +134,30 @@ pub(crate) async fn read_decision(
 ///
 /// # Errors
 /// The database cannot be read.
-pub(super) async fn held_objects(
+pub(crate) async fn held_objects(
     partition: &Partition,
     transaction: &str,
 ) -> Result<Vec<HeldObjectKey>, Problem> {
     let mut found = Vec::new();
-    let mut after = None;
-    // Each rollback asks, and usually there are none. The search reads the held turns of all classes.
-    while partition.has_hold_of(transaction) {
-        let page = partition.held_turns(after.as_ref(), PAGE_ITEMS)?;
-        for object in &page {
-            let call = HeldCall::read(&object.held.turn)?;
-            let Some(TransactionRecord::Prepared(change)) = &call.transaction else {
-                continue;
-            };
-            if change.transaction.id == transaction {
-                let name = ClassName::parse(&call.class.name)?;
-                let group = partition.group();
-                let id = ObjectId::parse(&object.object)?;
-                found.push(HeldObjectKey {
-                    group,
-                    class: object.class,
-                    name,
-                    object: id,
-                });
-            }
-        }
-        after = page.last().cloned();
-        if after.is_none() {
-            break;
-        }
+    for (class, object) in partition.held_ids_of(transaction) {
+        // Each record can have 16 MiB.
         tokio::task::yield_now().await;
+        let object = ObjectId::parse(&object)?;
+        let Some(held) = partition.held_turn(class, &object)? else {
+            continue;
+        };
+        let call = HeldCall::read(&held.turn)?;
+        // The decision has this id too, and a client can choose it for a call.
+        if let Some(TransactionRecord::Prepared(change)) = &call.transaction
+            && change.transaction.id == transaction
+        {
+            found.push(HeldObjectKey {
+                group: partition.group(),
+                class,
+                name: ClassName::parse(&call.class.name)?,
+                object,
+            });
+        }
     }
     Ok(found)
 }

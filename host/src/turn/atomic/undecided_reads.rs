@@ -35,6 +35,7 @@ pub(crate) async fn wait_for_decision(
             }
             undecided = held.id;
         }
+        drop(held); // it can have 16 MiB, and many reads can wait
         if Instant::now() >= deadline {
             let detail = "the object is part of an atomic method whose commit is not decided yet";
             return Err(Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun));

@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use oprc_odgm::ReadyKey;
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{Class, ConfigEntry};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, Transaction, TurnAge};
 use prost::Message as _;
 use tokio::time::Instant;
 
+use crate::components::class_registry::ClassDefinition;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::wasm::CallContext;
 
@@ -33,6 +34,24 @@ pub(crate) struct HeldCall {
     /// The ids of the turn's calls depend on `seed`. Older builds did not store this.
     #[prost(bool, tag = "7")]
     pub(super) seeds_calls: bool,
+    /// What the turn reads if its code is replaced before it has read the configuration. Older builds did not store this.
+    #[prost(message, optional, tag = "8")]
+    pub(super) config: Option<HeldConfig>,
+}
+
+/// The values and encrypted secrets that were set for a class while the code of a turn was deployed.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct HeldConfig {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) entries: Vec<ConfigEntry>,
+}
+
+impl HeldConfig {
+    pub(super) fn of(class: &ClassDefinition) -> Self {
+        Self {
+            entries: class.set_config.clone(),
+        }
+    }
 }
 
 /// What a partition stores for a transaction between its phases.
@@ -114,6 +133,7 @@ impl HeldCall {
             delivery: HeldDelivery::of(source),
             transaction: None,
             seeds_calls: false,
+            config: None,
         }
     }
 
@@ -134,6 +154,7 @@ impl HeldCall {
             delivery: None,
             transaction: Some(record),
             seeds_calls: false,
+            config: None,
         }
     }
 

@@ -7,6 +7,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::held_effects::HeldEffects;
+use super::run_places::RunPlaces;
 use super::unfinished_turns::UnfinishedTurns;
 use crate::metrics::Metrics;
 use crate::turn::mailbox::Mailboxes;
@@ -18,6 +19,7 @@ pub(crate) struct HoldContext {
     pub(in crate::turn) tasks: TaskTracker,
     pub(in crate::turn) metrics: Arc<Metrics>,
     pub(crate) unfinished: UnfinishedTurns,
+    pub(crate) places: RunPlaces,
     pub(in crate::turn) effects: HeldEffects,
 }
 
@@ -32,6 +34,7 @@ impl HoldContext {
             tasks,
             metrics,
             unfinished: UnfinishedTurns::default(),
+            places: RunPlaces::new(),
             effects: HeldEffects::default(),
         }
     }

@@ -22,5 +22,6 @@ pub(crate) mod lazy_hold;
 pub(crate) mod operator_actions;
 pub(crate) mod recovery;
 pub(crate) mod reservation;
+mod run_places;
 pub(crate) mod turn_hold;
 pub(crate) mod unfinished_turns;

@@ -20,10 +20,10 @@ use tokio_util::task::TaskTracker;
 use super::given_up_turn::{give_up, may_log, request_and_snapshot};
 use super::held_call::HeldCall;
 use super::lazy_hold::TurnDurability;
+use super::run_places::{GrantedMemory, RunNeeds};
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
-use crate::fairness::{FairPool, PayloadMemory, Share, Shareholder};
 use crate::journal::{EffectList, Journal};
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
@@ -33,9 +33,6 @@ use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
 use crate::turn::transaction::turn_transaction::TurnTransaction;
 
-/// Held turns that run at the same time on one host, without those that other turns have called. Half of them can be of one
-/// class.
-const RUNNING_MAX: usize = 512;
 /// The pause after a run that did not finish its turn. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -59,10 +56,6 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
     let Some(mut queue) = turns.holds.unfinished.take_queue() else {
         return;
     };
-    let places = RunPlaces {
-        runs: FairPool::new(RUNNING_MAX),
-        memory: PayloadMemory::new(),
-    };
     let tasks = TaskTracker::new();
     let search = odgm.while_leading(
         |partition, _| {
@@ -74,9 +67,8 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
     let finish_all = async {
         while let Some(unfinished) = queue.recv().await {
             let turns = turns.clone();
-            let places = places.clone();
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
-                finish(&turns, &unfinished, &places).await;
+                finish(&turns, &unfinished).await;
                 turns.holds.unfinished.end(&unfinished);
             }));
         }
@@ -133,9 +125,10 @@ async fn report_held_turn(
 }
 
 /// Runs a held turn again until it is finished, or this host no longer leads its partition.
-async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &RunPlaces) {
+async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
     let key = &unfinished.key;
     let mut pause = PAUSE_MIN;
+    let mut granted = None;
     loop {
         let Ok(partition) = turns.locator.partition(key.group) else {
             return;
@@ -149,12 +142,16 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &RunP
             object,
             ..
         } = key;
-        let ended = run_again(turns, &partition, unfinished, places).await;
+        let ended = run_again(turns, &partition, unfinished, granted.take()).await;
         if matches!(ended, Ok(RunEnd::Slow(_))) {
             unfinished.add_slow_run();
         }
         match ended.unwrap_or_else(RunEnd::Failed) {
             RunEnd::Finished => return,
+            RunEnd::NoMemory(needs) => {
+                granted = wait_for_memory(turns, &partition, unfinished, needs).await;
+                continue;
+            }
             RunEnd::Failed(problem) | RunEnd::Slow(problem) => {
                 if may_log(turns, &partition, key, &problem) {
                     tracing::info!(group, class = %name, %object, %problem, "a held turn is not finished yet");
@@ -180,44 +177,12 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, places: &RunP
     }
 }
 
-/// What the held turns that run on this host share.
-#[derive(Clone)]
-struct RunPlaces {
-    runs: FairPool,
-    /// For their calls and inputs.
-    memory: PayloadMemory,
-}
-
-impl RunPlaces {
-    /// Waits for a place and for the memory of the turn that holds an object. The turn is not in memory meanwhile.
-    async fn wait(
-        &self,
-        partition: &Partition,
-        key: &HeldObjectKey,
-    ) -> Result<[Option<Share>; 2], Problem> {
-        let (holder, bytes) = {
-            let Some(held) = partition.held_turn(key.class, &key.object)? else {
-                return Ok([None, None]);
-            };
-            let call = HeldCall::read(&held.turn)?;
-            // A transaction runs no code. A nested turn never waits: its caller may have a place, and wait for it.
-            if call.transaction.is_some() || !call.invoke.chain.is_empty() {
-                return Ok([None, None]);
-            }
-            (
-                Shareholder::new(&key.name, call.class.settings.team()),
-                held.bytes as usize,
-            )
-        };
-        let place = self.runs.wait(&holder).await;
-        Ok([Some(place), self.memory.wait(&holder, bytes).await])
-    }
-}
-
 /// How a run of a held turn ended.
 enum RunEnd {
     /// The object is free.
     Finished,
+    /// The run has not begun, because the class has its share of the memory. This is no failure of the turn.
+    NoMemory(RunNeeds),
     Failed(Problem),
     /// The run has used all of its time by itself.
     Slow(Problem),
@@ -225,12 +190,42 @@ enum RunEnd {
     Stuck(Problem),
 }
 
+/// Whether the object is still held, and this host still leads its partition.
+fn is_held_here(partition: &Partition, key: &HeldObjectKey) -> bool {
+    partition.has_hold_on(key.class, &key.object) && partition.leader_term().is_ok()
+}
+
+/// Waits for the memory of a run, without the record and without the object's mailbox. Returns `None` if no run is needed here
+/// any longer.
+///
+/// Callers of the turn may have this memory. They do not wait for the turn meanwhile: see [`UnfinishedTurn::done_for`].
+async fn wait_for_memory(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    unfinished: &UnfinishedTurn,
+    needs: RunNeeds,
+) -> Option<GrantedMemory> {
+    let UnfinishedTurn { key, wanted, .. } = unfinished;
+    let is_obsolete = async {
+        while is_held_here(partition, key) {
+            let _ = tokio::time::timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
+        }
+    };
+    unfinished.begin_memory_wait();
+    let granted = tokio::select! {
+        granted = turns.holds.places.wait_for_memory(needs) => Some(granted),
+        () = is_obsolete => None,
+    };
+    unfinished.end_memory_wait();
+    granted
+}
+
 /// Waits until an operator wants another run. Returns `false` if there can be none: the object is free, or this host no
 /// longer leads its partition.
 async fn wait_for_operator(partition: &Partition, unfinished: &UnfinishedTurn) -> bool {
     let UnfinishedTurn { key, wanted, .. } = unfinished;
     while unfinished.runs().is_stuck {
-        if !partition.has_hold_on(key.class, &key.object) || partition.leader_term().is_err() {
+        if !is_held_here(partition, key) {
             return false;
         }
         let _ = tokio::time::timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
@@ -246,7 +241,7 @@ async fn run_again(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     unfinished: &UnfinishedTurn,
-    places: &RunPlaces,
+    granted: Option<GrantedMemory>,
 ) -> Result<RunEnd, Problem> {
     let key = &unfinished.key;
     let mut ticket = turns
@@ -259,10 +254,19 @@ async fn run_again(
             return Ok(RunEnd::Finished);
         }
     }
+    // The record is not in memory until the run has its shares.
+    let needs = match partition.held_turn(key.class, &key.object)? {
+        Some(held) => RunNeeds::of(&turns.locator.catalog(), &key.name, &held)?,
+        None => return Ok(RunEnd::Finished),
+    };
     // An operator who releases the turn needs the ticket, and must not wait for a place.
     let calling_turn = &ticket.pipeline().calling_turn;
-    let shares = calling_turn.run(pin!(places.wait(partition, key))).await;
-    let _shares = shares.ok_or_else(interrupted)??;
+    let shares = calling_turn
+        .run(pin!(turns.holds.places.take(&needs, granted)))
+        .await;
+    let Some(_shares) = shares.ok_or_else(interrupted)? else {
+        return Ok(RunEnd::NoMemory(needs));
+    };
     let Some(held) = partition.held_turn(key.class, &key.object)? else {
         return Ok(RunEnd::Finished);
     };
@@ -293,7 +297,11 @@ async fn run_again(
     unfinished.begin_run();
     let since = runs.since.unwrap_or_else(Instant::now);
     let foreign_calls_until = (!needs_operator).then(|| since + FOREIGN_CALLS_MAX);
-    let class = turns.classes.load_revision(&key.name, &call.class).await?;
+    let config = call.config.as_ref().map(|config| &config.entries[..]);
+    let class = turns
+        .classes
+        .load_revision(&key.name, &call.class, config, held.begun_ms)
+        .await?;
     let effects = turns.holds.effects.find(partition, key, &held);
     unfinished.keep_effects(effects.clone());
     let run = HeldRun {
@@ -355,6 +363,7 @@ async fn run_turn(
     let inputs = partition.turn_inputs(key.class, &key.object, &held)?;
     let seed = call.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
     let journal = Arc::new(Journal::replay(seed, &inputs)?.with_effects(effects));
+    drop(inputs); // the journal has copied some of them
     let age = call.invoke.age.unwrap_or_default();
     let hold = TurnHold::resume(
         &turns.holds,

@@ -8,7 +8,7 @@ use oprc_odgm::{
     BeginHold, Commit, CommitReply, HeldTurn, HoldChange, MessageEffects, NewInputs, Partition,
     PlannedOutcome, ReadyKey, Rejection,
 };
-use oprc_types::catalog::{Class, LINKED_COMMITS_VERSION};
+use oprc_types::catalog::LINKED_COMMITS_VERSION;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Tag, TurnAge};
@@ -16,10 +16,11 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::held_call::HeldCall;
+use super::held_call::{HeldCall, HeldConfig};
 use super::held_effects::HoldInTerm;
 use super::hold_context::{HoldContext, new_hold_id, too_many_holds};
 use super::unfinished_turns::HeldObjectKey;
+use crate::components::class_registry::ClassDefinition;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
 use crate::turn::follow_commit::{FollowedCommit, PipelinedCommit};
@@ -80,17 +81,18 @@ impl TurnHold {
     pub(in crate::turn) fn new(
         context: &Arc<HoldContext>,
         snapshot: &TurnSnapshot,
-        class: &Class,
+        class: &ClassDefinition,
         call: &CallContext,
         source: TurnSource,
         age: TurnAge,
         journal: Arc<Journal>,
     ) -> Self {
-        let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &journal.seed());
+        let seed = journal.seed();
         let seeds_calls = snapshot.location.catalog.log_version() >= CALL_SEED_VERSION;
         let held_call = HeldCall {
             seeds_calls,
-            ..held_call
+            config: Some(HeldConfig::of(class)),
+            ..HeldCall::new(&class.class, &snapshot.object, call, source, age, &seed)
         };
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();

@@ -13,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::journal::EffectList;
 
+const NO_MEMORY: &str = "the held turn waits for memory: other held turns of its class or team use their share on this host";
+
 /// An object that a turn holds, or may hold.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct HeldObjectKey {
@@ -48,6 +50,8 @@ pub(crate) struct UnfinishedTurn {
     /// Notified when another turn waits for it.
     pub(super) wanted: Notify,
     runs: watch::Sender<FinishingRuns>,
+    /// The next run waits for the memory of its record.
+    waits_for_memory: watch::Sender<bool>,
     /// Cancelled when the turn is finished, or this host can no longer do so.
     done: CancellationToken,
     effects: Mutex<Option<Arc<EffectList>>>,
@@ -80,6 +84,7 @@ impl UnfinishedTurn {
             key,
             wanted: Notify::new(),
             runs,
+            waits_for_memory: watch::Sender::new(false),
             done: CancellationToken::new(),
             effects: Mutex::default(),
         }
@@ -109,6 +114,21 @@ impl UnfinishedTurn {
         }
     }
 
+    /// Like [`Self::done`], for a call of the object. `is_own` is true for a repetition of the turn's own call. Its caller may
+    /// have the memory that the turn waits for. So the caller's run must end, and its next run repeats the call.
+    ///
+    /// # Errors
+    /// Also `call-timeout` for the turn's own call, if the turn waits for memory.
+    pub(crate) async fn done_for(&self, is_own: bool) -> Result<(), Problem> {
+        let mut changes = self.waits_for_memory.subscribe();
+        let waits = async { changes.wait_for(|waits| *waits).await.is_ok() };
+        tokio::select! {
+            biased;
+            done = self.done() => done,
+            true = waits, if is_own => Err(Problem::new(Code::CallTimeout, NO_MEMORY)),
+        }
+    }
+
     /// What is known of the turn's runs.
     pub(crate) fn runs(&self) -> FinishingRuns {
         self.runs.borrow().clone()
@@ -123,6 +143,16 @@ impl UnfinishedTurn {
             runs.hold = hold;
         });
         self.runs()
+    }
+
+    pub(super) fn begin_memory_wait(&self) {
+        let problem = Problem::new(Code::Overloaded, NO_MEMORY);
+        self.runs.send_modify(|runs| runs.problem = Some(problem));
+        self.waits_for_memory.send_replace(true);
+    }
+
+    pub(super) fn end_memory_wait(&self) {
+        self.waits_for_memory.send_replace(false);
     }
 
     pub(super) fn begin_run(&self) {

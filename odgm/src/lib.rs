@@ -58,8 +58,9 @@ pub use error::OdgmError;
 #[doc(hidden)]
 pub use failpoint::{activate_failpoint, failpoint};
 pub use node::Odgm;
-pub use partition::handle::{CommitEnd, Partition, PendingCommit};
+pub use partition::handle::Partition;
 pub use partition::held_turns::Withdrawal;
+pub use partition::submission::{CommitEnd, LinkedCommit, PendingCommit};
 pub use quorum_loss_recovery::SurvivingHost;
 pub use raft::{
     AwakeGuard, BackupObjects, LOG_VERSION, ObjectPart, ReplayedLogs, RestoredLog,

@@ -124,6 +124,11 @@ impl Odgm {
         ];
         let commits = commits.map(|(result, count)| ([("result", result)], count.get()));
         encoder.counters("oprc_odgm_commits", "Applied commits, by result.", commits)?;
+        encoder.counter(
+            "oprc_odgm_cross_partition_commits",
+            "Atomic methods that changed several partitions with one entry.",
+            counts.cross_partition.get(),
+        )?;
         let wrong_by_ms = self.clock_wrong_by_ms().unwrap_or_default();
         encoder.gauge(
             "oprc_odgm_clock_wrong_seconds",

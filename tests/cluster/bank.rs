@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use oprc_tests::metrics::Metrics;
 use oprc_tests::{Bank, Party, Plan, TransferKind, seed};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -57,4 +58,10 @@ async fn transfers_through_leader_kills(name: &str, kind: TransferKind) {
     bank.progress(TRANSFERS).await;
     load.stop().await;
     bank.check().await;
+    let mut in_one_entry = 0;
+    for host in 0..HOSTS {
+        let metrics = Metrics::of(&cluster.health(host)).await;
+        in_one_entry += metrics.sum("oprc_odgm_cross_partition_commits_total", &[]);
+    }
+    assert_eq!(in_one_entry > 0, kind == TransferKind::Atomic);
 }

@@ -3,15 +3,26 @@
 use oprc_tests::{Kind, Server, eventually, run};
 use serde_json::json;
 
-use crate::atomic_methods::{open_bank, pair};
+use crate::atomic_methods::{open_bank, pair, server_with_separate_logs};
 use crate::nested_call_crashes::dies_at;
 
+/// Where the two accounts of a transfer are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Accounts {
+    OnePartition,
+    OneLog,
+    TwoLogs,
+}
+
 /// Kills the host at `place` during a transfer of 4. Then it has happened, or has not, and a retry gives the outcome.
-async fn transfer_survives(is_colocated: bool, place: &str) {
-    let server = Server::start(Kind::Embedded).await;
+async fn transfer_survives(accounts: Accounts, place: &str) {
+    let server = match accounts {
+        Accounts::OnePartition | Accounts::OneLog => Server::start(Kind::Embedded).await,
+        Accounts::TwoLogs => server_with_separate_logs(Kind::Embedded).await,
+    };
     let _logs_on_panic = server.show_logs_on_panic();
     let class = open_bank(&server).await;
-    let [alice, bob] = pair(&class, is_colocated);
+    let [alice, bob] = pair(&class, accounts == Accounts::OnePartition);
     alice
         .invoke("deposit", json!({ "amount": 10 }))
         .await
@@ -63,17 +74,22 @@ async fn transfer_survives(is_colocated: bool, place: &str) {
 #[test]
 fn crash_after_the_call() {
     run(async {
-        transfer_survives(true, "after-call").await;
-        transfer_survives(false, "after-call").await;
+        transfer_survives(Accounts::OnePartition, "after-call").await;
+        transfer_survives(Accounts::TwoLogs, "after-call").await;
     });
 }
 
 #[test]
 fn crash_before_the_decision() {
-    run(transfer_survives(false, "after-prepare"));
+    run(transfer_survives(Accounts::TwoLogs, "after-prepare"));
 }
 
 #[test]
 fn crash_after_the_decision() {
-    run(transfer_survives(false, "after-decision"));
+    run(transfer_survives(Accounts::TwoLogs, "after-decision"));
+}
+
+#[test]
+fn crash_after_the_only_entry() {
+    run(transfer_survives(Accounts::OneLog, "after-decision"));
 }

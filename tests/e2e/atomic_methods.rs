@@ -1,9 +1,11 @@
-//! Atomic methods: what they call commits with them or not at all, in one partition and over several.
+//! Atomic methods: what they call commits with them or not at all, in one partition and over several. The partitions
+//! of the shared servers use one log.
 
 use std::time::Duration;
 
+use oprc_tests::metrics::Metrics;
 use oprc_tests::seed::rng;
-use oprc_tests::{Class, Object, Server, both, guests};
+use oprc_tests::{Class, Kind, Object, Server, both, guests, run};
 use oprc_types::error::Code;
 use oprc_types::id::slot;
 use oprc_types::limits::{ATOMIC_OBJECTS_MAX, SLOTS};
@@ -44,6 +46,89 @@ pub(crate) fn pair(class: &Class, is_colocated: bool) -> [Object; 2] {
 
 pub(crate) async fn open_bank(server: &Server) -> Class {
     Class::deploy(server, "Account", guests::account(), ACCOUNT).await
+}
+
+/// A server whose partitions share no log, so that atomic methods over several of them take two phases.
+pub(crate) async fn server_with_separate_logs(kind: Kind) -> Server {
+    let server = Server::prepare(kind);
+    server.start_host_with(&[("OPRC_LOGS", "0")]);
+    server.launch().await;
+    server
+}
+
+/// The atomic methods that have changed several partitions with one log entry.
+pub(crate) async fn cross_partition_commits(server: &Server) -> u64 {
+    let metrics = Metrics::of_host(server).await;
+    metrics.sum("oprc_odgm_cross_partition_commits_total", &[])
+}
+
+#[test]
+fn separate_logs_commit_in_two_phases() {
+    run(async {
+        let server = server_with_separate_logs(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        // Boxed, because the futures are large.
+        Box::pin(transfer_moves_money_or_does_nothing(server.clone())).await;
+        Box::pin(failure_after_a_call_undoes_the_call(server.clone())).await;
+        Box::pin(chain_of_calls_commits_as_a_whole(server.clone())).await;
+        Box::pin(functions_take_part(server.clone())).await;
+        Box::pin(only_committed_transfers_are_seen(server.clone())).await;
+        Box::pin(accounts_that_pay_each_other_do_not_block(server.clone())).await;
+        Box::pin(number_of_called_objects_is_limited(server.clone())).await;
+        assert_eq!(cross_partition_commits(&server).await, 0);
+    });
+}
+
+#[test]
+fn shared_log_commits_with_one_entry_unless_a_host_is_older() {
+    run(async {
+        for (log_version, expected) in [("8", 3), ("7", 0)] {
+            let server = Server::prepare(Kind::Embedded);
+            server.start_host_with(&[("OPRC_TEST_LOG_VERSION", log_version)]);
+            server.launch().await;
+            let _logs_on_panic = server.show_logs_on_panic();
+            let [alice, bob] = pair(&open_bank(&server).await, false);
+            alice
+                .invoke("deposit", json!({ "amount": 10 }))
+                .await
+                .expect(200);
+            for _ in 0..3 {
+                alice
+                    .invoke("transfer", json!({ "to": bob.id, "amount": 1 }))
+                    .await
+                    .expect(200);
+            }
+            assert_eq!(bob.fields().await["balance"], 3);
+            assert_eq!(cross_partition_commits(&server).await, expected);
+        }
+    });
+}
+
+/// Five partitions get 7 MiB each. One partition, and so one entry, can take 32 MiB.
+#[test]
+fn method_that_is_too_large_for_one_entry_commits_in_two_phases() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let limits = "[class.limits]\nwall_ms = 60000";
+        let manifest = format!("colocate = \"prefix\"\n{limits}");
+        let large = Class::deploy(&server, "Large", guests::prober(), &manifest).await;
+        let manifest = format!("{CALLER}\n{limits}");
+        let caller = Class::deploy(&server, "Call", guests::caller(), &manifest).await;
+        let ids = ["north:a", "south:a", "east:a", "west:a", "center:a"];
+        let payload = json!({ "count": 7, "bytes": 1 << 20, "at-once": false }).to_string();
+        let write =
+            json!({ "class": large.name, "ids": ids, "method": "write-many", "payload": payload });
+        let call = caller.object("p:a").method("ask-many").json(&write);
+        call.header("x-request-timeout-ms", 60_000)
+            .send()
+            .await
+            .expect(200);
+        for id in ids {
+            large.object(id).get().await.problem(Code::ObjectTooLarge);
+        }
+        assert_eq!(cross_partition_commits(&server).await, 0);
+    });
 }
 
 /// The arguments of a call that calls `method` of `to`.

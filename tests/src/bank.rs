@@ -23,8 +23,9 @@ use crate::{
 
 /// Few, so that transfers often wait for each other.
 const ACCOUNTS: usize = 8;
-/// Prefixes of accounts. Atomic transfers within a branch stay in one partition, all others need two.
-const BRANCHES: [&str; 2] = ["north", "south"];
+/// Prefixes of accounts. Atomic transfers within a branch stay in one partition, all others need two. These are the
+/// partitions 0, 13, 1 and 12: with two or three logs, some pairs share a log and others do not.
+const BRANCHES: [&str; 4] = ["north", "south", "west", "center"];
 /// The balance at the beginning. Half of the transfers of a poor account fail.
 const BALANCE: i64 = 50;
 /// The sum of two accounts that are read while one pays the other.
@@ -227,7 +228,7 @@ impl Bank {
     /// Transfers from one account to another, and reads both meanwhile.
     async fn watch_until(self, over: LoadStopped) {
         let [sender, receiver] =
-            BRANCHES.map(|branch| self.class.object(format!("{branch}:watched")));
+            [BRANCHES[0], BRANCHES[1]].map(|branch| self.class.object(format!("{branch}:watched")));
         let call = |method: &str, arguments: Value, key: u64| {
             sender
                 .method(method)

@@ -5,7 +5,9 @@
 use std::any::Any;
 
 use bytes::Bytes;
-use oprc_odgm::{Change, Commit, CommitReply, Head, MessageEffects, Rejection, StoredOutcome};
+use oprc_odgm::{
+    Change, Commit, CommitReply, Head, LinkedCommit, MessageEffects, Rejection, StoredOutcome,
+};
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{FieldKey, ObjectId};
@@ -31,7 +33,7 @@ pub(super) enum CommitResult {
     Rejected(Rejection),
 }
 
-/// Turns of other objects in the partition that commit together with one, or not at all.
+/// Turns of other objects in the partitions of a log that commit together with one, or not at all.
 #[derive(Default)]
 pub(super) struct LinkedTurns {
     pub(super) turns: Vec<LinkedTurn>,
@@ -217,6 +219,7 @@ async fn propose(
     // A turn that holds its object is certain of the state that it started from.
     let mut is_aborted = commit.hold.is_none() && snapshot.is_aborted();
     let mut others = Vec::with_capacity(linked.turns.len());
+    let mut linked_commits = Vec::with_capacity(linked.turns.len());
     let mut linked_memory = Vec::with_capacity(linked.turns.len());
     for LinkedTurn {
         ticket,
@@ -227,7 +230,10 @@ async fn propose(
         is_aborted |= snapshot.is_aborted();
         linked_memory.push(write_set.memory.take());
         let visible = VisibleChange::of(&write_set, &snapshot)?;
-        commit.linked.push(commit_of(&snapshot, write_set, ""));
+        linked_commits.push(LinkedCommit {
+            partition: snapshot.location.partition.clone(),
+            commit: commit_of(&snapshot, write_set, ""),
+        });
         others.push((ticket, snapshot, visible));
     }
     commit.linked.extend(linked.record);
@@ -236,7 +242,11 @@ async fn propose(
             current: commit.base,
         }));
     }
-    let pending = snapshot.location.partition.submit(commit).await?;
+    let pending = snapshot
+        .location
+        .partition
+        .submit_linked(commit, linked_commits)
+        .await?;
     // no await in between: the caller may disconnect at any of them
     let foreseen = visible.next_head.map(|head| head.tag);
     let pipelined = visible.push(ticket, snapshot, invocation);

@@ -67,6 +67,8 @@ pub(crate) struct MailboxTicket {
     /// It counts among the mailbox's `calls`.
     counted: bool,
     call: QueuedCall,
+    /// An earlier attempt of the call, an atomic method, was too large for one log entry.
+    pub(super) needs_two_phases: bool,
 }
 
 /// Keeps a mailbox, and its pipeline, alive.
@@ -209,6 +211,7 @@ impl Mailboxes {
             permit: None,
             counted: true,
             call,
+            needs_two_phases: false,
         })
     }
 

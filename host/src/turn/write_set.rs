@@ -322,10 +322,8 @@ impl WriteSet {
             .hold
             .as_ref()
             .is_some_and(|hold| !matches!(hold, HoldChange::End(_)));
-        let changes_timers = !self.messages.cancels.is_empty()
-            || self.messages.sends.iter().any(|sent| sent.key.is_some());
         match self.change.change {
-            _ if changes_timers || continues_hold => None,
+            _ if self.changes_timers() || continues_hold => None,
             Change::Merge => Some(Head {
                 tag: Tag {
                     version: head.tag.version + 1,
@@ -336,6 +334,13 @@ impl WriteSet {
             Change::Keep => Some(head),
             Change::Replace | Change::Delete | Change::Recreate => None,
         }
+    }
+
+    /// Whether the commit sets or cancels timers of its object. A deletion cancels all.
+    pub(super) fn changes_timers(&self) -> bool {
+        self.change.change == Change::Delete
+            || !self.messages.cancels.is_empty()
+            || self.messages.sends.iter().any(|sent| sent.key.is_some())
     }
 }
 

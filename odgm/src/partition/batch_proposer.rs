@@ -11,12 +11,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::access::Team;
 use oprc_types::error::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::entry_builder::EntryBuilder;
 use super::pending_entries::{CommitCaller, EntryCallers, PendingEntries, fail_all};
 use super::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
 use super::work_shares::{QueuedWork, TeamPermit, WorkShare};
@@ -24,9 +24,7 @@ use crate::catalog::SharedCatalog;
 use crate::commit::ENTRY_COMMITS_MAX;
 use crate::raft::{Command, Group, LOG_VERSION, ProposalError, Reply};
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{
-    CommitBatch, CommitRecord, PartitionCommits, SharedCommits, SharedEntry, SharedOperation,
-};
+use crate::storage::records::{CommitRecord, SharedEntry, SharedOperation};
 
 /// Commits in the queue. Further callers wait until there is space.
 pub(super) const QUEUED_COMMITS_MAX: usize = 4096;
@@ -39,17 +37,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a stopping proposer waits for pending entries. By then, [`PendingEntries`] has replied to all
 /// callers.
 const STOP_MAX: Duration = Duration::from_secs(8);
-/// The log version from which on the state has the failures of pending asynchronous calls.
-const RETRY_PROBLEM_VERSION: u32 = 8;
-/// The log version from which on dead letters list the effects of released turns.
-const RELEASED_TURNS_VERSION: u32 = 8;
-/// The log version from which on stored outcomes and held turns are counted by team.
-const TEAM_SHARES_VERSION: u32 = 8;
 
 /// A commit to one of the log's partitions, and its caller.
 pub(super) struct QueuedCommit {
     pub(super) partition: u64,
     pub(super) commit: CommitRecord,
+    /// Commits that take effect together with it, each with the number of another partition.
+    pub(super) others: Vec<(u64, CommitRecord)>,
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
     pub(super) work: QueuedWork,
@@ -205,6 +199,11 @@ impl Proposer {
         while let Some(next) = self.received.front() {
             bytes += next.bytes;
             positions += next.commit.positions();
+            positions += next
+                .others
+                .iter()
+                .map(|(_, other)| other.positions())
+                .sum::<usize>();
             let is_full =
                 positions > ENTRY_COMMITS_MAX || (bytes > ENTRY_BYTES_MAX && !entry.is_empty());
             if is_full {
@@ -216,66 +215,35 @@ impl Proposer {
         entry
     }
 
-    async fn propose(&self, mut entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
+    async fn propose(&self, entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
         let log_version = self.catalog.view().log_version().min(LOG_VERSION);
-        let now_ms = self.group.now_ms();
         let teams = self.catalog.teams();
-        // The replies have this order. Commits to the same partition keep theirs.
-        entry.sort_by_key(|queued| queued.partition);
+        let mut builder = EntryBuilder::new(self.group.now_ms(), log_version, &teams);
         let mut callers = Vec::with_capacity(entry.len());
+        let mut positions = Vec::with_capacity(entry.len());
         let mut shares = Vec::new();
         let mut large_commits = Vec::new();
-        let mut partitions: Vec<PartitionCommits> = Vec::new();
-        for QueuedCommit {
-            partition,
-            mut commit,
-            caller,
-            work,
-            ..
-        } in entry
-        {
-            if let Some(settle) = commit
-                .settle
-                .as_mut()
-                .filter(|_| log_version < RETRY_PROBLEM_VERSION)
-            {
-                settle.omit_retry_problem();
-            }
-            if log_version < RELEASED_TURNS_VERSION {
-                commit.omit_released_turn();
-            }
-            if log_version >= TEAM_SHARES_VERSION {
-                commit.set_teams(&|class| teams.of(class).map_or(0, Team::number));
-            }
-            callers.push(caller);
-            drop(work.permit);
-            large_commits.extend(work.team_permit.and_then(TeamPermit::proposed));
-            shares.extend(work.shares);
-            if let Some(last) = partitions
-                .last_mut()
-                .filter(|last| last.partition == partition)
-            {
-                last.batch.commits.push(commit);
-            } else {
-                let batch = CommitBatch {
-                    commits: vec![commit],
-                    now_ms,
-                    log_version,
-                };
-                partitions.push(PartitionCommits { partition, batch });
-            }
+        for queued in entry {
+            positions.push(builder.add(queued.partition, queued.commit, queued.others));
+            callers.push(queued.caller);
+            drop(queued.work.permit);
+            large_commits.extend(queued.work.team_permit.and_then(TeamPermit::proposed));
+            shares.extend(queued.work.shares);
         }
+        let reply_indexes = builder.reply_indexes(&positions);
+        let mut commits = builder.finish();
         let command = if self.group.is_shared() {
-            let operation = Some(SharedOperation::Commits(SharedCommits { partitions }));
+            let operation = Some(SharedOperation::Commits(commits));
             Command::Shared(Arc::new(SharedEntry { operation }))
         } else {
-            let batch = partitions.pop().map(|only| only.batch).unwrap_or_default();
-            Command::Commits(Arc::new(batch))
+            let only = commits.partitions.pop();
+            Command::Commits(Arc::new(only.map(|only| only.batch).unwrap_or_default()))
         };
         let callers = Arc::new(EntryCallers::new(callers, large_commits));
         self.pending.add(&callers);
         let guard = ReplyGuard {
             callers,
+            reply_indexes,
             poison: self.poison.clone(),
             _permit: permit,
             _shares: shares,
@@ -291,6 +259,8 @@ impl Proposer {
 /// Replies to the callers of a pending entry. If it is dropped before, the reply is that the outcome is unknown.
 struct ReplyGuard {
     callers: Arc<EntryCallers>,
+    /// For each caller, the index of its reply among those of the entry.
+    reply_indexes: Vec<usize>,
     poison: Poison,
     _permit: OwnedSemaphorePermit,
     /// See [`QueuedWork::shares`].
@@ -301,9 +271,16 @@ impl ReplyGuard {
     fn reply(self, result: Result<Reply, ProposalError>) {
         match result {
             Ok(Reply::Commits(replies)) => {
-                for (caller, reply) in self.callers.take_waiting().into_iter().zip(replies) {
-                    // A caller that has disconnected needs no reply.
-                    let _ = caller.send(Ok(reply));
+                for (caller, index) in self
+                    .callers
+                    .take_waiting()
+                    .into_iter()
+                    .zip(&self.reply_indexes)
+                {
+                    if let Some(reply) = replies.get(*index) {
+                        // A caller that has disconnected needs no reply.
+                        let _ = caller.send(Ok(reply.clone()));
+                    }
                 }
             }
             Ok(Reply::None | Reply::Catalog(_) | Reply::Messages(_)) => {

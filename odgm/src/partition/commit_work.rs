@@ -27,6 +27,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = 512;
 const SMALL_COMMIT_BYTES_MAX: usize = 4 * 1024;
 
 /// Counts the work of commits to one partition.
+#[derive(Clone, Copy)]
 pub(super) struct CommitWork<'p> {
     pub(super) state: &'p Arc<GroupState>,
     pub(super) shares: &'p WorkShares,
@@ -34,15 +35,29 @@ pub(super) struct CommitWork<'p> {
 
 impl CommitWork<'_> {
     /// Waits until a commit may enter the proposer's queue. Returns its work in bytes, and what it has of the shares. `team`
-    /// returns the team of the commit's class.
+    /// returns the team of the commit's class. `others` are its parts in other partitions. Like linked commits, they use the
+    /// shares of `commit`: with a permit for each part, two commits could wait for each other.
     pub(super) async fn admit(
         &self,
         commit: &CommitRecord,
+        others: &[(CommitWork<'_>, &CommitRecord)],
         team: impl FnOnce() -> Option<Team>,
     ) -> Result<(usize, QueuedWork), OdgmError> {
         let mut work = QueuedWork::default();
-        let mut bytes = self.bytes(commit, &mut work.shares)?;
-        let load = bytes + commit.bytes() + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES;
+        let count = |used: &mut Vec<Arc<WorkShare>>| -> Result<usize, OdgmError> {
+            let mut bytes = self.bytes(commit, used)?;
+            for (partition, part) in others {
+                bytes += partition.bytes(part, used)?;
+            }
+            Ok(bytes)
+        };
+        let mut bytes = count(&mut work.shares)?;
+        let load = bytes
+            + queued_bytes(commit)
+            + others
+                .iter()
+                .map(|(_, part)| queued_bytes(part))
+                .sum::<usize>();
         if load > SMALL_COMMIT_BYTES_MAX
             && let Some(team) = team()
         {
@@ -51,7 +66,7 @@ impl CommitWork<'_> {
             work.team_permit = share.clone().acquire(load).now_or_never().flatten();
             if work.team_permit.is_none() {
                 work.team_permit = share.acquire(load).await;
-                bytes = self.bytes(commit, &mut work.shares)?; // The indexes may have changed.
+                bytes = count(&mut work.shares)?; // The indexes may have changed.
             }
         }
         if bytes == 0 && !self.shares.has_closed() {
@@ -64,7 +79,7 @@ impl CommitWork<'_> {
         while closings != share.closings() {
             closings = share.closings();
             work.permit = None;
-            bytes = self.bytes(commit, &mut work.shares)?;
+            bytes = count(&mut work.shares)?;
             work.permit = share.acquire(bytes).await;
         }
         work.shares.push(share);
@@ -185,6 +200,11 @@ impl CommitWork<'_> {
             unless_small(bytes)
         })
     }
+}
+
+/// What a commit and its messages use of the share of its team.
+fn queued_bytes(commit: &CommitRecord) -> usize {
+    commit.bytes() + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES
 }
 
 /// A small read costs no more than the others of a commit. It counts as 0, so that its commit needs no share.
@@ -398,7 +418,9 @@ mod tests {
         };
         let admit = |commit: &CommitRecord, team: Option<&str>| {
             let team = || ClassSettings::of_team(team?).team();
-            work.admit(commit, team).now_or_never().map(Result::unwrap)
+            work.admit(commit, &[], team)
+                .now_or_never()
+                .map(Result::unwrap)
         };
         let red = Some("Red*");
         let half = TEAM_QUEUED_BYTES_MAX / 2;
@@ -413,6 +435,10 @@ mod tests {
         };
         assert!(admit(&sending, red).is_none());
         assert!(admit(&sending, Some("Blue*")).is_some() && admit(&sending, None).is_some());
+        let small = sized(3, SMALL_COMMIT_BYTES_MAX);
+        let team = || ClassSettings::of_team("Red*").team();
+        let with_part = work.admit(&small, &[(work, &small)], team).now_or_never();
+        assert!(with_part.is_none(), "parts in other partitions count too");
         drop((first, second));
         assert!(
             admit(&sized(3, 2 * half + 1), red).is_some(),

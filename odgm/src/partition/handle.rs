@@ -8,75 +8,23 @@ use oprc_types::error::{Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Consistency, EventPage, ReplicaStatus};
 use parking_lot::RwLock;
-use tokio::sync::{SemaphorePermit, oneshot, watch};
+use tokio::sync::{SemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::batch_proposer::QueuedCommit;
-use super::commit_work::CommitWork;
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
-use super::pending_entries::{CommitCaller, CommitResult};
-use super::problems::{
-    majority_is_full, no_quorum, not_leader, read_failed, stopped_while_pending,
-};
+use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
 use super::send_limits::SendLimits;
 use super::work_shares::ClosedShare;
-use crate::commit::{Commit, CommitReply};
 use crate::error::OdgmError;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
-use crate::state_machine::ObjectWrite;
-use crate::storage::failure_latch::Poison;
-use crate::storage::records::CommitRecord;
 use crate::storage::{EventFilter, EventWaiter, GroupState, QueryReader, Reader};
-
-/// A submitted commit. If it is dropped before the commit is proposed, the commit is withdrawn.
-pub struct PendingCommit {
-    reply: oneshot::Receiver<CommitResult>,
-    end: oneshot::Receiver<()>,
-    poison: Poison,
-}
-
-/// The point at which the outcome of a submitted commit is final; see [`PendingCommit::into_end`].
-pub struct CommitEnd(oneshot::Receiver<()>);
-
-impl CommitEnd {
-    /// Waits until the commit is applied or rejected, or can no longer be applied in its term.
-    pub async fn wait(self) {
-        let _ = self.0.await; // The sender is only dropped.
-    }
-}
-
-impl PendingCommit {
-    /// Waits until the commit is durable and applied, or rejected.
-    ///
-    /// # Errors
-    /// Those of [`Partition::commit`].
-    pub async fn reply(mut self) -> Result<CommitReply, Problem> {
-        self.wait().await
-    }
-
-    /// Like [`Self::reply`]. If the future is dropped, the commit is not withdrawn, and this can be called
-    /// again. There is only one reply.
-    ///
-    /// # Errors
-    /// Those of [`Partition::commit`].
-    pub async fn wait(&mut self) -> Result<CommitReply, Problem> {
-        (&mut self.reply)
-            .await
-            .unwrap_or_else(|_| Err(stopped_while_pending(&self.poison)))
-    }
-
-    /// The end of a commit whose reply was that its outcome is unknown. It may still take effect until then.
-    pub fn into_end(self) -> CommitEnd {
-        CommitEnd(self.end)
-    }
-}
 
 /// One partition's replica on this host. It accepts commits while it leads, and reads at any time.
 pub struct Partition {
     number: u64,
     state: Arc<GroupState>,
-    log: Arc<LocalLog>,
+    pub(super) log: Arc<LocalLog>,
     leader: Arc<RwLock<LeaderStatus>>,
     /// Whether the catalog has recorded that the group is founded. Until then, the catalog may replace the
     /// group by another one, so it must not serve requests.
@@ -87,15 +35,7 @@ pub struct Partition {
     closing_for: AtomicU64,
     /// Ends [`Self::follow`].
     left: CancellationToken,
-    send_limits: SendLimits,
-}
-
-/// Whether a commit is checked against the disk's reserve and the quotas of teams.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Space {
-    Needed,
-    /// An earlier commit has passed the checks with the same data.
-    Granted,
+    pub(super) send_limits: SendLimits,
 }
 
 impl Partition {
@@ -233,7 +173,7 @@ impl Partition {
 
     /// Fails if this replica must not serve: storage has failed, the group has halted here, or the replica is
     /// quarantined.
-    fn check_replica(&self) -> Result<(), Problem> {
+    pub(super) fn check_replica(&self) -> Result<(), Problem> {
         self.log
             .poison
             .check()
@@ -288,38 +228,6 @@ impl Partition {
         Reader::object_snapshot(&self.state, class, object)
     }
 
-    /// Commits the result of a turn. Returns when it is durable and applied, or rejected. If the future is
-    /// dropped before the commit is proposed, the commit is withdrawn.
-    ///
-    /// # Errors
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
-    pub async fn commit(&self, commit: Commit) -> Result<CommitReply, Problem> {
-        self.commit_record(commit.into()).await
-    }
-
-    pub(super) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
-        let pending = self.submit_record(commit, Space::Needed).await?;
-        pending.reply().await
-    }
-
-    /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
-    /// submitted.
-    ///
-    /// # Errors
-    /// Those of [`Self::commit`]. The commit has no effect then.
-    pub fn submit(&self, commit: Commit) -> impl Future<Output = Result<PendingCommit, Problem>> {
-        self.submit_record(commit.into(), Space::Needed)
-    }
-
-    /// Like [`Self::submit`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
-    /// transaction is decided, and its changes were checked and stored when they were prepared.
-    ///
-    /// # Errors
-    /// Those of [`Self::commit`]. The commit has no effect then.
-    pub async fn submit_prepared(&self, commit: Commit) -> Result<PendingCommit, Problem> {
-        self.submit_record(commit.into(), Space::Granted).await
-    }
-
     /// Checks that there is disk space for new data on this host, and on a majority of all.
     ///
     /// # Errors
@@ -344,91 +252,9 @@ impl Partition {
         self.state.db().teams.check_class(class)
     }
 
-    async fn submit_record(
-        &self,
-        mut commit: CommitRecord,
-        space: Space,
-    ) -> Result<PendingCommit, Problem> {
-        self.check_replica()?;
-        if self.log.group.has_lost_quorum() {
-            return Err(no_quorum());
-        }
-        if space == Space::Needed {
-            self.fit_into_space(&mut commit)?;
-        }
-        let commit_bytes = Self::checked_bytes(&commit)?;
-        let (work_bytes, work) = self
-            .work()
-            .admit(&commit, || self.team_of_commit(&commit))
-            .await?;
-        // Without this, each commit that waits for the share would need its own round of the proposer to fail.
-        let has_share = work.permit.is_some() || work.team_permit.is_some();
-        if has_share && self.log.group.has_lost_quorum() {
-            return Err(no_quorum());
-        }
-        // After the share, which limits how many admitted messages are not stored yet.
-        if SendLimits::apply_to(&commit, |class| self.team_of(class)) {
-            let teams = self.log.catalog.teams();
-            // Boxed, because it would make the future of the usual case larger.
-            Box::pin(self.send_limits.admit(&self.state, &teams, &commit)).await?;
-        }
-        // Not `send`, whose future would store the large commit several times.
-        let Ok(place) = self.log.commits.reserve().await else {
-            return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
-        };
-        let bytes = commit_bytes + work_bytes;
-        let (reply_sender, reply) = oneshot::channel();
-        let (end_sender, end) = oneshot::channel();
-        let caller = CommitCaller {
-            reply: reply_sender,
-            end: end_sender,
-        };
-        place.send(QueuedCommit {
-            partition: self.number,
-            commit,
-            bytes,
-            work,
-            caller,
-        });
-        Ok(PendingCommit {
-            reply,
-            end,
-            poison: self.log.poison.clone(),
-        })
-    }
-
     /// The team of the class with this number, if it has one.
     pub fn team_of(&self, class: u64) -> Option<Team> {
         self.log.catalog.team_of(class)
-    }
-
-    /// The team whose share a commit uses. A message that is settled without a turn has no class in its commit.
-    fn team_of_commit(&self, commit: &CommitRecord) -> Option<Team> {
-        let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0) else {
-            return self.team_of(commit.class);
-        };
-        let ready = self.state.ready_entries(settle.key, 1).ok()?.pop()?;
-        self.log
-            .catalog
-            .view()
-            .class(ready.class.as_str())?
-            .settings
-            .team()
-    }
-
-    fn work(&self) -> CommitWork<'_> {
-        CommitWork {
-            state: &self.state,
-            shares: &self.log.shares,
-        }
-    }
-
-    /// Returns the bytes that each replica reads and parses for the indexes of an object when it applies a write.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn index_bytes(&self, write: ObjectWrite<'_>) -> Result<usize, OdgmError> {
-        self.work().index_bytes(write, &mut Vec::new())
     }
 
     /// Waits until the submitted commits of a class are proposed. Its further commits wait while the result exists.

@@ -86,6 +86,7 @@ impl LocalLog {
             let marker = QueuedCommit {
                 partition: 0,
                 commit: CommitRecord::default(),
+                others: Vec::new(),
                 bytes: 0,
                 work: QueuedWork::default(),
                 caller: CommitCaller { reply, end },

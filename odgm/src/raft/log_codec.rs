@@ -39,7 +39,7 @@ const HEADER_BYTES: usize = 10;
 /// | 5 | no new kind, but settings of classes that limit which classes they may use |
 /// | 6 | kind 12: catalog commands with a record of the audit log |
 /// | 7 | kind 13: entries of logs that several partitions share |
-/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
+/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; kind 17: cross-partition commits; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
 pub const LOG_VERSION: u32 = 8;
 
 /// Returns the log version that this process reports and accepts: [`LOG_VERSION`].
@@ -77,6 +77,8 @@ const KIND_SHARED: u8 = 13;
 const KIND_LIMITED_CATALOG: u8 = 14;
 const KIND_INDEXES: u8 = 15;
 const KIND_MERGE: u8 = 16;
+/// Commits of a shared log. Some of them take effect together with commits to other partitions.
+const KIND_CROSS_PARTITION_COMMITS: u8 = 17;
 
 pub(super) fn log_id(record: LogIdRecord) -> LogId {
     let leader = leader_id_std::LeaderId::new(record.term, 0).to_committed();
@@ -183,7 +185,12 @@ pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
         EntryPayload::Normal(Command::Purge(_)) => KIND_PURGE,
         EntryPayload::Normal(Command::Indexes(_)) => KIND_INDEXES,
         EntryPayload::Normal(Command::Verify(_)) => KIND_VERIFY,
-        EntryPayload::Normal(Command::Shared(_)) => KIND_SHARED,
+        EntryPayload::Normal(Command::Shared(shared)) => match &shared.operation {
+            Some(SharedOperation::Commits(commits)) if !commits.cross_partition.is_empty() => {
+                KIND_CROSS_PARTITION_COMMITS
+            }
+            _ => KIND_SHARED,
+        },
         EntryPayload::Normal(Command::Merge(_)) => KIND_MERGE,
     });
     bytes.extend_from_slice(&entry.log_id.leader_id.term.to_be_bytes());
@@ -273,7 +280,7 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             let step = MergeStep::decode(body).map_err(invalid)?;
             EntryPayload::Normal(Command::Merge(Arc::new(step)))
         }
-        KIND_SHARED => {
+        KIND_SHARED | KIND_CROSS_PARTITION_COMMITS => {
             let shared = SharedEntry::decode(body).map_err(invalid)?;
             if shared.operation.is_none() {
                 return Err(corrupt("its operation is unknown to this build".into()));

@@ -16,11 +16,32 @@ use super::log_codec::{
 use super::types::{Command, Membership, RaftEntry};
 use crate::commit::Change;
 use crate::storage::records::{
-    BuildIndex, CatalogChange, CatalogCommand, CommitBatch, CommitRecord, IndexChange,
-    IndexOperation, LogIdRecord, PartitionCommits, SharedCommits, SharedEntry, SharedOperation,
-    SplitLog, VerifyReplicas, VoteRecord,
+    BuildIndex, CatalogChange, CatalogCommand, CommitBatch, CommitPosition, CommitRecord,
+    CrossPartitionCommit, IndexChange, IndexOperation, LogIdRecord, PartitionCommits,
+    SharedCommits, SharedEntry, SharedOperation, SplitLog, VerifyReplicas, VoteRecord,
 };
 use crate::testing::commit;
+
+fn cross_partition_commit() -> Command {
+    let commits = |partition| PartitionCommits {
+        partition,
+        batch: CommitBatch {
+            commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
+            now_ms: 7,
+            log_version: 8,
+        },
+    };
+    let parts = [1, 0]
+        .map(|batch| CommitPosition { batch, commit: 0 })
+        .into();
+    let commits = SharedCommits {
+        partitions: [4, 6].map(commits).into(),
+        cross_partition: vec![CrossPartitionCommit { parts }],
+    };
+    Command::Shared(Arc::new(SharedEntry {
+        operation: Some(SharedOperation::Commits(commits)),
+    }))
+}
 
 /// One entry of each kind that this build writes.
 pub(super) fn entries() -> Vec<RaftEntry> {
@@ -110,6 +131,7 @@ pub(super) fn entries() -> Vec<RaftEntry> {
             ..audited
         }))),
         EntryPayload::Normal(Command::Indexes(Arc::new(indexes))),
+        EntryPayload::Normal(cross_partition_commit()),
     ];
     let at = |index| log_id(LogIdRecord { term: 7, index });
     (3..)
@@ -157,7 +179,10 @@ fn entries_that_name_a_newer_log_version_are_rejected() {
         };
         let partitions = [(4, log_version), (5, 1)].map(commits).into();
         let shared = SharedEntry {
-            operation: Some(SharedOperation::Commits(SharedCommits { partitions })),
+            operation: Some(SharedOperation::Commits(SharedCommits {
+                partitions,
+                cross_partition: Vec::new(),
+            })),
         };
         let change = CatalogChange::from(CatalogCommand::SetNode(Node::default()));
         for command in [
@@ -226,6 +251,7 @@ fn linked_commits_have_an_entry_kind_of_their_own() {
         .map(|entry| encode_entry(entry).bytes[1])
         .collect();
     assert_eq!((kinds[2], kinds[4]), (9, 10));
+    assert_eq!((kinds[8], kinds[11]), (13, 17));
 }
 
 /// A build that does not know the audit log would apply the command without its record. One that does not know the limits

@@ -11,6 +11,8 @@ mod backup_piece;
 mod bounded_staleness;
 pub(crate) mod checkpoint;
 mod config;
+#[cfg(test)]
+mod cross_partition_tests;
 mod destroy_replica;
 mod elections;
 mod entry_applier;

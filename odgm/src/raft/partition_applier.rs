@@ -14,7 +14,7 @@ use crate::state_machine::messaging::{
     MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,
     purge_timers, send_parked_timers, settle_purged,
 };
-use crate::state_machine::{EntryNumbers, StateWrite, apply_batch};
+use crate::state_machine::{BatchApplier, EntryNumbers, PartitionBatch, StateWrite, apply_batch};
 use crate::storage::GroupState;
 use crate::storage::records::{CommitBatch, IndexChange, PurgeClass};
 
@@ -56,22 +56,53 @@ impl PartitionApplier {
         commits: &CommitBatch,
         at: &LogId,
     ) -> Result<Vec<CommitReply>, OdgmError> {
-        self.is_changed = true;
         let state = self.state.clone();
-        let EntryNumbers {
-            position,
-            sequences_after,
-        } = numbers(at);
         let mut messages = begin_messages(&state, at, commits.now_ms);
-        let (writes, replies) =
-            apply_batch(&*state, &mut messages, commits, at.leader_id.term, position)?;
-        state.db().counters.count_commits(&replies);
+        let (writes, replies) = apply_batch(
+            &*state,
+            &mut messages,
+            commits,
+            at.leader_id.term,
+            numbers(at).position,
+        )?;
+        self.put_commits(batch, &writes, &replies, messages, at)?;
+        Ok(replies)
+    }
+
+    /// Like [`Self::apply_commits`], for the result of [`begin_commits`].
+    pub(super) fn finish_commits(
+        &mut self,
+        batch: &mut WriteBatch,
+        begun: PartitionBatch<'_, '_, GroupState>,
+        at: &LogId,
+    ) -> Result<Vec<CommitReply>, OdgmError> {
+        let PartitionBatch {
+            applier,
+            mut messages,
+        } = begun;
+        let (writes, replies) = applier.finish(&mut messages)?;
+        self.put_commits(batch, &writes, &replies, messages, at)?;
+        Ok(replies)
+    }
+
+    fn put_commits(
+        &mut self,
+        batch: &mut WriteBatch,
+        writes: &[StateWrite<'_>],
+        replies: &[CommitReply],
+        messages: MessageTransaction<'_>,
+        at: &LogId,
+    ) -> Result<(), OdgmError> {
+        self.is_changed = true;
+        let state = &self.state;
+        let sequences_after = numbers(at).sequences_after;
+        state.db().counters.count_commits(replies);
         let committed = replies
             .iter()
             .filter(|reply| matches!(reply, CommitReply::Committed(_)));
         state.commit_rate().add(committed.count() as u64);
-        state.put(batch, &writes);
-        let classes = state.append_events(batch, &mut self.events, sequences_after, &writes)?;
+        state.put(batch, writes);
+        let classes = state.append_events(batch, &mut self.events, sequences_after, writes)?;
         self.event_classes.extend(classes);
         self.wakeups = state.put_messages(batch, messages);
         if writes
@@ -80,7 +111,7 @@ impl PartitionApplier {
         {
             self.garbage.notify_one();
         }
-        Ok(replies)
+        Ok(())
     }
 
     pub(super) fn apply_messages(
@@ -152,6 +183,23 @@ impl PartitionApplier {
 /// The numbers of the entry `at`.
 pub(super) fn numbers(at: &LogId) -> EntryNumbers {
     EntryNumbers::new(at.leader_id.term, at.index)
+}
+
+/// Begins to apply the commits of the entry `at` to a partition, so that cross-partition commits can be applied between them.
+pub(super) fn begin_commits<'s, 'a>(
+    state: &'s GroupState,
+    commits: &'a CommitBatch,
+    at: &LogId,
+) -> Result<PartitionBatch<'s, 'a, GroupState>, OdgmError> {
+    let mut messages = begin_messages(state, at, commits.now_ms);
+    let applier = BatchApplier::new(
+        state,
+        &mut messages,
+        commits,
+        at.leader_id.term,
+        numbers(at).position,
+    )?;
+    Ok(PartitionBatch { applier, messages })
 }
 
 /// Begins the changes that the entry `at` makes to the partition's messages.

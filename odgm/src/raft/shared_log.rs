@@ -11,11 +11,12 @@ use rocksdb::WriteBatch;
 use tokio::sync::Notify;
 
 use super::log_codec;
-use super::partition_applier::PartitionApplier;
+use super::partition_applier::{PartitionApplier, begin_commits};
 use super::snapshot::SnapshotTarget;
 use super::types::{Command, LogId, Reply, StoredMembership};
 use crate::commit::{CommitReply, Rejection};
 use crate::error::OdgmError;
+use crate::state_machine::apply_cross_partition;
 use crate::state_machine::messaging::MessageReply;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{
@@ -149,12 +150,30 @@ impl SharedLog {
         commits: &SharedCommits,
         at: &LogId,
     ) -> Result<Vec<CommitReply>, OdgmError> {
+        let states: Vec<Option<Arc<GroupState>>> = commits
+            .partitions
+            .iter()
+            .map(|commits| Some(self.partitions.get(&commits.partition)?.state().clone()))
+            .collect();
+        let mut batches = Vec::with_capacity(states.len());
+        for (state, commits) in states.iter().zip(&commits.partitions) {
+            let begun = state
+                .as_deref()
+                .map(|state| begin_commits(state, &commits.batch, at));
+            batches.push(begun.transpose()?);
+        }
+        for commit in &commits.cross_partition {
+            if apply_cross_partition(&mut batches, commit, &moved_reply(at))? {
+                self.log.db().counters.cross_partition.increment();
+            }
+        }
         let mut replies = Vec::new();
-        for commits in &commits.partitions {
-            if let Some(partition) = self.partitions.get_mut(&commits.partition) {
-                replies.extend(partition.apply_commits(batch, &commits.batch, at)?);
-            } else {
-                replies.extend(reject_moved(&commits.batch, at));
+        for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
+            match (self.partitions.get_mut(&commits.partition), begun) {
+                (Some(partition), Some(begun)) => {
+                    replies.extend(partition.finish_commits(batch, begun, at)?);
+                }
+                _ => replies.extend(reject_moved(&commits.batch, at)),
             }
         }
         Ok(replies)
@@ -321,12 +340,15 @@ impl SharedLog {
     }
 }
 
-/// The replies to commits whose partition has left the log. The terms of its next log are later.
-fn reject_moved(batch: &CommitBatch, at: &LogId) -> impl Iterator<Item = CommitReply> {
-    let moved = CommitReply::Rejected(Rejection::Term {
+/// The reply to a commit whose partition has left the log. The terms of its next log are later.
+fn moved_reply(at: &LogId) -> CommitReply {
+    CommitReply::Rejected(Rejection::Term {
         current: at.leader_id.term + 1,
-    });
-    std::iter::repeat_n(moved, batch.commits.len())
+    })
+}
+
+fn reject_moved(batch: &CommitBatch, at: &LogId) -> impl Iterator<Item = CommitReply> {
+    std::iter::repeat_n(moved_reply(at), batch.commits.len())
 }
 
 /// The reply to a command for partitions that has no effect, because the log is closed for a merge.

@@ -84,7 +84,10 @@ pub(super) fn create(
     match run(
         machine,
         index,
-        SharedOperation::Commits(SharedCommits { partitions }),
+        SharedOperation::Commits(SharedCommits {
+            partitions,
+            cross_partition: Vec::new(),
+        }),
     ) {
         Reply::Commits(replies) => replies,
         other => panic!("{other:?}"),
@@ -114,7 +117,7 @@ pub(super) fn three_partitions(dir: &TestDataDir) -> EntryApplier {
     log
 }
 
-fn split(log: &mut EntryApplier, index: u64, partitions: &[u64]) {
+pub(super) fn split(log: &mut EntryApplier, index: u64, partitions: &[u64]) {
     let split = SplitLog {
         new_log: NEW_LOG,
         partitions: partitions.to_vec(),
@@ -258,7 +261,7 @@ pub(super) async fn send(
         .map_err(|error| error.to_string())
 }
 
-async fn checksum(dir: &TestDataDir) -> u64 {
+pub(super) async fn checksum(dir: &TestDataDir) -> u64 {
     let view = dir.group(LOG).view();
     state_checksum::compute(view, CancellationToken::new())
         .await

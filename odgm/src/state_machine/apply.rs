@@ -20,140 +20,63 @@
 //! The order is part of the log's meaning: all versions of this program must reach the same reply.
 //!
 //! A commit may have linked commits to other objects. They take effect together with it if all of them pass the
-//! fences; otherwise none does.
+//! fences; otherwise none does. [`super::cross_partition`] does the same for commits to several partitions.
 
 use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
-use super::entry_state::EntryState;
-use super::events::{AppliedCommit, commit_event, old_values_bytes_max};
+use super::events::{AppliedCommit, commit_event};
 use super::holds::{HeldTurn, HeldTurns, HoldChange, check_hold};
 use super::index_rows::write_index_rows;
 use super::messaging::{self, MessageTransaction, ReadyKey};
-use super::outcome_retention::{OutcomeRetention, RetainedOutcomes};
 use super::state_write::StateWrite;
-use crate::commit::{Change, CommitReply, Head, INCARNATION_POSITION_BITS, Rejection};
+use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
-use crate::storage::records::{CommitBatch, CommitRecord};
-
-/// Applies the commits of one log entry in order. Each of them sees the writes of the earlier ones. Returns
-/// all writes, and one reply for each commit. Changes of messages are added to `messages`.
-///
-/// # Errors
-/// The entry contains something that this build does not know, or a stored record cannot be read. The entry
-/// must not be skipped then: other replicas apply it.
-pub(crate) fn apply_batch<'a>(
-    committed: &(impl CommittedState + RetainedOutcomes + HeldTurns),
-    messages: &mut MessageTransaction<'_>,
-    batch: &'a CommitBatch,
-    term: u64,
-    index: u64,
-) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
-    messages.log_version = batch.log_version;
-    let mut state = EntryState::new(committed);
-    let mut retention = OutcomeRetention::new(committed, batch)?;
-    let mut writes = Vec::with_capacity(batch.commits.len() * 5 + 1);
-    let mut replies = Vec::with_capacity(batch.commits.len());
-    let mut position = index << INCARNATION_POSITION_BITS;
-    let entry = EntryHeader {
-        term,
-        log_version: batch.log_version,
-    };
-    for (nth, commit) in (1..).zip(&batch.commits) {
-        let new_number = position;
-        let mut first_write = writes.len();
-        let mut room = CommitRoom {
-            has_outcome_room: retention.has_room(commit)?,
-            old_values_bytes: old_values_bytes_max(batch.log_version),
-        };
-        let reply = apply_commit(
-            &state,
-            messages,
-            commit,
-            &mut room,
-            entry,
-            new_number,
-            &mut writes,
-        )?;
-        position += commit.positions() as u64;
-        if let CommitReply::Committed(tag) = &reply {
-            writes.extend(retention.store(commit, *tag, new_number)?);
-            for (linked, new_number) in commit.linked.iter().zip(new_number + 1..) {
-                state.add(&writes[first_write..]);
-                first_write = writes.len();
-                let target = target(&state, linked)?;
-                apply_to(
-                    &state,
-                    messages,
-                    linked,
-                    target,
-                    &mut room,
-                    new_number,
-                    &mut writes,
-                )?;
-            }
-        }
-        replies.push(reply);
-        let is_last = nth == batch.commits.len();
-        if !is_last {
-            state.add(&writes[first_write..]);
-        }
-    }
-    writes.extend(retention.finish(batch.commits.len())?);
-    Ok((writes, replies))
-}
+use crate::storage::records::CommitRecord;
 
 /// What the fences need to know of the log entry of a commit.
 #[derive(Clone, Copy)]
 pub(super) struct EntryHeader {
     /// The term in which the entry was appended.
     pub(super) term: u64,
-    /// See [`CommitBatch::log_version`].
+    /// See [`crate::storage::records::CommitBatch::log_version`].
     pub(super) log_version: u32,
 }
 
-/// What a commit and its linked commits may use.
-pub(super) struct CommitRoom {
-    /// Whether the outcome can be stored.
-    pub(super) has_outcome_room: bool,
-    /// Size of the old values that their events may still read.
-    pub(super) old_values_bytes: usize,
-}
-
-/// Applies one commit if its linked commits can be applied after it. `new_number` was never used before in this group; a new
-/// object takes it as its incarnation.
-pub(super) fn apply_commit<'a>(
+/// Checks the fences of a commit and its linked ones. `has_outcome_room` says whether its outcome can be stored.
+pub(super) fn check_commit(
     state: &(impl CommittedState + HeldTurns),
-    messages: &mut MessageTransaction<'_>,
-    commit: &'a CommitRecord,
-    room: &mut CommitRoom,
+    messages: &MessageTransaction<'_>,
+    commit: &CommitRecord,
+    has_outcome_room: bool,
     entry: EntryHeader,
-    new_number: u64,
-    writes: &mut Vec<StateWrite<'a>>,
-) -> Result<CommitReply, OdgmError> {
+) -> Result<Fences, OdgmError> {
     let target = match check_fences(state, messages, commit, entry)? {
-        Fences::Passed(_) if !room.has_outcome_room => {
-            return Ok(CommitReply::Rejected(Rejection::TooManyOutcomes));
+        Fences::Passed(_) if !has_outcome_room => {
+            return Ok(Fences::Stopped(CommitReply::Rejected(
+                Rejection::TooManyOutcomes,
+            )));
         }
         Fences::Passed(target) => target,
-        Fences::Stopped(reply) => return Ok(reply),
+        stopped @ Fences::Stopped(_) => return Ok(stopped),
     };
     for linked in &commit.linked {
-        if let Fences::Stopped(reply) = check_fences(state, messages, linked, entry)? {
-            return Ok(reply);
+        if let stopped @ Fences::Stopped(_) = check_fences(state, messages, linked, entry)? {
+            return Ok(stopped);
         }
     }
-    let after = apply_to(state, messages, commit, target, room, new_number, writes)?;
-    Ok(CommitReply::Committed(after.map(|head| head.tag)))
+    Ok(Fences::Passed(target))
 }
 
-/// Applies a commit that has passed the fences. Returns the object's head after it.
-fn apply_to<'a>(
+/// Applies a commit that has passed the fences. Returns the object's head after it. `old_values_bytes` is the size of the old
+/// values that its event may still read. `new_number` was never used before in this partition; a new object takes it as its
+/// incarnation.
+pub(super) fn apply_to<'a>(
     state: &(impl CommittedState + HeldTurns),
     messages: &mut MessageTransaction<'_>,
     commit: &'a CommitRecord,
     target: Target,
-    room: &mut CommitRoom,
+    old_values_bytes: &mut usize,
     new_number: u64,
     writes: &mut Vec<StateWrite<'a>>,
 ) -> Result<Option<Head>, OdgmError> {
@@ -185,7 +108,7 @@ fn apply_to<'a>(
             before,
             after,
         },
-        &mut room.old_values_bytes,
+        old_values_bytes,
         |field_generation, key| {
             let bytes = |value: Option<&[u8]>| value.map(<[u8]>::len);
             state.read_field(commit.class, &commit.object, field_generation, key, bytes)
@@ -196,7 +119,7 @@ fn apply_to<'a>(
 }
 
 /// The result of the fences.
-enum Fences {
+pub(super) enum Fences {
     /// The commit takes effect.
     Passed(Target),
     /// The commit has no effect, and this is its reply.
@@ -205,7 +128,7 @@ enum Fences {
 
 /// What a commit applies to. The fences have permitted it.
 #[derive(Clone, Copy)]
-struct Target {
+pub(super) struct Target {
     change: Change,
     /// The object before the commit.
     head: Option<Head>,
@@ -266,7 +189,10 @@ fn change_of(commit: &CommitRecord) -> Result<Change, OdgmError> {
 }
 
 /// What a linked commit applies to, after the commits before it.
-fn target(state: &impl CommittedState, commit: &CommitRecord) -> Result<Target, OdgmError> {
+pub(super) fn target(
+    state: &impl CommittedState,
+    commit: &CommitRecord,
+) -> Result<Target, OdgmError> {
     Ok(Target {
         change: change_of(commit)?,
         head: state.head(commit.class, &commit.object)?,

@@ -7,7 +7,8 @@ use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::apply::{CommitRoom, EntryHeader, apply_batch, apply_commit};
+use super::apply::{EntryHeader, Fences, apply_to, check_commit};
+use super::batch_applier::apply_batch;
 use super::events::old_values_bytes_max;
 use super::holds::{BeginHold, HoldChange, NewInputs};
 use super::messaging::MessageTransaction;
@@ -346,10 +347,16 @@ proptest! {
             let before = single.clone();
             let mut messages = MessageTransaction::new(&NoMessages, 1, position, 0);
             let mut writes = Vec::new();
-            let mut room = CommitRoom { has_outcome_room: true, old_values_bytes: usize::MAX };
-            let reply = apply_commit(&before, &mut messages, commit, &mut room, entry, position, &mut writes);
+            let mut old_values_bytes = usize::MAX;
+            let reply = match check_commit(&before, &messages, commit, true, entry).unwrap() {
+                Fences::Passed(target) => {
+                    let after = apply_to(&before, &mut messages, commit, target, &mut old_values_bytes, position, &mut writes);
+                    CommitReply::Committed(after.unwrap().map(|head| head.tag))
+                }
+                Fences::Stopped(reply) => reply,
+            };
             single.store(writes);
-            prop_assert_eq!(&reply.unwrap(), &replies[position as usize]);
+            prop_assert_eq!(&reply, &replies[position as usize]);
         }
         prop_assert_eq!(whole, single);
     }

@@ -16,7 +16,9 @@ mod apply_outcome_tests;
 mod apply_tests;
 #[cfg(test)]
 mod atomic_methods_model;
+mod batch_applier;
 mod committed_state;
+mod cross_partition;
 mod entry_numbers;
 mod entry_state;
 pub(crate) mod events;
@@ -35,8 +37,9 @@ mod state_write;
 #[cfg(test)]
 mod test_model;
 
-pub(crate) use self::apply::apply_batch;
+pub(crate) use self::batch_applier::{BatchApplier, apply_batch};
 pub(crate) use self::committed_state::CommittedState;
+pub(crate) use self::cross_partition::{PartitionBatch, apply_cross_partition};
 pub(crate) use self::entry_numbers::{EntryNumbers, term_after_recovery};
 pub use self::index_rows::ObjectWrite;
 pub(crate) use self::index_rows::index_work;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use oprc_types::wire::Tag;
 
-use super::apply::apply_batch;
+use super::batch_applier::apply_batch;
 use super::committed_state::CommittedState;
 use super::events::StoredEvent;
 use super::holds::{HeldTurn, HeldTurns, HoldTotals, ShareChange};

@@ -15,6 +15,8 @@ pub(crate) struct StateCounters {
     pub(crate) duplicates: Counter,
     /// Commits that a fence rejected.
     pub(crate) rejected: Counter,
+    /// Cross-partition commits that took effect. Each of their parts also counts as a commit.
+    pub(crate) cross_partition: Counter,
     /// Calls that this host refused because their outcome could not be stored.
     pub(crate) outcomes_refused: Counter,
     /// Results that were dropped although their outcomes have not expired.

@@ -1,10 +1,12 @@
 //! The branches of transactions that this host keeps: the objects that they have locked in partitions which it leads.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use oprc_odgm::Commit;
+use oprc_odgm::{Commit, Partition};
 use oprc_types::error::Problem;
 use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
@@ -135,6 +137,25 @@ impl LocalBranches {
             transaction: transaction.to_owned(),
             group,
         })
+    }
+
+    /// Like [`Self::remove`], but only if the objects of the branch can commit in one entry with those of `partition`.
+    pub(super) fn remove_if_in_log(
+        &self,
+        transaction: &str,
+        group: u64,
+        partition: &Partition,
+    ) -> Option<Arc<LocalBranch>> {
+        let key = BranchKey {
+            transaction: transaction.to_owned(),
+            group,
+        };
+        match self.by_key.lock().entry(key) {
+            Entry::Occupied(branch) if branch.get().can_commit_with(partition) => {
+                Some(branch.remove())
+            }
+            _ => None,
+        }
     }
 
     /// Removes a branch that is not prepared, and unlocks its objects. Returns whether there was one.
@@ -282,6 +303,18 @@ impl LocalBranch {
         std::mem::replace(&mut *self.state.lock(), BranchState::Ended)
     }
 
+    /// Checks each object, because the branch's partition may have moved to another log between two calls.
+    fn can_commit_with(&self, partition: &Partition) -> bool {
+        let BranchState::Open { objects, .. } = &*self.state.lock() else {
+            return false;
+        };
+        objects.values().all(|locked| {
+            locked.as_ref().is_some_and(|locked| {
+                partition.can_commit_with(&locked.snapshot.location.partition)
+            })
+        })
+    }
+
     fn is_open(&self) -> bool {
         matches!(&*self.state.lock(), BranchState::Open { .. })
     }
@@ -311,6 +344,9 @@ impl LocalBranch {
     }
 }
 
+/// The first id is random, so that ids differ between hosts and starts. Counting spares the others a system call.
 fn new_id() -> u64 {
-    Uuid::new_v4().as_u64_pair().0
+    static NEXT: LazyLock<AtomicU64> =
+        LazyLock::new(|| AtomicU64::new(Uuid::new_v4().as_u64_pair().0));
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }

@@ -20,7 +20,7 @@ use super::problems::lost_branch;
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
 use super::transaction_scope::{AtomicMethod, TransactionScope};
-use crate::turn::commit::{CommitResult, LinkedTurns, commit_linked, empty_commit};
+use crate::turn::commit::{CommitResult, LinkedTurn, LinkedTurns, commit_linked, empty_commit};
 use crate::turn::hold::held_call::{CommittedTransaction, HeldCall, TransactionRecord};
 use crate::turn::hold::hold_context::{HoldContext, new_hold_id};
 use crate::turn::hold::unfinished_turns::HeldObjectKey;
@@ -40,8 +40,8 @@ struct UndecidedCommit {
 
 impl Drop for UndecidedCommit {
     fn drop(&mut self) {
+        failpoint("after-decision");
         if let Some(record) = self.record.take() {
-            failpoint("after-decision");
             self.holds.unfinished.finish(record); // it finds nothing to do if the commit had no effect
         }
     }
@@ -145,36 +145,37 @@ impl Coordinator {
         let reads_only = has_failed || (write_set.is_empty() && !scope.has_written());
         let mut linked = LinkedTurns::default();
         let mut awaiting = Vec::new();
+        let mut is_cross_partition = false;
         for branch in scope.branches() {
-            if branch.group != transaction.coordinator {
+            let local = if branch.group == transaction.coordinator {
+                self.branches.remove(&transaction.id, branch.group)
+            } else if !ticket.needs_two_phases
+                && let Some(local) = self.branches.remove_if_in_log(
+                    &transaction.id,
+                    branch.group,
+                    &snapshot.location.partition,
+                )
+            {
+                is_cross_partition = true;
+                Some(local)
+            } else {
                 awaiting.push(branch);
                 continue;
-            }
-            let local = self.branches.remove(&transaction.id, branch.group);
+            };
             let Some(local) = local.filter(|local| local.id() == branch.id) else {
                 return Ok(run_again(snapshot));
             };
-            let turns = local
-                .take_objects()?
-                .into_iter()
-                .map(|object| object.into_turn(has_failed));
-            linked.turns = turns.collect::<Result<_, _>>()?;
+            for object in local.take_objects()? {
+                linked.turns.push(object.into_turn(has_failed)?);
+            }
         }
-        check_size(
-            linked
-                .turns
-                .iter()
-                .map(|turn| (&turn.snapshot, &turn.write_set))
-                .chain([(snapshot, &write_set)]),
-        )?;
-        if !reads_only {
-            check_timers(
-                linked
-                    .turns
-                    .iter()
-                    .map(|turn| &turn.snapshot)
-                    .chain([snapshot]),
-            )?;
+        match check_entry(snapshot, &write_set, &linked.turns) {
+            // Each partition may still be within the limits. They must not depend on which partitions share a log.
+            Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
+                ticket.needs_two_phases = true;
+                return Ok(run_again(snapshot));
+            }
+            checked => checked?,
         }
         let awaiting = match self
             .prepare_all(transaction, awaiting, reads_only, deadline)
@@ -184,8 +185,8 @@ impl Coordinator {
             Err(problem) if may_run_again(&problem) => return Ok(run_again(snapshot)),
             Err(problem) => return Err(problem),
         };
+        failpoint("after-prepare");
         if !awaiting.is_empty() {
-            failpoint("after-prepare");
             linked.record = Some(decision(transaction, snapshot, &awaiting)?);
         }
         linked.until_decided = Some(Box::new(UndecidedCommit {
@@ -209,7 +210,7 @@ impl Coordinator {
         result
     }
 
-    /// Prepares the branches of other partitions. Returns those that wait for the decision.
+    /// Prepares the branches that need entries of their own. Returns those that wait for the decision.
     async fn prepare_all(
         &self,
         transaction: &Transaction,
@@ -241,6 +242,23 @@ impl Coordinator {
         let prepared = try_join_all(branches.into_iter().map(prepare)).await?;
         Ok(prepared.into_iter().flatten().collect())
     }
+}
+
+/// Checks what the method's own log entry commits.
+///
+/// # Errors
+/// `write-limit`
+fn check_entry(
+    snapshot: &TurnSnapshot,
+    write_set: &WriteSet,
+    linked: &[LinkedTurn],
+) -> Result<(), Problem> {
+    let linked = linked.iter().map(|turn| (&turn.snapshot, &turn.write_set));
+    let objects = linked.chain([(snapshot, write_set)]);
+    check_size(objects.clone())?;
+    // Counting reads the database. These objects are not held, so the entry sends none of their other timers.
+    let with_timers = objects.filter(|(_, write_set)| write_set.changes_timers());
+    check_timers(with_timers.map(|(snapshot, _)| snapshot))
 }
 
 fn run_again(snapshot: &TurnSnapshot) -> CommitResult {

@@ -1,8 +1,8 @@
 //! Atomic methods: everything that such a method calls commits with it, or not at all.
 //!
 //! The objects that the method calls, directly or through others, stay locked until its transaction ends. Their changes
-//! are buffered, like its own. In the partition of the method's object they are committed by the same log entry. The
-//! objects of any other partition are a *branch*, which commits in two phases:
+//! are buffered, like its own. The objects of each partition are a *branch*. The method's own log entry commits the
+//! branches whose partitions use its log. Any other branch commits in two phases:
 //!
 //! 1. [`prepare_phase`]: one entry holds the branch's objects ([`super::hold`]) and stores their changes.
 //! 2. The method's own commit is the decision. [`coordinator`] adds a record to it that lists the branches.

@@ -12,7 +12,8 @@ use crate::state_machine::messaging::{
     MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage,
 };
 
-/// The commits of one Raft entry. Each of them is accepted or rejected on its own.
+/// The commits of one Raft entry. Each of them is accepted or rejected on its own, unless it is a part of a
+/// [`super::CrossPartitionCommit`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CommitBatch {
     #[prost(message, repeated, tag = "1")]

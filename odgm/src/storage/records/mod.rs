@@ -40,8 +40,9 @@ pub(crate) use self::raft::{
     VoteRecord, VoterSet,
 };
 pub(crate) use self::shared_logs::{
-    GenerationRecord, LogPartitions, NO_LOG, PartitionCommits, PartitionIndexes, PartitionMessages,
-    PartitionPurge, SharedCommits, SharedEntry, SharedOperation, SplitLog,
+    CommitPosition, CrossPartitionCommit, GenerationRecord, LogPartitions, NO_LOG,
+    PartitionCommits, PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits,
+    SharedEntry, SharedOperation, SplitLog,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};
 

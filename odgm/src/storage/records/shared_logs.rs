@@ -46,6 +46,29 @@ pub(crate) struct SharedCommits {
     /// Each partition occurs once.
     #[prost(message, repeated, tag = "1")]
     pub(crate) partitions: Vec<PartitionCommits>,
+    /// The commits of `partitions` that take effect together, in the order of their submission. From log version 8 on.
+    /// Entries with them are of another kind, so that older builds stop instead of applying each part on its own.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) cross_partition: Vec<CrossPartitionCommit>,
+}
+
+/// Commits to different partitions in one entry. All of them take effect, or none does.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct CrossPartitionCommit {
+    /// Their fences are checked in this order. Only the first one has a caller and an outcome.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) parts: Vec<CommitPosition>,
+}
+
+/// Where a commit is in [`SharedCommits`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct CommitPosition {
+    /// An index of [`SharedCommits::partitions`].
+    #[prost(uint32, tag = "1")]
+    pub(crate) batch: u32,
+    /// An index of [`CommitBatch::commits`].
+    #[prost(uint32, tag = "2")]
+    pub(crate) commit: u32,
 }
 
 /// The commits to one partition.

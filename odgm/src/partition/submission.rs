@@ -1,0 +1,272 @@
+//! Checks the commits to a partition, and passes them to the proposer of its log.
+
+use std::sync::Arc;
+
+use oprc_types::access::Team;
+use oprc_types::error::{Code, Execution, Problem};
+use tokio::sync::oneshot;
+
+use super::batch_proposer::QueuedCommit;
+use super::commit_work::CommitWork;
+use super::handle::Partition;
+use super::pending_entries::{CommitCaller, CommitResult};
+use super::problems::{no_quorum, stopped_while_pending};
+use super::send_limits::SendLimits;
+use crate::commit::{Commit, CommitReply};
+use crate::error::OdgmError;
+use crate::state_machine::ObjectWrite;
+use crate::storage::failure_latch::Poison;
+use crate::storage::records::CommitRecord;
+
+/// The log version from which on commits to several partitions can take effect together.
+const CROSS_PARTITION_VERSION: u32 = 8;
+
+/// A commit for [`Partition::submit_linked`].
+pub struct LinkedCommit {
+    /// The partition of its object.
+    pub partition: Arc<Partition>,
+    /// It has no outcome, and no linked commits of its own.
+    pub commit: Commit,
+}
+
+/// What a cross-partition commit changes in one of the other partitions.
+struct OtherPart {
+    partition: Arc<Partition>,
+    commit: CommitRecord,
+}
+
+/// A submitted commit. If it is dropped before the commit is proposed, the commit is withdrawn.
+pub struct PendingCommit {
+    reply: oneshot::Receiver<CommitResult>,
+    end: oneshot::Receiver<()>,
+    poison: Poison,
+}
+
+/// The point at which the outcome of a submitted commit is final; see [`PendingCommit::into_end`].
+pub struct CommitEnd(oneshot::Receiver<()>);
+
+impl CommitEnd {
+    /// Waits until the commit is applied or rejected, or can no longer be applied in its term.
+    pub async fn wait(self) {
+        let _ = self.0.await; // The sender is only dropped.
+    }
+}
+
+impl PendingCommit {
+    /// Waits until the commit is durable and applied, or rejected.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn reply(mut self) -> Result<CommitReply, Problem> {
+        self.wait().await
+    }
+
+    /// Like [`Self::reply`]. If the future is dropped, the commit is not withdrawn, and this can be called
+    /// again. There is only one reply.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn wait(&mut self) -> Result<CommitReply, Problem> {
+        (&mut self.reply)
+            .await
+            .unwrap_or_else(|_| Err(stopped_while_pending(&self.poison)))
+    }
+
+    /// The end of a commit whose reply was that its outcome is unknown. It may still take effect until then.
+    pub fn into_end(self) -> CommitEnd {
+        CommitEnd(self.end)
+    }
+}
+
+/// Whether a commit is checked against the disk's reserve and the quotas of teams.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Space {
+    Needed,
+    /// An earlier commit has passed the checks with the same data.
+    Granted,
+}
+
+impl Partition {
+    /// Commits the result of a turn. Returns when it is durable and applied, or rejected. If the future is
+    /// dropped before the commit is proposed, the commit is withdrawn.
+    ///
+    /// # Errors
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    pub async fn commit(&self, commit: Commit) -> Result<CommitReply, Problem> {
+        self.commit_record(commit.into()).await
+    }
+
+    pub(super) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
+        let pending = self
+            .submit_record(commit, Vec::new(), Space::Needed)
+            .await?;
+        pending.reply().await
+    }
+
+    /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
+    /// submitted.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`]. The commit has no effect then.
+    pub fn submit(&self, commit: Commit) -> impl Future<Output = Result<PendingCommit, Problem>> {
+        self.submit_record(commit.into(), Vec::new(), Space::Needed)
+    }
+
+    /// Like [`Self::submit`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
+    /// transaction is decided, and its changes were checked and stored when they were prepared.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`]. The commit has no effect then.
+    pub async fn submit_prepared(&self, commit: Commit) -> Result<PendingCommit, Problem> {
+        self.submit_record(commit.into(), Vec::new(), Space::Granted)
+            .await
+    }
+
+    /// Whether commits to this partition and to `other` can take effect together: they share a log, and all hosts read such
+    /// entries.
+    pub fn can_commit_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.log, &other.log)
+            && self.log.catalog.view().log_version() >= CROSS_PARTITION_VERSION
+    }
+
+    /// Like [`Self::submit`], together with commits to other objects. All take effect with one log entry, or none does. Each is
+    /// to this partition, or to one that it [can commit with](Self::can_commit_with).
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`]. The commits have no effect then.
+    pub fn submit_linked(
+        &self,
+        commit: Commit,
+        linked: Vec<LinkedCommit>,
+    ) -> impl Future<Output = Result<PendingCommit, Problem>> {
+        let mut first = CommitRecord::from(commit);
+        let mut others: Vec<OtherPart> = Vec::new();
+        for LinkedCommit { partition, commit } in linked {
+            let commit = CommitRecord::from(commit);
+            let number = partition.group();
+            if number == self.group() {
+                first.linked.push(commit);
+            } else if let Some(part) = others
+                .iter_mut()
+                .find(|part| part.partition.group() == number)
+            {
+                part.commit.linked.push(commit);
+            } else {
+                others.push(OtherPart { partition, commit });
+            }
+        }
+        self.submit_record(first, others, Space::Needed)
+    }
+
+    async fn submit_record(
+        &self,
+        mut commit: CommitRecord,
+        mut others: Vec<OtherPart>,
+        space: Space,
+    ) -> Result<PendingCommit, Problem> {
+        self.check_replica()?;
+        if self.log.group.has_lost_quorum() {
+            return Err(no_quorum());
+        }
+        let mut bytes = self.check_part(&mut commit, space)?;
+        for other in &mut others {
+            // The term fence would compare the terms of two logs.
+            if !Arc::ptr_eq(&self.log, &other.partition.log) {
+                let problem = Problem::new(Code::Internal, "linked commits need one log");
+                return Err(problem.with_execution(Execution::NotRun));
+            }
+            bytes += other.partition.check_part(&mut other.commit, space)?;
+        }
+        let parts: Vec<_> = others
+            .iter()
+            .map(|other| (other.partition.work(), &other.commit))
+            .collect();
+        let (work_bytes, work) = self
+            .work()
+            .admit(&commit, &parts, || self.team_of_commit(&commit))
+            .await?;
+        // Without this, each commit that waits for the share would need its own round of the proposer to fail.
+        let has_share = work.permit.is_some() || work.team_permit.is_some();
+        if has_share && self.log.group.has_lost_quorum() {
+            return Err(no_quorum());
+        }
+        // After the share, which limits how many admitted messages are not stored yet.
+        self.admit_messages(&commit).await?;
+        for other in &others {
+            other.partition.admit_messages(&other.commit).await?;
+        }
+        // Not `send`, whose future would store the large commit several times.
+        let Ok(place) = self.log.commits.reserve().await else {
+            return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
+        };
+        let (reply_sender, reply) = oneshot::channel();
+        let (end_sender, end) = oneshot::channel();
+        let caller = CommitCaller {
+            reply: reply_sender,
+            end: end_sender,
+        };
+        let others = others
+            .into_iter()
+            .map(|other| (other.partition.group(), other.commit));
+        place.send(QueuedCommit {
+            partition: self.group(),
+            commit,
+            others: others.collect(),
+            bytes: bytes + work_bytes,
+            work,
+            caller,
+        });
+        Ok(PendingCommit {
+            reply,
+            end,
+            poison: self.log.poison.clone(),
+        })
+    }
+
+    /// Checks the size of a commit to this partition, and the space for it. Returns its size in the log.
+    fn check_part(&self, commit: &mut CommitRecord, space: Space) -> Result<usize, Problem> {
+        if space == Space::Needed {
+            self.fit_into_space(commit)?;
+        }
+        Self::checked_bytes(commit)
+    }
+
+    /// Counts the messages of a commit to this partition for its [`SendLimits`].
+    async fn admit_messages(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        if SendLimits::apply_to(commit, |class| self.team_of(class)) {
+            let teams = self.log.catalog.teams();
+            // Boxed, because it would make the future of the usual case larger.
+            Box::pin(self.send_limits.admit(self.state(), &teams, commit)).await?;
+        }
+        Ok(())
+    }
+
+    /// The team whose share a commit uses. A message that is settled without a turn has no class in its commit.
+    fn team_of_commit(&self, commit: &CommitRecord) -> Option<Team> {
+        let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0) else {
+            return self.team_of(commit.class);
+        };
+        let ready = self.state().ready_entries(settle.key, 1).ok()?.pop()?;
+        self.log
+            .catalog
+            .view()
+            .class(ready.class.as_str())?
+            .settings
+            .team()
+    }
+
+    fn work(&self) -> CommitWork<'_> {
+        CommitWork {
+            state: self.state(),
+            shares: &self.log.shares,
+        }
+    }
+
+    /// Returns the bytes that each replica reads and parses for the indexes of an object when it applies a write.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn index_bytes(&self, write: ObjectWrite<'_>) -> Result<usize, OdgmError> {
+        self.work().index_bytes(write, &mut Vec::new())
+    }
+}

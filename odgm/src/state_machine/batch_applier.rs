@@ -1,0 +1,180 @@
+//! Applies the commits that one log entry has for one partition, in order. Each of them sees the writes of the earlier ones.
+
+use super::apply::{EntryHeader, Fences, Target, apply_to, check_commit, target};
+use super::committed_state::CommittedState;
+use super::entry_state::EntryState;
+use super::events::old_values_bytes_max;
+use super::holds::HeldTurns;
+use super::messaging::MessageTransaction;
+use super::outcome_retention::{OutcomeRetention, RetainedOutcomes};
+use super::state_write::StateWrite;
+use crate::commit::{CommitReply, INCARNATION_POSITION_BITS};
+use crate::error::OdgmError;
+use crate::storage::records::{CommitBatch, CommitRecord};
+
+/// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to
+/// `messages`.
+///
+/// # Errors
+/// The entry contains something that this build does not know, or a stored record cannot be read. The entry
+/// must not be skipped then: other replicas apply it.
+pub(crate) fn apply_batch<'a>(
+    committed: &(impl CommittedState + RetainedOutcomes + HeldTurns),
+    messages: &mut MessageTransaction<'_>,
+    batch: &'a CommitBatch,
+    term: u64,
+    index: u64,
+) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
+    BatchApplier::new(committed, messages, batch, term, index)?.finish(messages)
+}
+
+/// A batch whose first commits are applied. All methods fail like [`apply_batch`].
+pub(crate) struct BatchApplier<'s, 'a, S> {
+    batch: &'a CommitBatch,
+    entry: EntryHeader,
+    state: EntryState<'s, 'a, S>,
+    retention: OutcomeRetention<'s, S>,
+    writes: Vec<StateWrite<'a>>,
+    /// Number of `writes` that `state` has. It gets them only when a later commit reads it.
+    visible_writes: usize,
+    /// One for each commit so far.
+    replies: Vec<CommitReply>,
+    /// The number of the next commit; see [`apply_to`].
+    new_number: u64,
+}
+
+impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 'a, S> {
+    /// Begins the batch of the entry with this term and log position.
+    pub(crate) fn new(
+        committed: &'s S,
+        messages: &mut MessageTransaction<'_>,
+        batch: &'a CommitBatch,
+        term: u64,
+        index: u64,
+    ) -> Result<Self, OdgmError> {
+        let log_version = batch.log_version;
+        messages.log_version = log_version;
+        Ok(Self {
+            batch,
+            entry: EntryHeader { term, log_version },
+            state: EntryState::new(committed),
+            retention: OutcomeRetention::new(committed, batch)?,
+            writes: Vec::with_capacity(batch.commits.len() * 5 + 1),
+            visible_writes: 0,
+            replies: Vec::with_capacity(batch.commits.len()),
+            new_number: index << INCARNATION_POSITION_BITS,
+        })
+    }
+
+    /// Applies the remaining commits. Returns all writes, and one reply for each commit.
+    pub(crate) fn finish(
+        mut self,
+        messages: &mut MessageTransaction<'_>,
+    ) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
+        let commits = self.batch.commits.len();
+        self.apply_before(messages, commits)?;
+        self.writes.extend(self.retention.finish(commits)?);
+        Ok((self.writes, self.replies))
+    }
+
+    /// Applies the remaining commits before the one with index `end`, each on its own.
+    pub(super) fn apply_before(
+        &mut self,
+        messages: &mut MessageTransaction<'_>,
+        end: usize,
+    ) -> Result<(), OdgmError> {
+        for nth in self.replies.len()..end {
+            match self.check(messages, nth)? {
+                Fences::Passed(passed) => {
+                    let mut old_values_bytes = self.old_values_bytes_max();
+                    self.apply(messages, nth, passed, &mut old_values_bytes)?;
+                }
+                Fences::Stopped(reply) => self.skip(nth, reply)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Size of the old values that the events of one commit may read.
+    pub(super) fn old_values_bytes_max(&self) -> usize {
+        old_values_bytes_max(self.entry.log_version)
+    }
+
+    /// Checks the fences of the next commit, whose index is `nth`. [`Self::apply`] or [`Self::skip`] must follow.
+    pub(super) fn check(
+        &mut self,
+        messages: &MessageTransaction<'_>,
+        nth: usize,
+    ) -> Result<Fences, OdgmError> {
+        let commit = self.next_commit(nth)?;
+        self.show_writes();
+        let has_outcome_room = self.retention.has_room(commit)?;
+        check_commit(&self.state, messages, commit, has_outcome_room, self.entry)
+    }
+
+    /// Applies the next commit and its linked ones. They have passed the fences.
+    pub(super) fn apply(
+        &mut self,
+        messages: &mut MessageTransaction<'_>,
+        nth: usize,
+        passed: Target,
+        old_values_bytes: &mut usize,
+    ) -> Result<(), OdgmError> {
+        let commit = self.next_commit(nth)?;
+        let new_number = self.new_number;
+        let after = apply_to(
+            &self.state,
+            messages,
+            commit,
+            passed,
+            old_values_bytes,
+            new_number,
+            &mut self.writes,
+        )?;
+        let tag = after.map(|head| head.tag);
+        self.writes
+            .extend(self.retention.store(commit, tag, new_number)?);
+        for (linked, new_number) in commit.linked.iter().zip(new_number + 1..) {
+            self.show_writes();
+            let target = target(&self.state, linked)?;
+            apply_to(
+                &self.state,
+                messages,
+                linked,
+                target,
+                old_values_bytes,
+                new_number,
+                &mut self.writes,
+            )?;
+        }
+        self.end_commit(commit, CommitReply::Committed(tag));
+        Ok(())
+    }
+
+    /// Ends the next commit without an effect.
+    pub(super) fn skip(&mut self, nth: usize, reply: CommitReply) -> Result<(), OdgmError> {
+        self.end_commit(self.next_commit(nth)?, reply);
+        Ok(())
+    }
+
+    fn end_commit(&mut self, commit: &CommitRecord, reply: CommitReply) {
+        self.new_number += commit.positions() as u64;
+        self.replies.push(reply);
+    }
+
+    /// The next commit. Fails unless its index is `nth`, because this number may come from the entry.
+    fn next_commit(&self, nth: usize) -> Result<&'a CommitRecord, OdgmError> {
+        let commit = self.batch.commits.get(nth);
+        commit.filter(|_| nth == self.replies.len()).ok_or_else(|| {
+            OdgmError::corrupt(
+                "a commit in the log",
+                format!("commit {nth} is not the next one of its partition"),
+            )
+        })
+    }
+
+    fn show_writes(&mut self) {
+        self.state.add(&self.writes[self.visible_writes..]);
+        self.visible_writes = self.writes.len();
+    }
+}

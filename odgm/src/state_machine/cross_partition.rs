@@ -1,0 +1,76 @@
+//! Applies commits to several partitions of one log: all of them, or none.
+//!
+//! Each part is an ordinary commit in the batch of its partition, so it keeps its place among the commits to that partition.
+//! The batches advance to their parts and wait there, until the fences of all parts are checked. Batches depend on each other
+//! only at these points. So the result is that of applying all commits of the entry in the order of their submission.
+
+use super::apply::Fences;
+use super::batch_applier::BatchApplier;
+use super::committed_state::CommittedState;
+use super::holds::HeldTurns;
+use super::messaging::MessageTransaction;
+use super::outcome_retention::RetainedOutcomes;
+use crate::commit::CommitReply;
+use crate::error::OdgmError;
+use crate::storage::records::{CommitPosition, CrossPartitionCommit};
+
+/// The batch of one partition while its entry is applied.
+pub(crate) struct PartitionBatch<'s, 'a, S> {
+    pub(crate) applier: BatchApplier<'s, 'a, S>,
+    pub(crate) messages: MessageTransaction<'s>,
+}
+
+/// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all parts
+/// get the reply of the first one that a fence has stopped.
+///
+/// `batches` has `None` for a partition that has left the log. Its part is stopped with the reply `moved`.
+///
+/// # Errors
+/// Those of [`super::apply_batch`]; a part does not exist, or is out of order.
+pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + HeldTurns>(
+    batches: &mut [Option<PartitionBatch<'_, '_, S>>],
+    commit: &CrossPartitionCommit,
+    moved: &CommitReply,
+) -> Result<bool, OdgmError> {
+    let mut targets = Vec::with_capacity(commit.parts.len());
+    let mut stopped = None;
+    for part in &commit.parts {
+        let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? else {
+            stopped.get_or_insert_with(|| moved.clone());
+            continue;
+        };
+        applier.apply_before(messages, part.commit as usize)?;
+        if stopped.is_none() {
+            match applier.check(messages, part.commit as usize)? {
+                Fences::Passed(target) => targets.push(target),
+                Fences::Stopped(reply) => stopped = Some(reply),
+            }
+        }
+    }
+    if let Some(reply) = stopped {
+        for part in &commit.parts {
+            if let Some(batch) = batch_of(batches, *part)? {
+                batch.applier.skip(part.commit as usize, reply.clone())?;
+            }
+        }
+        return Ok(false);
+    }
+    // One limit for all parts, so that the entry costs no more than with a single partition.
+    let mut old_values_bytes = None;
+    for (part, target) in commit.parts.iter().zip(targets) {
+        if let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? {
+            let bytes = old_values_bytes.get_or_insert_with(|| applier.old_values_bytes_max());
+            applier.apply(messages, part.commit as usize, target, bytes)?;
+        }
+    }
+    Ok(true)
+}
+
+fn batch_of<B>(batches: &mut [B], part: CommitPosition) -> Result<&mut B, OdgmError> {
+    batches.get_mut(part.batch as usize).ok_or_else(|| {
+        OdgmError::corrupt(
+            "a commit in the log",
+            format!("the entry has no batch {}", part.batch),
+        )
+    })
+}

@@ -33,6 +33,8 @@ pub const COMPONENT_BYTES_MAX: usize = 64 * MIB;
 pub const COMPONENT_CHUNK_BYTES: usize = MIB;
 /// Size of a manifest; more is `payload-too-large`.
 pub const MANIFEST_BYTES_MAX: usize = 64 * KIB;
+/// Levels of tables and arrays in a manifest; more is `invalid`.
+pub const MANIFEST_DEPTH_MAX: usize = 64;
 /// Size of a request body that the gateway reads before it applies the limit of the class.
 pub const REQUEST_BYTES_MAX: usize = 32 * MIB;
 
@@ -148,6 +150,9 @@ pub const HTTP_BETWEEN_BYTES_MS_MAX: u64 = 10_000;
 /// Size of the request body, and of the response body. Beyond it: `HTTP-request-body-size` or
 /// `HTTP-response-body-size`.
 pub const HTTP_BODY_BYTES_MAX: u64 = 16 * MIB_U64;
+/// Bytes that the host reads for one response, with interim responses and the framing of chunks. Beyond it:
+/// `HTTP-response-body-size`.
+pub const HTTP_RESPONSE_WIRE_BYTES_MAX: usize = 24 * MIB;
 /// Size of the request headers. Beyond it: `HTTP-request-header-section-size`.
 pub const HTTP_HEADERS_BYTES_MAX: usize = 32 * KIB;
 /// Size of the response headers. Beyond it: `HTTP-response-header-section-size`.
@@ -155,9 +160,13 @@ pub const HTTP_RESPONSE_HEAD_BYTES_MAX: usize = 64 * KIB;
 /// Size of what a method that writes may get from other objects and from functions; more is `write-limit`. It is stored if the
 /// method has to run again.
 pub const TURN_ANSWERS_BYTES_MAX: usize = 64 * MIB;
+/// The same for the class of a team: one largest result, and the fields of one turn. Other teams wait while the log stores it.
+pub const TEAM_TURN_ANSWERS_BYTES_MAX: usize = 24 * MIB;
 /// Size of the responses that the journal of one turn records. Beyond it, only a digest of the body is recorded, and a rerun
 /// sends the request again.
 pub const HTTP_RECORDED_BYTES_MAX: usize = MIB;
+/// Requests that a method that writes may send; one more is `write-limit`. Its journal has a record of each.
+pub const HTTP_RECORDED_REQUESTS_MAX: usize = 10_000;
 /// Length of path and query. Beyond it: `HTTP-request-URI-too-long`.
 pub const HTTP_PATH_BYTES_MAX: usize = 16 * KIB;
 /// Concurrent requests of one turn; one more is `connection-limit-reached`.
@@ -395,6 +404,7 @@ const _: () = {
     assert!(CONFIG_NAME_BYTES_MAX + CONFIG_VALUE_BYTES_MAX <= CONFIG_BYTES_MAX);
     assert!(HTTP_CONNECT_MS_MAX <= HTTP_FIRST_BYTE_MS_MAX && HTTP_FIRST_BYTE_MS_MAX <= WALL_MS.cap);
     assert!(HTTP_REQUESTS_PER_TURN_MAX <= HTTP_REQUESTS_PER_HOST_MAX);
+    assert!(HTTP_BODY_BYTES_MAX < HTTP_RESPONSE_WIRE_BYTES_MAX as u64);
     // a journal has space for the largest response head, and is no larger than what a turn writes
     assert!(HTTP_RESPONSE_HEAD_BYTES_MAX < HTTP_RECORDED_BYTES_MAX);
     assert!(HTTP_RECORDED_BYTES_MAX <= WRITE_KIB.default as usize * KIB);

@@ -15,6 +15,7 @@ mod request_fingerprint;
 mod response_journal;
 #[cfg(test)]
 mod response_journal_tests;
+mod response_limits;
 mod response_record;
 mod turn_journal;
 

@@ -96,6 +96,11 @@ impl Polls {
         });
     }
 
+    /// The approximate size in memory. A vector of records can have twice their size.
+    pub(super) fn bytes(&self) -> usize {
+        self.size * 2 * size_of::<PollRecord>()
+    }
+
     /// Takes the polls that are not stored yet.
     pub(super) fn take_new(&mut self) -> Vec<PollRecord> {
         std::mem::take(&mut self.new)

@@ -1,6 +1,6 @@
 //! Records the outcomes of a turn's HTTP requests, and gives a later run the same ones.
 //!
-//! A response is recorded while it arrives, up to [`HTTP_RECORDED_BYTES_MAX`] for all responses of the turn. Of the body of
+//! A response is recorded while it arrives, up to [a limit](super::response_limits) for all responses of the turn. Of the body of
 //! a larger one only the digest is recorded. A later run then requests it again, and its body must be the same. The same
 //! applies to a response that had not ended when the turn had its last effect.
 
@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::body::Frame;
 use hyper::http::response::Parts;
-use oprc_types::error::{Code, Problem};
-use oprc_types::limits::HTTP_RECORDED_BYTES_MAX;
+use oprc_types::error::Problem;
+use oprc_types::limits::HTTP_RECORDED_REQUESTS_MAX;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -22,6 +22,7 @@ use wasmtime_wasi_http::Error;
 use super::body_digest::{BodyHasher, BodyPrefix};
 use super::http_error::HttpError;
 use super::request_fingerprint::other_question;
+use super::response_limits::{count, memory_bytes, too_many_requests, unrecorded};
 use super::response_record::{
     PartialResponse, RecordedHead, RecordedHeaders, RequestOutcome, ResponseRecord, WholeResponse,
     body_bytes, part_bytes,
@@ -46,7 +47,7 @@ struct State {
     requests: u32,
     /// Requests of this run whose outcome is not stored yet, by number.
     new: BTreeMap<u32, Exchange>,
-    /// Counted towards [`HTTP_RECORDED_BYTES_MAX`].
+    /// Counted towards the limit by [`count`].
     bytes: usize,
     /// Why the run cannot be the same turn.
     failure: Option<Problem>,
@@ -151,10 +152,14 @@ impl ResponseJournal {
     ///
     /// # Errors
     /// `nondeterministic-rerun` if an earlier run sent another request in its place, or if its outcome could not be
-    /// recorded.
+    /// recorded. `write-limit` after [`HTTP_RECORDED_REQUESTS_MAX`] requests.
     pub(super) fn next(self: &Arc<Self>, request: Bytes) -> Result<NextRequest, Problem> {
         let mut state = self.state.lock();
         let number = state.requests;
+        // a held turn of an older version can have more records
+        if number as usize >= HTTP_RECORDED_REQUESTS_MAX && state.recorded.is_empty() {
+            return Err(too_many_requests());
+        }
         state.requests += 1;
         let earlier = match state.recorded.remove(&number) {
             None => None,
@@ -218,6 +223,12 @@ impl ResponseJournal {
             !matches!(progress, Progress::Ended(_))
         });
         taken
+    }
+
+    /// The approximate size in memory. Stored outcomes still count: the hold has them.
+    pub(super) fn bytes(&self) -> usize {
+        let state = self.state.lock();
+        memory_bytes(state.requests as usize + state.recorded.len(), state.bytes)
     }
 
     /// Whether the run has sent every request that an earlier run sent.
@@ -301,8 +312,7 @@ impl Receiving {
         let Some(data) = frame.data_ref() else { return };
         if let ReceivedBody::Recorded(parts) = &mut self.body {
             if count(total, part_bytes(data)) {
-                // A copy, because the original may share the memory of a much larger buffer.
-                parts.push(Bytes::copy_from_slice(data));
+                parts.push(data.clone()); // the client returns no slices of larger buffers
                 return;
             }
             self.stop_recording(total);
@@ -457,26 +467,10 @@ impl Drop for ResponseRecorder {
     }
 }
 
-/// Counts `more` bytes towards the limit. Returns `false` if they exceed it.
-fn count(total: &mut usize, more: usize) -> bool {
-    let fits = *total + more <= HTTP_RECORDED_BYTES_MAX;
-    if fits {
-        *total += more;
-    }
-    fits
-}
-
 fn hash(parts: &[Bytes]) -> BodyHasher {
     let mut hasher = BodyHasher::default();
     for part in parts {
         hasher.add(part);
     }
     hasher
-}
-
-fn unrecorded() -> Problem {
-    let detail = format!(
-        "the HTTP responses that an earlier run of this turn got have more than {HTTP_RECORDED_BYTES_MAX} bytes of headers"
-    );
-    Problem::new(Code::NondeterministicRerun, detail)
 }

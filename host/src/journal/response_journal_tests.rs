@@ -12,7 +12,7 @@ use hyper::body::Frame;
 use hyper::header::HeaderValue;
 use hyper::http::response::Parts;
 use oprc_types::error::Code;
-use oprc_types::limits::HTTP_RECORDED_BYTES_MAX;
+use oprc_types::limits::{HTTP_RECORDED_BYTES_MAX, HTTP_RECORDED_REQUESTS_MAX};
 use tokio::time::Instant;
 use wasmtime_wasi_http::Error;
 
@@ -20,6 +20,7 @@ use super::response_journal::{
     NewExchange, NextRequest, RecordedOutcome, ResponseJournal, ResponseRecorder,
 };
 use super::response_record::{WholeResponse, part_bytes};
+use super::turn_journal::{Clock, Journal};
 
 fn head() -> Parts {
     Response::new(()).into_parts().0
@@ -180,4 +181,45 @@ async fn effect_waits_for_the_rest_of_a_response() {
         journal.received(until).now_or_never().is_some(),
         "a response delays the turn only once"
     );
+}
+
+#[test]
+fn request_past_the_limit_fails_in_each_run() {
+    let first = Arc::default();
+    for _ in 0..HTTP_RECORDED_REQUESTS_MAX {
+        drop(send(&first));
+    }
+    let second = again(&first);
+    for _ in 0..HTTP_RECORDED_REQUESTS_MAX {
+        assert!(second.next("a".into()).is_ok());
+    }
+    for journal in [first, second] {
+        let problem = journal.next("a".into()).err().unwrap();
+        assert_eq!(problem.kind(), Code::WriteLimit);
+    }
+}
+
+#[test]
+fn each_kind_of_input_counts_in_the_size_of_the_journal() {
+    let kinds: [fn(&Journal, u32); 4] = [
+        |journal, _| drop(send(journal.responses())),
+        |journal, _| {
+            let recorder = send(journal.responses());
+            recorder.begin(&head());
+            recorder.add(&data(2_000));
+        },
+        |journal, number| journal.record_poll(1_000, &[number]),
+        |journal, number| {
+            journal.read_clock(Clock::Wall, || number.into());
+        },
+    ];
+    for (record, bytes_min) in kinds.into_iter().zip([300, 2_000, 32, 16]) {
+        let first = Journal::new([0; 32]);
+        for number in 0..100 {
+            record(&first, number);
+        }
+        assert!(first.bytes() >= 100 * bytes_min, "{bytes_min}");
+        let second = Journal::replay([0; 32], &[first.take_first()]).unwrap();
+        assert!(second.bytes() >= 100 * bytes_min, "rerun, {bytes_min}");
+    }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::catalog::ConfigEntry;
+use oprc_types::catalog::{ClassSettings, ConfigEntry};
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::TURN_ANSWERS_BYTES_MAX;
+use oprc_types::limits::{TEAM_TURN_ANSWERS_BYTES_MAX, TURN_ANSWERS_BYTES_MAX};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -21,6 +21,7 @@ use super::response_journal::{NextRequest, ResponseJournal};
 pub(crate) struct Journal {
     /// The turn's random numbers are derived from it.
     seed: [u8; 32],
+    answers_bytes_max: usize,
     inputs: Mutex<Inputs>,
     responses: Arc<ResponseJournal>,
     effects: Arc<EffectList>,
@@ -138,6 +139,7 @@ impl Journal {
     pub(crate) fn new(seed: [u8; 32]) -> Self {
         Self {
             seed,
+            answers_bytes_max: TURN_ANSWERS_BYTES_MAX,
             inputs: Mutex::default(),
             responses: Arc::default(),
             effects: Arc::default(),
@@ -181,11 +183,18 @@ impl Journal {
         }
         let responses = Arc::new(ResponseJournal::replay(responses));
         Ok(Self {
-            seed,
             inputs: Mutex::new(inputs),
             responses,
-            effects: Arc::default(),
+            ..Self::new(seed)
         })
+    }
+
+    /// Applies the limit on answers for a class with these settings.
+    pub(crate) fn for_class(mut self, settings: &ClassSettings) -> Self {
+        if settings.team_classes().is_some() {
+            self.answers_bytes_max = TEAM_TURN_ANSWERS_BYTES_MAX;
+        }
+        self
     }
 
     /// Continues the list of effects of earlier runs.
@@ -271,7 +280,7 @@ impl Journal {
     /// Records the answer that the run is given.
     ///
     /// # Errors
-    /// `write-limit` if the turn was told more than [`TURN_ANSWERS_BYTES_MAX`].
+    /// `write-limit` if the turn got more than [`TURN_ANSWERS_BYTES_MAX`], or [`TEAM_TURN_ANSWERS_BYTES_MAX`] in the class of a team.
     pub(crate) fn record(&self, question: Question, answer: Answer) -> Result<(), Problem> {
         let Question { number, hash } = question;
         let record = AnswerRecord {
@@ -281,9 +290,10 @@ impl Journal {
         };
         let mut inputs = self.inputs.lock();
         inputs.bytes += record.bytes();
-        if inputs.bytes > TURN_ANSWERS_BYTES_MAX {
+        if inputs.bytes > self.answers_bytes_max {
             let detail = format!(
-                "the method got more than {TURN_ANSWERS_BYTES_MAX} bytes from other objects and functions"
+                "the method got more than {} bytes from other objects and functions",
+                self.answers_bytes_max
             );
             return Err(Problem::new(Code::WriteLimit, detail)
                 .hint("read less per call, or list the method in `readonly` if it only reads"));
@@ -292,9 +302,17 @@ impl Journal {
         Ok(())
     }
 
-    /// Size of the answers that the turn was given.
+    /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.
     pub(crate) fn bytes(&self) -> usize {
-        self.inputs.lock().bytes
+        let inputs = self.inputs.lock();
+        let clocks = [
+            &inputs.wall_clock,
+            &inputs.monotonic_clock,
+            &inputs.deadline,
+        ];
+        let readings = clocks.map(|clock| clock.recorded.capacity() + clock.new.capacity());
+        let clock_bytes = readings.iter().sum::<usize>() * size_of::<ClockReading>();
+        inputs.bytes + inputs.polls.bytes() + clock_bytes + self.responses.bytes()
     }
 
     /// Numbers the next HTTP request of the run, and looks for its recorded outcome. `request` identifies it.

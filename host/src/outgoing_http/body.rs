@@ -1,6 +1,7 @@
 //! Bodies of requests and responses with limits: both in size, and a response's body also in time.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ impl Body for OutgoingBody {
 
 /// A response's body. It fails after [`HTTP_BODY_BYTES_MAX`] bytes, after `between_bytes` without a frame, and at the end of
 /// the turn. It holds the request's permit and place until it is dropped.
+///
+/// Its frames are copies. Those of hyper are slices, and a single byte would keep a whole read buffer allocated.
 pub(super) struct IncomingBody {
     inner: Incoming,
     bytes_left: u64,
@@ -65,7 +68,7 @@ pub(super) struct IncomingBody {
     turn_end: Instant,
     timeout: Pin<Box<Sleep>>,
     _permit: OwnedSemaphorePermit,
-    _place: Share,
+    _place: Arc<Share>,
 }
 
 impl IncomingBody {
@@ -78,7 +81,7 @@ impl IncomingBody {
         between_bytes: Duration,
         turn_end: Instant,
         permit: OwnedSemaphorePermit,
-        place: Share,
+        place: Arc<Share>,
     ) -> Result<Self, Error> {
         if inner.size_hint().lower() > HTTP_BODY_BYTES_MAX {
             return Err(too_large());
@@ -114,6 +117,7 @@ impl Body for IncomingBody {
                 }
                 let deadline = self.turn_end.min(Instant::now() + self.between_bytes);
                 self.timeout.as_mut().reset(deadline);
+                let frame = frame.map_data(|data| Bytes::copy_from_slice(&data));
                 Poll::Ready(Some(Ok(frame)))
             }
             Poll::Pending => {

@@ -40,6 +40,7 @@ pub(super) fn from_hyper(error: &hyper::Error) -> Error {
         .map(io::Error::kind)
     {
         Some(ErrorKind::UnexpectedEof) => Error::HttpResponseIncomplete,
+        Some(ErrorKind::FileTooLarge) => Error::HttpResponseBodySize(Some(HTTP_BODY_BYTES_MAX)),
         Some(_) => Error::ConnectionTerminated,
         None if error.is_closed() || error.is_canceled() => Error::ConnectionTerminated,
         None => Error::HttpProtocolError,

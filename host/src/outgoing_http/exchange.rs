@@ -1,7 +1,10 @@
 //! One HTTP/1.1 request and its response on a connection of their own.
 
+use std::sync::Arc;
+
 use http_body_util::BodyExt as _;
 use hyper::client::conn::http1;
+use hyper::header::{HeaderMap, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use oprc_types::limits::HTTP_RESPONSE_HEAD_BYTES_MAX;
@@ -13,6 +16,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::body::{IncomingBody, OutgoingBody};
 use super::error::from_hyper;
+use super::limited_stream::LimitedStream;
 use super::timeouts::Timeouts;
 use crate::fairness::Share;
 
@@ -26,7 +30,8 @@ pub(crate) type ResponseHead = (
 );
 
 /// Sends `request` on `stream`, and returns once the head of the response is there. The response's body holds the permit of the
-/// turn and the place on the host until it is read or dropped.
+/// turn and the place on the host until it is read or dropped. The connection holds the place too: it stays open while the
+/// request has not ended.
 pub(super) async fn exchange<S>(
     stream: S,
     request: Request<WasiBody>,
@@ -40,7 +45,8 @@ where
     let (mut sender, connection) = http1::Builder::new()
         .max_headers(RESPONSE_HEADERS_MAX)
         .max_header_size(HTTP_RESPONSE_HEAD_BYTES_MAX)
-        .handshake(TokioIo::new(stream))
+        .max_buf_size(HTTP_RESPONSE_HEAD_BYTES_MAX)
+        .handshake(TokioIo::new(LimitedStream::new(stream)))
         .await
         .map_err(|error| from_hyper(&error))?;
     // a separate task, so that the guest can write the request's body while it reads the response
@@ -56,17 +62,20 @@ where
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         return Err(Error::HttpUpgradeFailed);
     }
-    let (parts, body) = response.into_parts();
+    let (mut parts, body) = response.into_parts();
+    copy_values(&mut parts.headers);
+    let place = Arc::new(place);
     let body = IncomingBody::new(
         body,
         timeouts.between_bytes,
         timeouts.turn_end,
         permit,
-        place,
+        Arc::clone(&place),
     )?;
     let driver = async move {
         // the body reports the connection's errors too
         drop(connection.await);
+        drop(place);
         Ok(())
     };
     Ok((
@@ -75,5 +84,17 @@ where
     ))
 }
 
+/// Replaces the values by copies. Those of hyper are slices that keep its read buffer allocated.
+fn copy_values(headers: &mut HeaderMap) {
+    for value in headers.values_mut() {
+        // hyper has checked the value
+        if let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) {
+            *value = copy;
+        }
+    }
+}
+
 #[cfg(test)]
 mod fuzz_tests;
+#[cfg(test)]
+mod tests;

@@ -12,6 +12,7 @@ mod client;
 mod connect;
 mod error;
 mod exchange;
+mod limited_stream;
 mod timeouts;
 mod tls;
 

@@ -27,7 +27,7 @@ use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::current_tick;
 use super::event_order::EventOrder;
 use super::grid_access::ObjectAccess;
-use super::http::{HttpState, resource_bytes};
+use super::http::HttpState;
 use super::loop_budget::LoopBudget;
 use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use super::memory_limiter::MemoryLimiter;
@@ -217,7 +217,7 @@ impl WasiView for StoreData {
 
 impl WasiHttpView for StoreData {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        let (HttpState { ctx, outgoing }, table) = self.http_state();
+        let (HttpState { ctx, outgoing, .. }, table) = self.http_state();
         let hooks = &mut outgoing.requests;
         WasiHttpCtxView { hooks, table, ctx }
     }
@@ -271,6 +271,7 @@ impl StoreData {
     pub(super) fn replace_turn(&mut self, mut next: Self) -> Self {
         mem::swap(&mut self.memory, &mut next.memory);
         mem::swap(&mut self.table, &mut next.table);
+        next.result.import_bytes_max = self.result.import_bytes_max;
         next.output = self.output.take();
         if let Some([stdout, stderr]) = &next.output {
             let logger = guest_logger(&next.call, &*next.access);
@@ -308,7 +309,7 @@ impl StoreData {
     /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI 0.3.
     pub(super) fn async_http(&mut self) -> WasiHttpCtxView<'_> {
         let order = self.event_order.clone();
-        let (HttpState { ctx, outgoing }, table) = self.http_state();
+        let (HttpState { ctx, outgoing, .. }, table) = self.http_state();
         outgoing.order = order;
         WasiHttpCtxView {
             hooks: outgoing,
@@ -325,6 +326,7 @@ impl StoreData {
             access,
             http_client,
             deadline,
+            buffers,
             ..
         } = self;
         let state = http.get_or_insert_with(|| {
@@ -333,6 +335,7 @@ impl StoreData {
                 Arc::clone(call),
                 &**access,
                 *deadline,
+                buffers.another(),
             ))
         });
         (state, table)
@@ -373,8 +376,8 @@ impl StoreData {
     pub(super) fn count_buffers(&mut self, more: usize) -> Result<(), Problem> {
         let http = self
             .http
-            .as_ref()
-            .map_or(0, |_| resource_bytes(&mut self.table));
+            .as_mut()
+            .map_or(0, |http| http.bytes(&mut self.table));
         self.buffers
             .reserve(self.access.buffered_bytes() + http + more)
     }

@@ -63,12 +63,13 @@ impl TurnDurability {
 
     /// The journal of the run's inputs.
     pub(crate) fn journal(&self) -> Arc<Journal> {
+        let settings = &self.origin.class.class.settings;
         self.journal
-            .get_or_init(|| Arc::new(Journal::new(random_seed())))
+            .get_or_init(|| Arc::new(Journal::new(random_seed()).for_class(settings)))
             .clone()
     }
 
-    /// Size of the answers in the journal.
+    /// The size of the journal in memory.
     pub(crate) fn journal_bytes(&self) -> usize {
         self.journal.get().map_or(0, |journal| journal.bytes())
     }

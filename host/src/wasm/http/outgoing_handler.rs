@@ -23,10 +23,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
+use super::open_requests::OpenRequests;
 use super::response_recording::ResponseRecording;
 use super::response_replay::{BodySink, fail_run, replay};
 use crate::journal::{Journal, NextRequest, PendingEffect};
 use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
+use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::grid_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 
@@ -54,6 +56,9 @@ pub(in crate::wasm) struct OutgoingRequests {
     turn_end: Instant,
     /// One permit for each request in flight.
     permits: Arc<Semaphore>,
+    pub(super) open: OpenRequests,
+    /// Empty. Each recorded response gets other memory of the same class.
+    buffers: BufferMemory,
     /// The problem of a forbidden request. It ends the turn.
     misuse: Option<Problem>,
     /// The common part of the turn's idempotency keys. Computed at its first use.
@@ -101,6 +106,7 @@ impl OutgoingRequests {
         call: Arc<CallContext>,
         access: &dyn ObjectAccess,
         turn_end: Instant,
+        buffers: BufferMemory,
     ) -> Self {
         Self {
             client,
@@ -114,6 +120,8 @@ impl OutgoingRequests {
             call,
             turn_end,
             permits: Arc::new(Semaphore::new(HTTP_REQUESTS_PER_TURN_MAX)),
+            open: OpenRequests::default(),
+            buffers,
             misuse: None,
             key_hash: None,
         }
@@ -152,7 +160,7 @@ impl OutgoingRequests {
         *request.uri_mut() = origin_form(request.uri())?;
         let timeouts = Timeouts::from_options(options, self.turn_end);
         Ok(PreparedRequest {
-            request,
+            request: request.map(|body| self.open.count_body(body)),
             destination,
             timeouts,
         })
@@ -188,7 +196,7 @@ impl OutgoingRequests {
         let holder = self.call.shareholder();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
-        async move {
+        self.open.count_connection(async move {
             let options = SendOptions {
                 holder,
                 destination,
@@ -209,7 +217,7 @@ impl OutgoingRequests {
                 listed.set_state(EffectState::Done);
             }
             response
-        }
+        })
     }
 
     fn check_method(&mut self, method: &Method) -> Result<(), Error> {
@@ -304,7 +312,7 @@ impl WasiHttpHooks for OutgoingRequests {
                 return Box::new(std::future::ready(Err(error)));
             }
         };
-        let recording = ResponseRecording::new(exchange);
+        let recording = ResponseRecording::new(exchange, self.buffers.another());
         prepared.request = recording.request(prepared.request);
         let response = self.send(prepared, effect);
         Box::new(async move { recording.response(response.await) })

@@ -1,7 +1,8 @@
 //! Sends the requests of a turn that may run again, and records their responses in the turn's journal.
 //!
 //! The host receives a response while the guest does something else. So it is usually recorded to its end when the turn has
-//! its next effect. If the responses are too large for the journal, the guest reads the rest from the connection itself.
+//! its next effect. If the responses are too large for the journal, the guest reads the rest from the connection itself. It
+//! also does so if its class has no memory for more frames.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,22 +17,30 @@ use tokio::sync::mpsc;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::guest_body::{GuestBody, ReceivedPart};
+use super::open_requests::with_guard;
 use super::response_replay::same_response;
 use crate::journal::{BodyHasher, NewExchange, ResponseRecorder};
 use crate::outgoing_http::ResponseHead;
+use crate::wasm::buffer_memory::BufferMemory;
+
+/// Counted for each frame in addition to its data: its slots in the guest's queue and in the journal, and its allocations.
+const FRAME_OVERHEAD_BYTES: usize = 256;
 
 /// Records one request and its response.
 pub(super) struct ResponseRecording {
     exchange: NewExchange,
     /// The part of the request's body that was sent.
     sent: Arc<Mutex<BodyHasher>>,
+    /// For the frames that the host receives ahead of the guest.
+    memory: BufferMemory,
 }
 
 impl ResponseRecording {
-    pub(super) fn new(exchange: NewExchange) -> Self {
+    pub(super) fn new(exchange: NewExchange, memory: BufferMemory) -> Self {
         Self {
             exchange,
             sent: Arc::default(),
+            memory,
         }
     }
 
@@ -57,6 +66,7 @@ impl ResponseRecording {
         let Self {
             exchange: NewExchange { recorder, earlier },
             sent,
+            memory,
         } = self;
         recorder.set_sent(sent.lock().prefix());
         let result = match earlier {
@@ -64,7 +74,7 @@ impl ResponseRecording {
             Some(earlier) => same_response(result, earlier, recorder.journal()),
         };
         match result {
-            Ok(response) => Ok(record(response, recorder)),
+            Ok(response) => Ok(record(response, recorder, memory)),
             Err(error) => {
                 recorder.fail(&error);
                 Err(error)
@@ -74,7 +84,11 @@ impl ResponseRecording {
 }
 
 /// Records a response while it arrives.
-fn record((response, connection): ResponseHead, recorder: ResponseRecorder) -> ResponseHead {
+fn record(
+    (response, connection): ResponseHead,
+    recorder: ResponseRecorder,
+    memory: BufferMemory,
+) -> ResponseHead {
     let (head, inner) = response.into_parts();
     recorder.begin(&head);
     let body = RecordedBody {
@@ -83,22 +97,29 @@ fn record((response, connection): ResponseHead, recorder: ResponseRecorder) -> R
         is_recorded: true,
     };
     let (parts, received) = mpsc::unbounded_channel();
+    // The journal frees the space of a response that is too large, but the guest's queue still has its frames.
+    let memory = Arc::new(Mutex::new(memory));
+    let guest_body = with_guard(GuestBody::new(received).boxed_unsync(), Arc::clone(&memory));
     let driver = async move {
-        receive(body, parts).await;
+        receive(body, parts, memory).await;
         Box::into_pin(connection).await
     };
-    (
-        Response::from_parts(head, GuestBody::new(received).boxed_unsync()),
-        Box::new(driver),
-    )
+    (Response::from_parts(head, guest_body), Box::new(driver))
 }
 
-/// Receives a body for the guest, as long as the journal has space for it.
-async fn receive(mut body: RecordedBody, guest: mpsc::UnboundedSender<ReceivedPart>) {
-    while body.is_recorded {
+/// Receives a body for the guest, as long as the journal has space and the class has memory for it.
+async fn receive(
+    mut body: RecordedBody,
+    guest: mpsc::UnboundedSender<ReceivedPart>,
+    memory: Arc<Mutex<BufferMemory>>,
+) {
+    let mut bytes = 0;
+    while body.is_recorded && memory.lock().reserve(bytes).is_ok() {
         let Some(frame) = body.frame().await else {
             return;
         };
+        let data = frame.as_ref().ok().and_then(Frame::data_ref);
+        bytes += data.map_or(0, Bytes::len) + FRAME_OVERHEAD_BYTES;
         let is_last = frame.is_err();
         if guest.send(ReceivedPart::Frame(frame)).is_err() || is_last {
             return;
@@ -167,5 +188,48 @@ impl Body for SentBody {
 
     fn size_hint(&self) -> SizeHint {
         self.inner.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+    use http_body_util::StreamBody;
+    use oprc_types::limits::MIB;
+
+    use super::*;
+    use crate::fairness::{FairPool, Shareholder};
+    use crate::journal::{Journal, NextRequest};
+
+    /// More frames of one byte than the journal has space for.
+    const FRAMES: usize = 17_000;
+
+    /// Returns the guest's body of a response, after the host has received as much as it does without the guest.
+    async fn unread_body(pool: &FairPool) -> WasiBody {
+        let Ok(NextRequest::New(exchange)) = Journal::new([0; 32]).request(&[]) else {
+            panic!("nothing is recorded")
+        };
+        let frames = (0..FRAMES).map(|_| Ok::<_, Error>(Frame::data(Bytes::from_static(b"x"))));
+        let response = Response::new(StreamBody::new(stream::iter(frames)).boxed_unsync());
+        let head: ResponseHead = (response, Box::new(std::future::ready(Ok(()))));
+        let memory = BufferMemory::new(pool.share(Shareholder::class("A"), 0));
+        let (response, driver) = record(head, exchange.recorder, memory);
+        Box::into_pin(driver).await.unwrap();
+        response.into_body()
+    }
+
+    #[tokio::test]
+    async fn unread_frames_count_although_the_journal_has_dropped_them() {
+        let pool = FairPool::new(64 * MIB);
+        let body = unread_body(&pool).await;
+        assert!(pool.usage().in_use > 16_000 * size_of::<ReceivedPart>());
+        drop(body);
+        assert_eq!(pool.usage().in_use, 0);
+    }
+
+    #[tokio::test]
+    async fn guest_of_a_class_without_memory_gets_the_whole_response() {
+        let body = unread_body(&FairPool::new(1)).await;
+        assert_eq!(body.collect().await.unwrap().to_bytes().len(), FRAMES);
     }
 }

@@ -26,10 +26,12 @@ use super::outgoing_handler::OutgoingRequests;
 use crate::journal::Journal;
 use crate::outgoing_http::HttpClient;
 use crate::wasm::bench::{MapObject, call};
+use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::grid_access::{
     CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects, TurnError,
 };
+use crate::wasm::total_memory::guest_memory;
 
 const SEED: [u8; 32] = [7; 32];
 
@@ -126,7 +128,8 @@ impl Run {
             journal: journal.clone(),
         };
         let turn_end = Instant::now() + Duration::from_mins(1);
-        let requests = OutgoingRequests::new(HttpClient::new(), call, &access, turn_end);
+        let buffers = BufferMemory::new(guest_memory().share(call.shareholder(), 0));
+        let requests = OutgoingRequests::new(HttpClient::new(), call, &access, turn_end, buffers);
         Self {
             journal,
             requests,

@@ -18,6 +18,8 @@ use crate::wasm::store_data::StoreData;
 
 /// The bucket that the empty name stands for.
 const DEFAULT: &str = "default";
+/// Counted for each field of a commit in addition to its key and value. The run keeps a second copy for retries.
+const FIELD_OVERHEAD_BYTES: usize = 192;
 
 /// A bucket, for one call of an import.
 pub(super) struct OpenBucket<'a> {
@@ -125,7 +127,8 @@ impl OpenBucket<'_> {
     /// Deletes keys.
     pub(super) async fn delete(&mut self, names: Vec<String>) -> Result<(), Problem> {
         let Some(object) = self.object.clone() else {
-            return self.data.object_fields(self.operation)?.delete_many(&names);
+            let mut fields = self.data.object_fields(self.operation)?;
+            return fields.delete_many(&names).await;
         };
         check_count(&names, self.operation)?;
         let items = names.into_iter().map(|key| (key, None));
@@ -146,7 +149,7 @@ impl OpenBucket<'_> {
             (page.items, page.more)
         } else {
             let mut fields = self.data.object_fields(self.operation)?;
-            fields.list("", after, PAGE_ITEMS_MAX)?
+            fields.list("", after, PAGE_ITEMS_MAX).await?
         };
         Ok((items.into_iter().map(|field| field.key).collect(), more))
     }
@@ -274,7 +277,7 @@ impl OpenBucket<'_> {
             .iter()
             .map(|field| field.key.len() + field.value.as_ref().map_or(0, Bytes::len));
         let data = &mut *self.data;
-        data.count_buffers(sizes.sum())?;
+        data.count_buffers(sizes.sum::<usize>() + fields.len() * FIELD_OVERHEAD_BYTES)?;
         let write = BucketWrite {
             object,
             fields,

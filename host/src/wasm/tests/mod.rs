@@ -14,6 +14,7 @@ mod limits;
 mod loaded_code;
 mod logs;
 mod queued_writes;
+mod resource_memory;
 mod resources;
 mod spin_imports;
 mod types;

@@ -1,0 +1,37 @@
+//! The limits on what the journal records of a turn's HTTP requests, and the memory that this takes.
+
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{HTTP_RECORDED_BYTES_MAX, HTTP_RECORDED_REQUESTS_MAX};
+
+/// The memory for a request without a response: its entry in the journal, its error, and in a rerun the task for its body.
+const REQUEST_BYTES: usize = 1024;
+/// A part of one byte counts 65 bytes towards the limit. With its slot in the queue of a rerun, it takes about 200.
+const MEMORY_FACTOR: usize = 3;
+
+/// Returns the memory for this many requests, whose responses count `recorded_bytes` towards the limit.
+pub(super) fn memory_bytes(requests: usize, recorded_bytes: usize) -> usize {
+    requests * REQUEST_BYTES + recorded_bytes * MEMORY_FACTOR
+}
+
+/// Counts `more` bytes towards [`HTTP_RECORDED_BYTES_MAX`]. Returns `false` if they exceed it.
+pub(super) fn count(total: &mut usize, more: usize) -> bool {
+    let fits = *total + more <= HTTP_RECORDED_BYTES_MAX;
+    if fits {
+        *total += more;
+    }
+    fits
+}
+
+/// The problem of a rerun that needs a response for whose head the journal had no space.
+pub(super) fn unrecorded() -> Problem {
+    let detail = format!(
+        "the HTTP responses that an earlier run of this turn got have more than {HTTP_RECORDED_BYTES_MAX} bytes of headers"
+    );
+    Problem::new(Code::NondeterministicRerun, detail)
+}
+
+/// The problem of a turn that sends more than [`HTTP_RECORDED_REQUESTS_MAX`] requests.
+pub(super) fn too_many_requests() -> Problem {
+    let detail = format!("the method sends more than {HTTP_RECORDED_REQUESTS_MAX} HTTP requests");
+    Problem::new(Code::WriteLimit, detail).hint("send fewer per call, or send them in a function")
+}

@@ -1,0 +1,86 @@
+//! A server cannot make the host keep more memory or connections than the limits count.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream;
+use http_body_util::{Empty, StreamBody};
+use hyper::body::Frame;
+use oprc_types::limits::HTTP_RESPONSE_WIRE_BYTES_MAX;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::*;
+use crate::fairness::{FairPool, Shareholder};
+
+/// Sends a request to a server that answers with `response` and leaves the connection open.
+async fn post(body: WasiBody, response: String, places: &FairPool) -> Result<ResponseHead, Error> {
+    let (client, mut server) = duplex(1024 * 1024);
+    tokio::spawn(async move {
+        // hyper rejects a response that arrives before the request was sent
+        server.read_exact(&mut [0; 8]).await?;
+        server.write_all(response.as_bytes()).await?;
+        server.read_to_end(&mut Vec::new()).await
+    });
+    let request = Request::post("/").body(body).unwrap();
+    let timeouts = Timeouts::from_options(None, Instant::now() + Duration::from_mins(1));
+    let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+    let place = places.take(&Shareholder::class("C")).unwrap();
+    exchange(client, request, timeouts, permit, place).await
+}
+
+async fn receive(response: String) -> Result<ResponseHead, Error> {
+    let body = Empty::new().map_err(|never| match never {}).boxed_unsync();
+    post(body, response, &FairPool::new(1)).await
+}
+
+#[tokio::test]
+async fn frame_keeps_no_read_buffer_allocated() {
+    let padding = " ".repeat(10_000);
+    let response = format!("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1{padding}\r\nx");
+    let (mut response, _connection) = receive(response).await.unwrap();
+    let frame = response.body_mut().frame().await.unwrap().unwrap();
+    let mut data = frame.into_data().unwrap().try_into_mut().unwrap();
+    assert_eq!(data, "x");
+    data.clear();
+    assert!(!data.try_reclaim(100), "the allocation is larger");
+}
+
+#[tokio::test]
+async fn header_values_keep_no_read_buffer_allocated() {
+    let response = "HTTP/1.1 204 \r\na: 10\r\nb: 20\r\n\r\n";
+    let (response, _connection) = receive(response.into()).await.unwrap();
+    let values = ["a", "b"].map(|name| response.headers()[name].as_bytes());
+    assert_eq!(values, [b"10", b"20"]);
+    let distance = values[0]
+        .as_ptr()
+        .addr()
+        .abs_diff(values[1].as_ptr().addr());
+    assert_ne!(distance, "10\r\nb: ".len(), "they are slices of the head");
+}
+
+#[tokio::test]
+async fn endless_interim_responses_are_rejected() {
+    let interim = format!("HTTP/1.1 100 \r\na: {}\r\n\r\n", "x".repeat(30_000));
+    let count = HTTP_RESPONSE_WIRE_BYTES_MAX / interim.len() + 1;
+    let response = interim.repeat(count) + "HTTP/1.1 204 \r\n\r\n";
+    let error = receive(response).await.err();
+    assert!(
+        matches!(error, Some(Error::HttpResponseBodySize(_))),
+        "{error:?}"
+    );
+}
+
+#[tokio::test]
+async fn connection_with_an_unfinished_request_keeps_its_place() {
+    let places = FairPool::new(1);
+    let endless = StreamBody::new(stream::pending::<Result<Frame<Bytes>, Error>>());
+    let response = "HTTP/1.1 204 \r\n\r\n".into();
+    let sent = post(endless.boxed_unsync(), response, &places).await;
+    let (response, connection) = sent.unwrap();
+    drop(response);
+    assert_eq!(places.usage().in_use, 1);
+    drop(connection);
+    assert_eq!(places.usage().in_use, 0);
+}

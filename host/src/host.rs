@@ -203,6 +203,7 @@ impl Host {
         let events = EventReader {
             odgm: odgm.clone(),
             classes,
+            reads: turns.guests.objects.reads.clone(),
             drain_token: self.drain_token.clone(),
             metrics: turns.metrics.clone(),
         };

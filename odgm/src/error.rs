@@ -105,6 +105,9 @@ pub enum OdgmError {
         /// What is wrong with it.
         detail: String,
     },
+    /// [`crate::read_within`] has stopped a read.
+    #[error("the read has reached its limit")]
+    ReadLimit,
     /// An earlier write has failed, so this node no longer serves requests.
     #[error("this node serves no requests, because its storage failed: {reason}")]
     Poisoned {

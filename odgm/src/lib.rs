@@ -81,5 +81,5 @@ pub use storage::log_writer::LogStats;
 pub use storage::{
     DataDirReport, EventFilter, EventWaiter, FieldRange, FreeSpace, HeldObject, HostIdentity,
     ListedOutcome, NamedTimer, PageRange, PendingInvocation, QueryReader, Reader, ReadyEntry,
-    ReadyMessage, RecordPage,
+    ReadyMessage, RecordPage, bytes_read, read_within,
 };

@@ -190,6 +190,9 @@ impl Odgm {
             .map(|team| team.classes.components.iter().map(stored_bytes).sum())
             .collect();
         if !teams.is_empty() {
+            if let Err(error) = db.separate_large_values() {
+                tracing::warn!(%error, "large values still share blocks with other records");
+            }
             if db.buffered_bytes() > quota_bytes / UNMEASURED_DIVISOR {
                 db.flush_through(db.sequence())?;
             }
@@ -406,6 +409,24 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn first_team_gives_large_values_blocks_of_their_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let odgm = Odgm::open(crate::OdgmConfig::new(dir.path()))
+            .await
+            .unwrap();
+        let separates = || {
+            odgm.measure_teams(&|_| 1, &mut TimerScan::default())
+                .unwrap();
+            odgm.state_db().separates_large_values()
+        };
+        assert!(!separates());
+        let red = ClassPatterns::new(ClassPattern::parse("Red*"));
+        odgm.add_team_component(&red, Digest::of(b"code"), 1);
+        assert!(separates());
+        odgm.shutdown().await;
+    }
 
     /// Returns how many compactions are skipped before the next one, which frees `freed_bytes`. One byte is little.
     fn skipped(backoff: &mut CompactionBackoff, deletions: u64, freed_bytes: u64) -> usize {

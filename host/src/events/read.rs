@@ -11,8 +11,9 @@ use oprc_types::wire::{Consistency, EventPage, ReadEvents};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::values::add_values;
+use super::values::{add_values, read_page_values};
 use crate::components::class_registry::{ClassRegistry, find_class};
+use crate::fairness::ReadPool;
 use crate::metrics::Metrics;
 
 /// When a reader retries after the host closed its request because it drains. By then another host leads the partition.
@@ -22,6 +23,7 @@ const RETRY_AFTER_MS: u64 = 100;
 pub(crate) struct EventReader {
     pub(crate) odgm: Arc<Odgm>,
     pub(crate) classes: Arc<ClassRegistry>,
+    pub(crate) reads: Arc<ReadPool>,
     /// Cancelled when the host drains, which ends the waiting requests.
     pub(crate) drain_token: CancellationToken,
     pub(crate) metrics: Arc<Metrics>,
@@ -32,7 +34,8 @@ impl EventReader {
     /// Without `read.after`, returns the number of the newest event.
     ///
     /// # Errors
-    /// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` while the host drains.
+    /// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` while the host drains. `overloaded` if a large
+    /// read gets no thread in time.
     pub(crate) async fn read(
         &self,
         read: &ReadEvents,
@@ -61,18 +64,13 @@ impl EventReader {
                 ..EventPage::default()
             });
         }
-        let wait = Duration::from_millis(read.wait_ms.min(EVENT_WAIT_MS_MAX));
-        let page = self
-            .next_page(
-                &partition,
-                class,
-                read,
-                after,
-                deadline.min(Instant::now() + wait),
-            )
+        let mut page = self
+            .next_page(&partition, class, read, after, deadline)
             .await?;
         if read.values || !read.conditions.is_empty() {
-            return add_values(&partition, page, &read.conditions).await;
+            let values = || read_page_values(&partition, &page.items, &read.conditions);
+            let values = self.reads.read(&read.class, deadline, values).await?;
+            add_values(&mut page, values, &read.conditions);
         }
         Ok(page)
     }
@@ -85,6 +83,8 @@ impl EventReader {
         mut after: u64,
         deadline: Instant,
     ) -> Result<EventPage, Problem> {
+        let wait = Duration::from_millis(read.wait_ms.min(EVENT_WAIT_MS_MAX));
+        let wait_end = deadline.min(Instant::now() + wait);
         let filter = EventFilter {
             class: Some(class),
             prefix: &read.prefix,
@@ -96,13 +96,14 @@ impl EventReader {
             leaderships.borrow_and_update();
             // the reader must wait at the leader, which gets new events first
             partition.leader_term()?;
-            let page = partition.read_events(filter, after)?;
+            let page = move || partition.read_events(filter, after);
+            let page = self.reads.read(&read.class, deadline, page).await?;
             if !page.items.is_empty() || page.gap.is_some() {
                 return Ok(page);
             }
             after = page.read_up_to;
             if page.more {
-                if Instant::now() >= deadline {
+                if Instant::now() >= wait_end {
                     return Ok(page);
                 }
                 tokio::task::yield_now().await;
@@ -111,7 +112,7 @@ impl EventReader {
             let is_over = tokio::select! {
                 biased;
                 () = self.drain_token.cancelled() => return Err(stopping()),
-                () = sleep_until(deadline) => true,
+                () = sleep_until(wait_end) => true,
                 () = waiter.woken() => false,
                 changed = leaderships.changed() => changed.map(|()| false).map_err(|_| not_here())?,
             };

@@ -5,53 +5,63 @@
 //! event gets the version that was read.
 
 use bytes::Bytes;
-use oprc_odgm::Partition;
+use oprc_odgm::{Partition, bytes_read};
 use oprc_types::error::Problem;
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::limits::{EVENT_PAGE_BYTES_MAX, EVENT_VALUES_BYTES_MAX, MIB};
 use oprc_types::wire::{Condition, Event, EventPage, EventValues, Field, FieldChange};
 use prost::Message as _;
-use tokio::task::yield_now;
 
-/// Size of the values that the host reads for one event, without yielding. Beyond it, the other fields are omitted unread.
+/// Size of the values that the host reads for one event. Beyond it, the other fields are omitted unread. A page ends after the
+/// event with which its reads exceed this size, because omitted and compared values do not count for its own size.
 const READ_BYTES_MAX: usize = 4 * MIB;
 
-/// Adds values to the events of a page; with `conditions`, whether the objects meet them. The page ends early if the
-/// values exceed its size.
+/// Reads the values for the first events of a page; with `conditions`, whether the objects meet them. Returns those of at
+/// least one event, and ends early if the values or the reads are large.
 ///
 /// # Errors
 /// The database cannot be read.
-pub(super) async fn add_values(
+pub(super) fn read_page_values(
     partition: &Partition,
-    mut page: EventPage,
+    events: &[Event],
     conditions: &[Condition],
-) -> Result<EventPage, Problem> {
+) -> Result<Vec<EventValues>, Problem> {
+    let read_end = bytes_read() + READ_BYTES_MAX as u64;
+    let mut page = Vec::with_capacity(events.len());
     let mut bytes = 0;
-    for mut event in std::mem::take(&mut page.items) {
+    for event in events {
         let values = if conditions.is_empty() {
-            read_values(partition, &event)?
+            read_values(partition, event)?
         } else {
-            event = Event {
-                changes: Vec::new(),
-                unlisted: 0,
-                emitted: Vec::new(),
-                ..event
-            };
-            check_conditions(partition, &event, conditions)?
+            check_conditions(partition, event, conditions)?
         };
         bytes += values.encoded_len();
-        if bytes > EVENT_PAGE_BYTES_MAX
-            && let Some(last) = page.items.last()
-        {
-            page.read_up_to = last.seq;
-            page.more = true;
+        if bytes > EVENT_PAGE_BYTES_MAX && !page.is_empty() {
             break;
         }
-        event.values = Some(values);
-        page.items.push(event);
-        yield_now().await; // an event can list 1,000 fields, and a page can have 2,000 events
+        page.push(values);
+        if bytes_read() > read_end {
+            break;
+        }
     }
     Ok(page)
+}
+
+/// Adds the result of [`read_page_values`] to its page, and ends the page after the last event with values.
+pub(super) fn add_values(page: &mut EventPage, values: Vec<EventValues>, conditions: &[Condition]) {
+    if values.len() < page.items.len() {
+        page.items.truncate(values.len());
+        page.read_up_to = page.items.last().map_or(page.read_up_to, |last| last.seq);
+        page.more = true;
+    }
+    for (event, values) in page.items.iter_mut().zip(values) {
+        event.values = Some(values);
+        if !conditions.is_empty() {
+            event.changes = Vec::new();
+            event.unlisted = 0;
+            event.emitted = Vec::new();
+        }
+    }
 }
 
 /// Checks whether the object of an event meets the conditions now.

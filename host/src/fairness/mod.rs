@@ -8,6 +8,7 @@
 
 mod class_share_pool;
 mod payload_memory;
+mod read_pool;
 mod record_memory;
 mod shareholder;
 mod shareholder_queues;
@@ -15,6 +16,7 @@ mod step_permits;
 
 pub(crate) use class_share_pool::{Evictable, FairPool, PoolSize, PoolUsage, Share, ShareReached};
 pub(crate) use payload_memory::PayloadMemory;
+pub(crate) use read_pool::{ReadPool, ReadSlice};
 pub(crate) use record_memory::{RecordMemory, RecordShare};
 pub(crate) use shareholder::Shareholder;
 pub(crate) use step_permits::StepPermits;

@@ -3,10 +3,10 @@
 //! Without them, each busy turn would be in the run queue, and other tasks would wait for one step of each. With one permit for
 //! each processor, they wait for about one step.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::shareholder::Shareholder;
@@ -29,6 +29,8 @@ pub(crate) struct StepPermits {
 #[derive(Debug)]
 pub(crate) struct StepPermit {
     _returned: oneshot::Sender<()>,
+    /// Exists until the lease ends.
+    place: Weak<OwnedSemaphorePermit>,
 }
 
 impl StepPermits {
@@ -56,20 +58,32 @@ impl StepPermits {
         tokio::spawn(async move {
             let acquire = async {
                 let _first = queue.lock().await;
-                free.acquire().await
+                free.acquire_owned().await
             };
-            let _permit = tokio::select! {
+            let permit = tokio::select! {
                 permit = acquire => permit,
                 () = grant.closed() => return,
+            };
+            let Ok(permit) = permit.map(Arc::new) else {
+                return; // nothing closes the semaphore
             };
             // The thread first runs other tasks and polls the network.
             tokio::task::yield_now().await;
             let (sender, returned) = oneshot::channel();
             // A permit that cannot be sent is dropped, and so returned.
-            drop(grant.send(StepPermit { _returned: sender }));
+            drop(grant.send(StepPermit {
+                _returned: sender,
+                place: Arc::downgrade(&permit),
+            }));
             drop(timeout(lease, returned).await);
         });
         granted
+    }
+
+    /// Waits for a permit that does not expire, for work that needs no further poll. Returns `None` if the caller was not polled
+    /// within the lease. It has waited for its turn then, and may go on too.
+    pub(super) async fn acquire(&self, holder: &Shareholder) -> Option<Arc<OwnedSemaphorePermit>> {
+        self.request(holder).await.ok()?.place.upgrade()
     }
 }
 

@@ -66,15 +66,19 @@ pub(crate) async fn count_objects(
 }
 
 /// Calls `read` with a snapshot of the query's first partition, and of the others that share its log. `read` also gets the
-/// number of the class. It runs at once if the query has an index, otherwise in the pool for scans.
+/// number of the class. It runs a second time if it turns out large.
 ///
 /// # Errors
-/// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a scan gets no place in time.
+/// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a scan or a large read gets
+/// no thread in time.
 async fn read_log<T: Send + 'static>(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
-    read: impl FnOnce(&QueryReader, u64, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
+    read: impl Fn(&QueryReader, u64, &QueryObjects) -> Result<Option<T>, OdgmError>
+    + Send
+    + Sync
+    + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let Some((first, others)) = query.groups.split_first() else {
         let problem = Problem::new(Code::Invalid, "the query names no partition");
@@ -91,14 +95,14 @@ async fn read_log<T: Send + 'static>(
     let reader = partition.query_reader(&local, query.consistency());
     let mut skipped = others.to_vec();
     skipped.retain(|group| !reader.includes(*group));
+    let reads = &turns.guests.objects.reads;
     let found = if query.is_scan {
         let name = query.class.clone();
         let scan = move || read(&reader, class, &query);
-        let scans = &turns.guests.objects.scans;
-        let catalog = turns.locator.catalog();
-        scans.run(&catalog, &name, deadline, scan).await?
+        reads.scan(&name, deadline, scan).await?
     } else {
-        read(&reader, class, &query)?
+        let page = || read(&reader, class, &query);
+        reads.read(&query.class, deadline, page).await?
     };
     Ok(LogRead {
         found,

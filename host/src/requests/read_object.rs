@@ -214,7 +214,8 @@ pub(crate) async fn list_fields(
 /// Reads a page of a class's objects in one partition.
 ///
 /// # Errors
-/// Those of [`class_number`] and [`confirm_read`]; `invalid` for the page size.
+/// Those of [`class_number`] and [`confirm_read`]; `invalid` for the page size; `overloaded` if a large read gets no thread in
+/// time.
 pub(crate) async fn list_objects(
     turns: &TurnExecutor,
     list: &ListObjects,
@@ -224,9 +225,10 @@ pub(crate) async fn list_objects(
     let class = class_number(turns, &list.class, list.revision, deadline).await?;
     let partition = turns.locator.partition(list.group)?;
     let permission = confirm_read(&partition, list.consistency()).await?;
-    let (items, more) = partition
-        .snapshot()
-        .objects(class, &list.prefix, &list.after, limit)?;
+    let reader = partition.snapshot();
+    let page = || reader.objects(class, &list.prefix, &list.after, limit);
+    let reads = &turns.guests.objects.reads;
+    let (items, more) = reads.read(&list.class, deadline, page).await?;
     Ok(ObjectPage {
         items,
         more,

@@ -3,6 +3,7 @@
 mod held_turn_recovery;
 mod held_turns;
 mod instance_reuse;
+mod large_reads;
 mod loaded_classes;
 mod nested_calls;
 mod old_values;

@@ -15,7 +15,7 @@ use super::test_host::{COMPONENT, TestHost, deploy_with, soon};
 use crate::requests::write_object::write_object;
 
 /// Sets the fields with these numbers to `value`, or deletes them.
-async fn write(
+pub(super) async fn write(
     host: &TestHost,
     mode: WriteMode,
     numbers: Range<u64>,
@@ -38,7 +38,7 @@ async fn write(
 }
 
 /// Writes `count` fields of 1 MiB.
-async fn fill(host: &TestHost, count: u64) {
+pub(super) async fn fill(host: &TestHost, count: u64) {
     let value = Bytes::from(vec![0; MIB]);
     for first in (0..count).step_by(6) {
         let numbers = first..count.min(first + 6);

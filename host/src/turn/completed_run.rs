@@ -1,4 +1,4 @@
-//! A body that has run: what its caller gets, and what is to be committed. Pure.
+//! A body that has run: what its caller gets, and what is to be committed. It waits only for large reads of old values.
 
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, find_class};
+use crate::fairness::ReadPool;
 use crate::wasm::{CallOutput, InstanceLease};
 
 /// A body that has run.
@@ -48,7 +49,8 @@ pub(super) struct CompletedRun {
 
 impl CompletedRun {
     /// A method that ended with `result`.
-    pub(super) fn of_method(
+    pub(super) async fn of_method(
+        reads: &ReadPool,
         class: &LoadedClass,
         call: &MethodCall<'_>,
         key: Option<&IdempotencyKey<'_>>,
@@ -94,7 +96,8 @@ impl CompletedRun {
                 lease,
             };
         }
-        let write_set = WriteSet::of_method(&class.class, &snapshot, call, changes, &result);
+        let write_set =
+            WriteSet::of_method(reads, &class.class, &snapshot, call, changes, &result).await;
         let mut write_set = write_set.unwrap_or_else(|problem| {
             // The end of a hold must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
             let failed =
@@ -144,12 +147,14 @@ impl CompletedRun {
     }
 
     /// A write from outside.
-    pub(super) fn of_write(
+    pub(super) async fn of_write(
+        reads: &ReadPool,
         write: &WriteObject,
         key: Option<&IdempotencyKey<'_>>,
         snapshot: TurnSnapshot,
     ) -> Self {
-        let write_set = write_set_of(write, &snapshot);
+        let plan = || write_set_of(write, &snapshot);
+        let write_set = reads.read_for_turn(&snapshot.class, plan).await;
         let created = snapshot.head.is_none()
             && matches!(&write_set, Ok(Some(write_set)) if write_set.change.change != Change::Delete);
         let reply = TurnReply::Written(Written {

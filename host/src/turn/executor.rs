@@ -399,7 +399,8 @@ impl TurnExecutor {
                     .await
             }
             LoadedBody::Write(write) => {
-                CompletedRun::of_write(write, request.key.as_ref(), snapshot)
+                let reads = &self.guests.objects.reads;
+                CompletedRun::of_write(reads, write, request.key.as_ref(), snapshot).await
             }
             LoadedBody::FieldExpiry(expiry) => CompletedRun::of_field_expiry(expiry, snapshot),
         }
@@ -415,7 +416,8 @@ impl TurnExecutor {
     ) -> CompletedRun {
         let context = call_context(class, call);
         let (result, transaction) = self.guests.call(class, context, transaction).await;
-        let run = CompletedRun::of_method(class, call, key, transaction, result);
+        let reads = &self.guests.objects.reads;
+        let run = CompletedRun::of_method(reads, class, call, key, transaction, result).await;
         if call.source.delivery().is_some() {
             failpoint("before-commit");
         }

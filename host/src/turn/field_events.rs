@@ -14,7 +14,7 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::write_buffer::ObjectChange;
 use super::triggers::{TriggeringEvent, VALUES_BYTES_MAX, too_many};
 
-/// Size of the old values that the triggers step over for one change. Nothing interrupts these reads, and no share counts them.
+/// Size of the old values that the triggers step over for one change. Other large reads of the host wait meanwhile.
 /// It is far above `write_kib`, which limits the values that are kept: an object cannot expire in several steps.
 const READ_BYTES_MAX: usize = 128 * MIB;
 

@@ -26,6 +26,7 @@ use super::trigger_depth;
 use super::triggers;
 use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
+use crate::fairness::ReadPool;
 use crate::wasm::{BufferMemory, CallOutput, GuestMessage};
 
 /// Bytes of a method's error that its triggers get.
@@ -67,39 +68,51 @@ impl WriteSet {
     /// # Errors
     /// `write-limit` if triggers would send too much, `denied` for a message to a class that this one may not use. Then the
     /// method has failed.
-    pub(super) fn of_method(
+    pub(super) async fn of_method(
+        reads: &ReadPool,
         class: &Class,
         snapshot: &TurnSnapshot,
         call: &MethodCall<'_>,
         changes: BufferedChanges,
         result: &Result<CallOutput, Problem>,
     ) -> Result<Option<Self>, Problem> {
-        let mut events = Vec::new();
-        let mut write_set = match result {
-            Ok(_) => {
-                let write_set = Self::of_changes(class, snapshot, call.source, changes)?;
-                events = field_events(class, snapshot, &write_set.change)?;
-                write_set
-            }
+        let write_set = match result {
+            Ok(_) => Self::of_changes(class, snapshot, call.source, changes)?,
             Err(problem) => Self::settling(class, snapshot, call, problem),
         };
+        let read = || field_events(class, snapshot, &write_set.change);
+        let events = reads.read_for_turn(&snapshot.class, read).await?;
+        write_set.end_method(class, snapshot, call, result, events)
+    }
+
+    /// Adds what triggers send for the changed fields and the method's result. Returns `None` if there is nothing to commit.
+    fn end_method(
+        mut self,
+        class: &Class,
+        snapshot: &TurnSnapshot,
+        call: &MethodCall<'_>,
+        result: &Result<CallOutput, Problem>,
+        mut events: Vec<TriggeringEvent>,
+    ) -> Result<Option<Self>, Problem> {
         events.extend(event_of(class, call, result));
-        write_set.add_triggered(class, snapshot, call.source, &events)?;
-        Ok((!write_set.is_empty()).then_some(write_set))
+        self.add_triggered(class, snapshot, call.source, &events)?;
+        Ok((!self.is_empty()).then_some(self))
     }
 
     /// The write set of an object that an atomic method has called. `events` are those of the methods that ran.
     ///
     /// # Errors
     /// `write-limit` if triggers would send too much.
-    pub(super) fn of_called(
+    pub(super) async fn of_called(
+        reads: &ReadPool,
         class: &Class,
         snapshot: &TurnSnapshot,
         changes: BufferedChanges,
         events: Vec<TriggeringEvent>,
     ) -> Result<Self, Problem> {
         let mut write_set = Self::of_changes(class, snapshot, TurnSource::Caller, changes)?;
-        let mut all_events = field_events(class, snapshot, &write_set.change)?;
+        let read = || field_events(class, snapshot, &write_set.change);
+        let mut all_events = reads.read_for_turn(&snapshot.class, read).await?;
         all_events.extend(events);
         write_set.add_triggered(class, snapshot, TurnSource::Caller, &all_events)?;
         Ok(write_set)
@@ -190,8 +203,8 @@ impl WriteSet {
         problem: &Problem,
     ) -> Self {
         let failed = Err(problem.clone());
-        let write_set = Self::of_method(class, snapshot, call, BufferedChanges::default(), &failed);
-        write_set
+        Self::settling(class, snapshot, call, problem)
+            .end_method(class, snapshot, call, &failed, Vec::new())
             .ok()
             .flatten()
             .unwrap_or_else(|| Self::settling(class, snapshot, call, problem))

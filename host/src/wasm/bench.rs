@@ -177,12 +177,12 @@ impl ObjectAccess for MapObject {
         Ok(self.map.remove(key.as_str()).is_some())
     }
 
-    fn list(
-        &mut self,
-        prefix: &str,
-        after: &str,
+    fn list<'a>(
+        &'a mut self,
+        prefix: &'a str,
+        after: &'a str,
         limit: usize,
-    ) -> Result<(Vec<Field>, bool), TurnError> {
+    ) -> BoxFuture<'a, Result<(Vec<Field>, bool), TurnError>> {
         let mut matching = self
             .map
             .iter()
@@ -194,7 +194,7 @@ impl ObjectAccess for MapObject {
                 value: value.clone(),
             })
             .collect();
-        Ok((items, matching.next().is_some()))
+        Box::pin(std::future::ready(Ok((items, matching.next().is_some()))))
     }
 
     fn clear(&mut self) -> Result<(), TurnError> {

@@ -88,8 +88,9 @@ pub(super) mod spin_key_value {
 wasmtime::component::bindgen!({
     path: "../wit",
     world: "oprc:odgm/generic",
-    // only imports that may call another host are async, because synchronous calls are cheaper
+    // only imports that may call another host or need several steps are async, because synchronous calls are cheaper
     imports: {
+        "oprc:odgm/fields.list": async | trappable,
         "oprc:odgm/objects.get": async | trappable,
         "oprc:odgm/objects.list": async | trappable,
         "oprc:odgm/objects.find": async | trappable,

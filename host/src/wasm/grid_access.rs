@@ -48,13 +48,13 @@ pub(crate) trait ObjectAccess: Any + Send {
     }
     /// Fields in key order whose keys are greater than `after`, and whether more follow. A page may have fewer than `limit`
     /// fields, but has at least one if more follow.
-    fn list(
-        &mut self,
-        _prefix: &str,
-        _after: &str,
+    fn list<'a>(
+        &'a mut self,
+        _prefix: &'a str,
+        _after: &'a str,
         _limit: usize,
-    ) -> Result<(Vec<wire::Field>, bool), TurnError> {
-        Err(no_object())
+    ) -> BoxFuture<'a, Result<(Vec<wire::Field>, bool), TurnError>> {
+        Box::pin(std::future::ready(Err(no_object())))
     }
     /// Deletes the object.
     fn clear(&mut self) -> Result<(), TurnError> {

@@ -10,6 +10,7 @@ use oprc_types::wire::Field;
 use super::buffer_memory::BufferMemory;
 use super::grid_access::ObjectAccess;
 use super::store_data::StoreData;
+use crate::fairness::ReadSlice;
 
 /// Bytes of all values that one call returns.
 const VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -118,22 +119,25 @@ impl ObjectFields<'_> {
     }
 
     /// Deletes up to 1,000 fields.
-    pub(super) fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
+    pub(super) async fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
         check_count(names, self.operation)?;
-        names
-            .iter()
-            .try_for_each(|name| self.delete(name).map(|_| ()))
+        let mut slice = ReadSlice::begin();
+        for name in names {
+            slice.yield_if_large().await; // the database reads a value even to find its key
+            self.delete(name)?;
+        }
+        Ok(())
     }
 
     /// Fields in key order whose keys begin with `prefix` and are greater than `after`, and whether more follow.
-    pub(super) fn list(
+    pub(super) async fn list(
         &mut self,
         prefix: &str,
         after: &str,
         limit: usize,
     ) -> Result<(Vec<Field>, bool), Problem> {
         check_range(prefix, after, FIELD_KEY_BYTES_MAX, self.operation)?;
-        let (fields, more) = self.access.list(prefix, after, limit)?;
+        let (fields, more) = self.access.list(prefix, after, limit).await?;
         self.count_result(fields_bytes(&fields))?;
         Ok((fields, more))
     }

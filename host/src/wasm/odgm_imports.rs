@@ -48,7 +48,7 @@ impl fields::Host for StoreData {
         Ok(self.object_fields("fields.delete")?.delete(&key)?)
     }
 
-    fn list(
+    async fn list(
         &mut self,
         prefix: String,
         after: String,
@@ -56,7 +56,8 @@ impl fields::Host for StoreData {
     ) -> wasmtime::Result<fields::Page> {
         let operation = "fields.list";
         let mut fields = self.object_fields(operation)?;
-        let (items, more) = fields.list(&prefix, &after, page_limit(limit, operation)?)?;
+        let limit = page_limit(limit, operation)?;
+        let (items, more) = fields.list(&prefix, &after, limit).await?;
         let items = items.into_iter().map(|field| fields::Field {
             key: field.key,
             value: field.value.into(),

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::event_notify::EventWaiter;
 use super::group_state::{GroupState, get};
+use super::read_meter;
 use super::state_db::scan_through;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
@@ -127,6 +128,8 @@ impl GroupState {
             let Some((_, StateKey::Event { seq })) = StateKey::parse(key) else {
                 return Err(OdgmError::corrupt("an event", "its key"));
             };
+            read_meter::check()?;
+            read_meter::count(value.len());
             if seq != page.read_up_to + 1 {
                 if steps > 0 {
                     page.more = true;

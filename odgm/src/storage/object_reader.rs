@@ -17,6 +17,7 @@ use super::group_state::{GroupState, decode};
 use super::key_encoding::prefix_end;
 use super::key_layout::KeySpace;
 use super::object_cache::{CachedObject, WHOLE_BYTES_MAX, WHOLE_FIELDS_MAX};
+use super::read_meter::{self, LOOKUP_BYTES};
 use super::records::StoredOutcomeRecord;
 use super::state_db::{StateDb, scan_through};
 use super::state_key::StateKey;
@@ -202,7 +203,10 @@ impl Reader {
         if let Some(cached) = self.cached(class, object)
             && let Some(fields) = cached.fields(head.field_generation)
         {
-            return Ok(fields.get(key).cloned());
+            read_meter::check()?;
+            let value = fields.get(key).cloned();
+            read_meter::count(key.len() + value.as_ref().map_or(0, Bytes::len));
+            return Ok(value);
         }
         let key = self
             .space()
@@ -293,10 +297,11 @@ impl Reader {
         } else {
             start.push(0); // the first key that is greater than `after`
         }
-        let mut records = self.scan(&start, first);
+        let mut records = self.scan(&start, first)?;
         let mut page = Vec::new();
         let mut total = 0;
         while let Some((key, value)) = records.item() {
+            read_meter::count(key.len() + value.len());
             total += key.len() - all.len() + value.len();
             if page.len() == items || (total > bytes && !page.is_empty()) {
                 return Ok((page, true));
@@ -307,6 +312,7 @@ impl Reader {
                 key: key.to_owned(),
                 value: Bytes::copy_from_slice(value),
             });
+            read_meter::check()?;
             records.next();
         }
         records
@@ -348,11 +354,13 @@ impl Reader {
         } else {
             end_of_object(space, class, after).max(first.clone())
         };
-        let mut records = self.scan(&start, first);
+        let mut records = self.scan(&start, first)?;
         let mut page: Vec<ObjectEntry> = Vec::new();
         let mut steps = 0;
         let mut bytes = 0;
         while let Some((key, value)) = records.item() {
+            read_meter::count(key.len() + value.len());
+            read_meter::check()?;
             bytes += value.len();
             let (_, parsed) = StateKey::parse(key)
                 .ok_or_else(|| OdgmError::corrupt("a state key", "its form"))?;
@@ -394,18 +402,27 @@ impl Reader {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
-        match &self.0 {
+        read_meter::check()?;
+        let value = match &self.0 {
             Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().get(key),
             Source::Snapshot { snapshot, .. } => snapshot
                 .view()
                 .get_pinned(key)
                 .map_err(OdgmError::database("read the state")),
-        }
+        }?;
+        read_meter::count(LOOKUP_BYTES + value.as_deref().map_or(0, <[u8]>::len));
+        Ok(value)
     }
 
     /// The records from `start` to the last one whose key begins with `prefix`, which must contain a class
     /// number.
-    fn scan(&self, start: &[u8], prefix: Vec<u8>) -> DBRawIteratorWithThreadMode<'_, DB> {
+    fn scan(
+        &self,
+        start: &[u8],
+        prefix: Vec<u8>,
+    ) -> Result<DBRawIteratorWithThreadMode<'_, DB>, OdgmError> {
+        read_meter::check()?;
+        read_meter::count(LOOKUP_BYTES);
         let (db, mut records) = self.iterate(scan_through(prefix.clone()));
         let skipped = |records: &DBRawIteratorWithThreadMode<'_, DB>| {
             let end = records
@@ -416,7 +433,7 @@ impl Reader {
         };
         db.dense_deletions
             .watch(&mut records, |records| records.seek(start), skipped);
-        records
+        Ok(records)
     }
 
     /// The database, and an iterator without a position.

@@ -16,6 +16,7 @@ use super::group_state::decode;
 use super::index_keys::{invert, matching_rows, push_field, row_key};
 use super::indexes::CLASS_INDEXES;
 use super::object_reader::Reader;
+use super::read_meter;
 use super::records::ClassIndexes;
 use super::state_db::total_order;
 use crate::commit::Head;
@@ -136,6 +137,8 @@ impl PartitionRows<'_> {
         let Some((key, object)) = current else {
             return Ok(false);
         };
+        read_meter::check()?;
+        read_meter::count(key.len() + object.len());
         key.clone_into(&mut row.position);
         object.clone_into(&mut row.object);
         if is_reversed {

@@ -20,6 +20,20 @@ const STATE_BLOCK_BYTES: usize = 8 * 1024;
 const RECORD_KIND_BYTES: usize = STATE_PREFIX_BYTES + 1;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
+/// Table options with which no record shares its block with a large value. Otherwise a lookup of a few bytes can
+/// decompress 1 MiB.
+///
+/// `RocksDB` ends a block before a record that does not fit only if the block has more than `100 - block_size_deviation`
+/// percent of `block_size`. That is 41 bytes here, and a block with the smallest record has 44. The same percentage of
+/// `metadata_block_size` is the size of a filter partition, so that is larger here.
+///
+/// With millions of keys, a lookup takes up to 2 µs longer, and files of small records grow by 7 %. So these options
+/// apply only on hosts with teams.
+pub(super) const SEPARATE_LARGE_VALUES: &str =
+    "{block_size=4096;block_size_deviation=99;metadata_block_size=65536}";
+/// The option that takes [`SEPARATE_LARGE_VALUES`].
+pub(super) const TABLE_OPTIONS: &str = "block_based_table_factory";
+
 /// The block cache and the write buffer budget that both databases share.
 pub(super) struct SharedOptions {
     cache: Cache,

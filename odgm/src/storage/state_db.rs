@@ -5,8 +5,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use rocksdb::{
@@ -21,7 +21,9 @@ use super::failure_latch::Poison;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
 use super::object_cache::ObjectCache;
-use super::rocksdb_options::{self, CacheReads, SharedOptions};
+use super::rocksdb_options::{
+    self, CacheReads, SEPARATE_LARGE_VALUES, SharedOptions, TABLE_OPTIONS,
+};
 use super::team_quota::TeamQuotas;
 use crate::error::OdgmError;
 
@@ -34,6 +36,8 @@ pub(crate) struct StateDb {
     flushed: Mutex<u64>,
     /// The options of the database; ingested files are written with the same ones.
     options: Options,
+    /// Replace `options` after [`Self::separate_large_values`].
+    separating_options: OnceLock<Options>,
     /// Directory for files that are written before they are ingested.
     incoming: PathBuf,
     /// Number of the next file in `incoming`.
@@ -69,6 +73,7 @@ impl StateDb {
             without_wal,
             poison,
             options,
+            separating_options: OnceLock::new(),
             incoming,
             next_file: AtomicU64::new(0),
             counters: StateCounters::default(),
@@ -77,6 +82,27 @@ impl StateDb {
             disk,
             teams: TeamQuotas::default(),
         })
+    }
+
+    /// Whether [`Self::separate_large_values`] has succeeded.
+    pub(crate) fn separates_large_values(&self) -> bool {
+        self.separating_options.get().is_some()
+    }
+
+    /// Gives large values blocks of their own in all further table files, until the database is closed. Blocks.
+    pub(crate) fn separate_large_values(&self) -> Result<(), OdgmError> {
+        if self.separates_large_values() {
+            return Ok(());
+        }
+        let change = || {
+            self.db
+                .set_options(&[(TABLE_OPTIONS, SEPARATE_LARGE_VALUES)])?;
+            let text = format!("{TABLE_OPTIONS}={SEPARATE_LARGE_VALUES}");
+            self.options.clone().get_options_from_string(text)
+        };
+        let options = change().map_err(OdgmError::database("change the table options"))?;
+        self.separating_options.get_or_init(|| options);
+        Ok(())
     }
 
     /// Adds records to a new replica generation as one table file. This bypasses the memtable, and the
@@ -91,7 +117,8 @@ impl StateDb {
         let number = self.next_file.fetch_add(1, Ordering::Relaxed);
         let path = self.incoming.join(format!("{number}.sst"));
         let prefix = to.prefix();
-        let mut writer = SstFileWriter::create(&self.options);
+        let options = self.separating_options.get().unwrap_or(&self.options);
+        let mut writer = SstFileWriter::create(options);
         let write = || {
             writer.open(&path)?;
             for (key, value) in records {

@@ -166,7 +166,8 @@ impl Coordinator {
                 return Ok(run_again(snapshot));
             };
             for object in local.take_objects()? {
-                linked.turns.push(object.into_turn(has_failed)?);
+                let turn = object.into_turn(&self.objects.reads, has_failed).await?;
+                linked.turns.push(turn);
             }
         }
         match check_entry(snapshot, &write_set, &linked.turns) {

@@ -8,6 +8,7 @@ use oprc_types::limits::{
 use oprc_types::wire::Invoke;
 
 use crate::components::class_registry::LoadedClass;
+use crate::fairness::ReadPool;
 use crate::turn::commit::LinkedTurn;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
@@ -58,7 +59,11 @@ impl LockedObject {
     ///
     /// # Errors
     /// `write-limit` if triggers would send too much.
-    pub(super) fn into_turn(self, reads_only: bool) -> Result<LinkedTurn, Problem> {
+    pub(super) async fn into_turn(
+        self,
+        reads: &ReadPool,
+        reads_only: bool,
+    ) -> Result<LinkedTurn, Problem> {
         let Self {
             ticket,
             class,
@@ -73,7 +78,7 @@ impl LockedObject {
         } else {
             WriteSet {
                 memory,
-                ..WriteSet::of_called(&class.class, &snapshot, changes, events)?
+                ..WriteSet::of_called(reads, &class.class, &snapshot, changes, events).await?
             }
         };
         Ok(LinkedTurn {

@@ -13,6 +13,7 @@ use super::branches::PreparedObject;
 use super::end_holds::submit;
 use super::locked_object::{LockedObject, check_size, check_timers};
 use super::problems::lost_branch;
+use crate::fairness::ReadPool;
 use crate::turn::TurnExecutor;
 use crate::turn::commit::{LinkedTurn, commit_of};
 use crate::turn::hold::held_call::{HeldCall, PreparedChange, TransactionRecord};
@@ -39,9 +40,10 @@ pub(crate) async fn prepare(
     let local = local
         .filter(|local| local.id() == branch.id)
         .ok_or_else(lost_branch)?;
+    let reads = &turns.guests.objects.reads;
     let mut objects = Vec::new();
     for object in local.take_objects()? {
-        objects.push(CalledObject::new(object, branch.group, reads_only)?);
+        objects.push(CalledObject::new(reads, object, branch.group, reads_only).await?);
     }
     check_size(
         objects
@@ -92,7 +94,12 @@ struct CalledObject {
 }
 
 impl CalledObject {
-    fn new(object: LockedObject, group: u64, reads_only: bool) -> Result<Self, Problem> {
+    async fn new(
+        reads: &ReadPool,
+        object: LockedObject,
+        group: u64,
+        reads_only: bool,
+    ) -> Result<Self, Problem> {
         let key = HeldObjectKey {
             group,
             class: object.snapshot.location.class,
@@ -101,7 +108,7 @@ impl CalledObject {
         };
         let call = object.call.clone();
         Ok(Self {
-            turn: object.into_turn(reads_only)?,
+            turn: object.into_turn(reads, reads_only).await?,
             key,
             call,
         })

@@ -17,7 +17,6 @@ mod guest_reads;
 pub(crate) mod nested_calls;
 mod object_queries;
 pub(crate) mod remote_objects;
-mod scan_pool;
 pub(crate) mod sent_messages;
 pub(crate) mod turn_transaction;
 pub(crate) mod write_buffer;

@@ -21,7 +21,7 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
-use super::scan_pool::ScanPool;
+use crate::fairness::ReadPool;
 use crate::metrics::Metrics;
 use crate::turn::read_consistency::confirm_object_read;
 
@@ -34,17 +34,17 @@ pub(crate) struct ObjectClient {
     mesh: Mesh,
     cluster: ClusterClient,
     metrics: Arc<Metrics>,
-    pub(crate) scans: ScanPool,
+    pub(crate) reads: Arc<ReadPool>,
 }
 
 impl ObjectClient {
     pub(crate) fn new(odgm: Arc<Odgm>, mesh: Mesh, metrics: Arc<Metrics>) -> Self {
         Self {
+            reads: Arc::new(ReadPool::new(odgm.catalog().watch())),
             odgm,
             cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
             mesh,
             metrics,
-            scans: ScanPool::default(),
         }
     }
 
@@ -269,7 +269,12 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
         if let Some(reader) = self.local_reader(info, None, until).await? {
-            let (items, more) = reader.objects(class.id, prefix, after, limit)?;
+            let page = || reader.objects(class.id, prefix, after, limit);
+            let (items, more) = self
+                .reads
+                .read(&class.name, until, page)
+                .await
+                .map_err(read_failure)?;
             return Ok(ObjectPage {
                 items,
                 more,

@@ -17,6 +17,7 @@ use super::external_effects::ExternalEffects;
 use super::field_expirations::FieldExpirations;
 use super::remote_objects::ObjectClient;
 use super::write_buffer::{Lookup, MergedPage};
+use crate::fairness::ReadSlice;
 use crate::journal::Journal;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::hold::lazy_hold::TurnDurability;
@@ -201,6 +202,47 @@ impl TurnTransaction {
             more: false,
         })
     }
+
+    /// See [`ObjectAccess::list`]. The fields that the run has deleted are read too, so this can take several steps.
+    async fn list_fields(
+        &mut self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<(Vec<Field>, bool), Problem> {
+        let limit = limit.min(PAGE_ITEMS_MAX);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let mut after = after.to_owned();
+        let mut slice = ReadSlice::begin();
+        loop {
+            slice.yield_if_large().await;
+            // one more than requested: only then it is certain that a field follows which this run has not deleted
+            let missing = limit + 1 - found.len();
+            let page = self.page_below(prefix, &after, missing)?;
+            let MergedPage {
+                items,
+                more,
+                resume,
+            } = self
+                .changes
+                .fields
+                .merge(&page.items, page.more, prefix, &after, missing);
+            bytes += items
+                .iter()
+                .map(|field| field.key.len() + field.value.len())
+                .sum::<usize>();
+            found.extend(items);
+            match resume {
+                Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
+                _ => {
+                    let more = more || found.len() > limit;
+                    found.truncate(limit);
+                    return Ok((found, more));
+                }
+            }
+        }
+    }
 }
 
 impl ObjectAccess for TurnTransaction {
@@ -237,42 +279,13 @@ impl ObjectAccess for TurnTransaction {
         Ok(exists)
     }
 
-    fn list(
-        &mut self,
-        prefix: &str,
-        after: &str,
+    fn list<'a>(
+        &'a mut self,
+        prefix: &'a str,
+        after: &'a str,
         limit: usize,
-    ) -> Result<(Vec<Field>, bool), Problem> {
-        let limit = limit.min(PAGE_ITEMS_MAX);
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        let mut after = after.to_owned();
-        loop {
-            // one more than requested: only then it is certain that a field follows which this run has not deleted
-            let missing = limit + 1 - found.len();
-            let page = self.page_below(prefix, &after, missing)?;
-            let MergedPage {
-                items,
-                more,
-                resume,
-            } = self
-                .changes
-                .fields
-                .merge(&page.items, page.more, prefix, &after, missing);
-            bytes += items
-                .iter()
-                .map(|field| field.key.len() + field.value.len())
-                .sum::<usize>();
-            found.extend(items);
-            match resume {
-                Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
-                _ => {
-                    let more = more || found.len() > limit;
-                    found.truncate(limit);
-                    return Ok((found, more));
-                }
-            }
-        }
+    ) -> BoxFuture<'a, Result<(Vec<Field>, bool), Problem>> {
+        self.list_fields(prefix, after, limit).boxed()
     }
 
     fn clear(&mut self) -> Result<(), Problem> {

@@ -1,5 +1,6 @@
 //! Tests of the host's parts together, without a gateway.
 
+mod commit_memory;
 mod held_turn_recovery;
 mod held_turns;
 mod instance_reuse;

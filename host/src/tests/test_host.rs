@@ -58,8 +58,21 @@ impl TestHost {
         component: &[u8],
         change: impl FnOnce(&mut RuntimeConfig),
     ) -> Self {
+        Self::with_logs(component, 0, change).await
+    }
+
+    /// A host whose partitions share this many logs. With 0, each has its own.
+    pub(super) async fn with_logs(
+        component: &[u8],
+        logs: u32,
+        change: impl FnOnce(&mut RuntimeConfig),
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let odgm = Odgm::open(OdgmConfig::new(dir.path())).await.unwrap();
+        let config = OdgmConfig {
+            logs,
+            ..OdgmConfig::new(dir.path())
+        };
+        let odgm = Odgm::open(config).await.unwrap();
         let node = Some(odgm.node_id());
         let mesh = Mesh::open(MeshConfig {
             node,

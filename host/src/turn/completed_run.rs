@@ -1,7 +1,10 @@
 //! A body that has run: what its caller gets, and what is to be committed. It waits only for large reads of old values.
+//!
+//! The write set counts for the memory of its class until its commit ends. It can wait long for the log, and has no place then.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::StuckTurnPolicy;
@@ -24,8 +27,8 @@ use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, find_class};
-use crate::fairness::ReadPool;
-use crate::wasm::{CallOutput, InstanceLease};
+use crate::fairness::{ReadPool, Shareholder};
+use crate::wasm::{BufferMemory, CallOutput, InstanceLease, Runtime};
 
 /// A body that has run.
 pub(super) struct CompletedRun {
@@ -105,9 +108,6 @@ impl CompletedRun {
             result = Err(problem);
             failed
         });
-        if let Some(write_set) = &mut write_set {
-            write_set.memory = memory;
-        }
         let reply = result.map(|output| TurnReply::Invoked(guest_run::reply(class, output)));
         if let Some(id) = hold_id {
             let failure = reply.as_ref().err().filter(|_| has_effects);
@@ -134,7 +134,7 @@ impl CompletedRun {
                 write_set.outcome = Some(key.outcome(stored(&reply), &snapshot.location.limits));
             }
         }
-        Self {
+        let mut run = Self {
             snapshot,
             reply,
             write_set,
@@ -143,12 +143,17 @@ impl CompletedRun {
             hold,
             scope,
             lease,
+        };
+        if let Some(memory) = memory {
+            run.count_in(memory);
         }
+        run
     }
 
     /// A write from outside.
     pub(super) async fn of_write(
         reads: &ReadPool,
+        runtime: &Runtime,
         write: &WriteObject,
         key: Option<&IdempotencyKey<'_>>,
         snapshot: TurnSnapshot,
@@ -171,25 +176,30 @@ impl CompletedRun {
             }
             Err(problem) => (Err(problem), None),
         };
-        Self {
-            snapshot,
-            reply,
-            write_set,
-            is_slow: false,
-            has_effects: false,
-            hold: None,
-            scope: None,
-            lease: None,
-        }
+        Self::without_guest(snapshot, reply, write_set, runtime)
     }
 
     /// The deletion of a field whose time is over.
-    pub(super) fn of_field_expiry(expiry: FieldExpiry<'_>, snapshot: TurnSnapshot) -> Self {
+    pub(super) fn of_field_expiry(
+        expiry: FieldExpiry<'_>,
+        snapshot: TurnSnapshot,
+        runtime: &Runtime,
+    ) -> Self {
         let (reply, write_set) = match write_set_of_expiry(expiry, &snapshot) {
             Ok(write_set) => (Ok(TurnReply::Written(Written::default())), Some(write_set)),
             Err(problem) => (Err(problem), None),
         };
-        Self {
+        Self::without_guest(snapshot, reply, write_set, runtime)
+    }
+
+    fn without_guest(
+        snapshot: TurnSnapshot,
+        reply: Result<TurnReply, Problem>,
+        write_set: Option<WriteSet>,
+        runtime: &Runtime,
+    ) -> Self {
+        let bytes = write_set.as_ref().map_or(0, WriteSet::memory_bytes);
+        let mut run = Self {
             snapshot,
             reply,
             write_set,
@@ -198,7 +208,37 @@ impl CompletedRun {
             hold: None,
             scope: None,
             lease: None,
+        };
+        if !BufferMemory::is_uncounted(bytes) {
+            let holder = Shareholder::find(&run.snapshot.location.catalog, &run.snapshot.class);
+            run.count_in(runtime.buffer_memory(holder));
         }
+        run
+    }
+
+    /// Counts the write set and the reply in `memory`. Beyond the share of the class, the run fails with `overloaded` and commits
+    /// nothing. Its message is then postponed without losing an attempt, and a held turn runs again.
+    fn count_in(&mut self, mut memory: BufferMemory) {
+        let Some(write_set) = &mut self.write_set else {
+            return;
+        };
+        match memory.reserve(write_set.memory_bytes() + reply_bytes(&self.reply)) {
+            Ok(()) => write_set.memory = Some(memory),
+            Err(problem) => {
+                // A held turn takes effect later, so its caller must not be told that it has not run.
+                self.has_effects |= write_set.hold.is_some();
+                self.write_set = None;
+                self.reply = Err(problem);
+            }
+        }
+    }
+}
+
+fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
+    match reply {
+        Ok(TurnReply::Invoked(invoked)) => invoked.payload.as_ref().map_or(0, Bytes::len),
+        Ok(TurnReply::Written(_)) => 0,
+        Err(problem) => problem.error.len(),
     }
 }
 

@@ -384,6 +384,7 @@ impl TurnExecutor {
         body: LoadedBody<'_>,
         snapshot: TurnSnapshot,
     ) -> CompletedRun {
+        let runtime = self.classes.runtime();
         match body {
             LoadedBody::Method { class, call } => {
                 let client = self.guests.objects.clone();
@@ -400,9 +401,9 @@ impl TurnExecutor {
             }
             LoadedBody::Write(write) => {
                 let reads = &self.guests.objects.reads;
-                CompletedRun::of_write(reads, write, request.key.as_ref(), snapshot).await
+                CompletedRun::of_write(reads, runtime, write, request.key.as_ref(), snapshot).await
             }
-            LoadedBody::FieldExpiry(expiry) => CompletedRun::of_field_expiry(expiry, snapshot),
+            LoadedBody::FieldExpiry(due) => CompletedRun::of_field_expiry(due, snapshot, runtime),
         }
     }
 

@@ -14,11 +14,12 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::write_buffer::ObjectChange;
 use super::triggers::{TriggeringEvent, VALUES_BYTES_MAX, too_many};
 
-/// Size of the old values that the triggers step over for one change. Other large reads of the host wait meanwhile.
-/// It is far above `write_kib`, which limits the values that are kept: an object cannot expire in several steps.
+/// Size of the old values that the triggers step over for one change, or for all called objects in one entry of an atomic method.
+/// Other large reads of the host wait meanwhile. It is far above `write_kib`, which limits the values that are kept: an object
+/// cannot expire in several steps.
 const READ_BYTES_MAX: usize = 128 * MIB;
 
-/// The events of changed fields that a trigger of `class` fires on, in key order.
+/// The events of changed fields that a trigger of `class` fires on, in key order, and the budget after their reads.
 ///
 /// # Errors
 /// `write-limit` if there are more than the class may send messages, or their old values are too large to read.
@@ -26,13 +27,13 @@ pub(super) fn field_events(
     class: &Class,
     before: &TurnSnapshot,
     changed: &ObjectChange,
-) -> Result<Vec<TriggeringEvent>, Problem> {
+    mut budget: ReadBudget,
+) -> Result<(Vec<TriggeringEvent>, ReadBudget), Problem> {
     let triggers = &class.settings.triggers;
     if triggers.is_empty() {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), budget));
     }
     let mut events = FieldEvents::new(class);
-    let mut budget = ReadBudget::default();
     for write in changed
         .writes
         .iter()
@@ -61,7 +62,7 @@ pub(super) fn field_events(
             })?;
         }
     }
-    Ok(events.by_key.into_values().collect())
+    Ok((events.by_key.into_values().collect(), budget))
 }
 
 /// Whether a write can fire a trigger. Otherwise its old value is not needed.
@@ -91,9 +92,9 @@ fn deletion_subjects(triggers: &[Trigger]) -> Vec<&str> {
     subjects.filter(|subject| !is_included(subject)).collect()
 }
 
-/// Limits the old values that the triggers read for one change. The database reads a value even to find its key.
-#[derive(Default)]
-struct ReadBudget {
+/// Limits the old values that the triggers read at once. The database reads a value even to find its key.
+#[derive(Default, Clone, Copy)]
+pub(super) struct ReadBudget {
     bytes: usize,
 }
 

@@ -30,6 +30,7 @@ pub(crate) mod mailbox;
 mod mailbox_call;
 mod message_address;
 pub(crate) mod message_retry;
+mod method_events;
 pub(crate) mod object_location;
 pub(crate) mod outcome;
 mod output_gate;

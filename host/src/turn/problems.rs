@@ -28,8 +28,7 @@ pub(super) fn still_held() -> Problem {
 
 /// The partition cannot store the decision of another transaction.
 pub(super) fn too_many_transactions() -> Problem {
-    let detail =
-        "too many transactions of the partition's atomic methods wait for other partitions";
+    let detail = "the class or its team has too many held turns and unfinished transactions in the partition";
     Problem::new(Code::Overloaded, detail)
         .with_execution(Execution::NotRun)
         .retry_after_ms(1_000)

@@ -125,7 +125,8 @@ fn message(
         class: ClassName::parse(&trigger.class)?,
         object: receiver,
         method: MethodName::parse(&trigger.method)?,
-        payload: payload.into(),
+        // The spare capacity can be as large as the payload, and no share would count it.
+        payload: payload.into_boxed_slice().into(),
         due_ms: 0,
         key: None,
     })

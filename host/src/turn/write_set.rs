@@ -6,18 +6,18 @@ use oprc_odgm::{
     StoredResult, TimerTotals,
 };
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{Class, ClassAccess, ClassUse, TriggerEvent};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::catalog::{Class, ClassAccess, ClassUse};
+use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::{Emitted, Tag};
 
 use super::expiry_timer::set_field_timers;
-use super::field_events::field_events;
+use super::field_events::{ReadBudget, field_events};
 use super::idempotency::IdempotencyKey;
 use super::message_address::MessageSender;
 use super::message_retry::{decide_retry, settle};
+use super::method_events::event_of;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
-use super::run_result::is_undecided;
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::BufferedChanges;
 use super::transaction::sent_messages::MessageChanges;
@@ -28,9 +28,6 @@ use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
 use crate::fairness::ReadPool;
 use crate::wasm::{BufferMemory, CallOutput, GuestMessage};
-
-/// Bytes of a method's error that its triggers get.
-const ERROR_BYTES_MAX: usize = 64 * 1024;
 
 /// What a turn wants to commit.
 pub(super) struct WriteSet {
@@ -76,12 +73,11 @@ impl WriteSet {
         changes: BufferedChanges,
         result: &Result<CallOutput, Problem>,
     ) -> Result<Option<Self>, Problem> {
-        let write_set = match result {
-            Ok(_) => Self::of_changes(class, snapshot, call.source, changes)?,
-            Err(problem) => Self::settling(class, snapshot, call, problem),
+        let budget = &mut ReadBudget::default();
+        let (write_set, events) = match result {
+            Ok(_) => Self::of_changes(reads, class, snapshot, call.source, changes, budget).await?,
+            Err(problem) => (Self::settling(class, snapshot, call, problem), Vec::new()),
         };
-        let read = || field_events(class, snapshot, &write_set.change);
-        let events = reads.read_for_turn(&snapshot.class, read).await?;
         write_set.end_method(class, snapshot, call, result, events)
     }
 
@@ -109,32 +105,41 @@ impl WriteSet {
         snapshot: &TurnSnapshot,
         changes: BufferedChanges,
         events: Vec<TriggeringEvent>,
+        budget: &mut ReadBudget,
     ) -> Result<Self, Problem> {
-        let mut write_set = Self::of_changes(class, snapshot, TurnSource::Caller, changes)?;
-        let read = || field_events(class, snapshot, &write_set.change);
-        let mut all_events = reads.read_for_turn(&snapshot.class, read).await?;
+        let (mut write_set, mut all_events) =
+            Self::of_changes(reads, class, snapshot, TurnSource::Caller, changes, budget).await?;
         all_events.extend(events);
         write_set.add_triggered(class, snapshot, TurnSource::Caller, &all_events)?;
         Ok(write_set)
     }
 
-    /// The changes of a method that succeeded.
+    /// The changes of a method that succeeded, and the events of its fields.
     ///
     /// # Errors
-    /// `denied` if it sends to a class that it may not use, `write-limit` for too many times of fields. The database cannot
-    /// be read.
-    fn of_changes(
+    /// `denied` if it sends to a class that it may not use, `write-limit` for too many times of fields or events. The database
+    /// cannot be read.
+    async fn of_changes(
+        reads: &ReadPool,
         class: &Class,
         snapshot: &TurnSnapshot,
         source: TurnSource,
         changes: BufferedChanges,
-    ) -> Result<Self, Problem> {
+        budget: &mut ReadBudget,
+    ) -> Result<(Self, Vec<TriggeringEvent>), Problem> {
         let BufferedChanges {
             fields,
             expirations,
             events,
             messages,
         } = changes;
+        let change = fields
+            .into_change(snapshot.head.is_some())
+            .unwrap_or_else(ObjectChange::none);
+        // This can wait. So it comes before the messages and timers, which no share counts yet.
+        let read = || field_events(class, snapshot, &change, *budget);
+        let (fired, used) = reads.read_for_turn(&snapshot.class, read).await?;
+        *budget = used;
         let MessageChanges { sent, cancelled } = messages.into_changes();
         let depth = source.trigger_depth();
         check_receivers(class, snapshot, &sent)?;
@@ -149,15 +154,13 @@ impl WriteSet {
                 .map(|delivery| settle(delivery.ready, SettleAction::Consumed)),
             released: None,
         };
-        let change = fields
-            .into_change(snapshot.head.is_some())
-            .unwrap_or_else(ObjectChange::none);
         set_field_timers(snapshot, expirations, &change, &mut messages)?;
-        Ok(Self {
+        let write_set = Self {
             events: events.into_items(),
             messages,
             ..Self::of_change(change)
-        })
+        };
+        Ok((write_set, fired))
     }
 
     /// The write set of a held turn that is given up: its call fails with `problem`, and its own changes are dropped.
@@ -256,6 +259,11 @@ impl WriteSet {
         writes.chain(events).chain(sends).chain(cancels).sum()
     }
 
+    /// The approximate size in memory. Triggers and times of fields can make it far larger than what the run has counted.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes() + size_of_val(&self.change.writes[..]) + size_of_val(&self.messages.sends[..])
+    }
+
     /// The write set of a write from outside.
     ///
     /// # Errors
@@ -265,7 +273,7 @@ impl WriteSet {
         snapshot: &TurnSnapshot,
         change: ObjectChange,
     ) -> Result<Self, Problem> {
-        let events = field_events(class, snapshot, &change)?;
+        let (events, _) = field_events(class, snapshot, &change, ReadBudget::default())?;
         let mut write_set = Self::of_change(change);
         write_set.add_triggered(class, snapshot, TurnSource::Caller, &events)?;
         Ok(write_set)
@@ -412,64 +420,6 @@ fn addressed(
     let catalog = &snapshot.location.catalog;
     let depth = trigger_depth::on_arrival(depth, class, &message.class, catalog);
     sender.address(catalog, message, depth, triggered)
-}
-
-/// The event of a method that has ended, if a trigger listens to it. `None` if it did not run, or will run again.
-pub(super) fn event_of(
-    class: &Class,
-    call: &MethodCall<'_>,
-    result: &Result<CallOutput, Problem>,
-) -> Option<TriggeringEvent> {
-    match result {
-        Ok(output) => method_event(
-            class,
-            call,
-            TriggerEvent::Complete,
-            output.payload.clone(),
-            None,
-        ),
-        Err(problem) if problem.execution() == Execution::NotRun || is_undecided(problem) => None,
-        Err(problem) => method_event(
-            class,
-            call,
-            TriggerEvent::Error,
-            None,
-            Some(error_text(problem)),
-        ),
-    }
-}
-
-/// An event of the method, if a trigger listens to it.
-fn method_event(
-    class: &Class,
-    call: &MethodCall<'_>,
-    kind: TriggerEvent,
-    new: Option<bytes::Bytes>,
-    problem: Option<String>,
-) -> Option<TriggeringEvent> {
-    let has_trigger = class
-        .settings
-        .triggers
-        .iter()
-        .any(|trigger| trigger.listens_to(kind));
-    has_trigger.then(|| TriggeringEvent {
-        kind,
-        subject: call.method.as_str().to_owned(),
-        old: None,
-        new,
-        problem,
-    })
-}
-
-/// Why a method failed: the guest's own error as it is, otherwise the problem as text.
-fn error_text(problem: &Problem) -> String {
-    let mut text = if problem.error.is_empty() {
-        problem.to_string()
-    } else {
-        problem.error.clone()
-    };
-    text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
-    text
 }
 
 /// The object's version after a change. 0 if it no longer exists.

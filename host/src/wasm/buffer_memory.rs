@@ -1,6 +1,7 @@
 //! The memory of the host that a run uses besides the guest's own.
 
 use oprc_types::error::Problem;
+use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 
 use super::overload::no_memory;
 use crate::fairness::Share;
@@ -19,6 +20,11 @@ impl BufferMemory {
         Self(share)
     }
 
+    /// Returns whether [`Self::reserve`] needs no share for this many bytes.
+    pub(crate) fn is_uncounted(bytes: usize) -> bool {
+        bytes <= STEP_BYTES
+    }
+
     /// Returns empty memory of the same class.
     pub(super) fn another(&self) -> Self {
         Self(self.0.another())
@@ -30,6 +36,15 @@ impl BufferMemory {
     /// `overloaded` if the class has its fair share of the memory.
     pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
         let grown = self.0.grow_in_steps(bytes, STEP_BYTES);
+        grown.map_err(|reached| no_memory(&reached))
+    }
+
+    /// Like [`Self::reserve`], for an object that an atomic method has called. All its objects together have one uncounted step.
+    ///
+    /// # Errors
+    /// Those of [`Self::reserve`].
+    pub(crate) fn reserve_in_transaction(&mut self, bytes: usize) -> Result<(), Problem> {
+        let grown = self.0.grow_in_steps(bytes, STEP_BYTES / ATOMIC_OBJECTS_MAX);
         grown.map_err(|reached| no_memory(&reached))
     }
 }

@@ -12,6 +12,7 @@ use oprc_types::limits::CALL_DEPTH;
 use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 
+use super::buffer_memory::BufferMemory;
 use super::call_context::ClassRevision;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{CodePeers, Compiler, CompilerConfig, CompilerParts, LoadPurpose};
@@ -180,6 +181,11 @@ impl Runtime {
         let mut share = self.0.limits.memory.share(holder, depth);
         share.grow(bytes).map_err(|reached| no_memory(&reached))?;
         Ok(share)
+    }
+
+    /// Returns empty memory for a turn without a guest.
+    pub(crate) fn buffer_memory(&self, holder: Shareholder) -> BufferMemory {
+        BufferMemory::new(self.0.limits.memory.share(holder, 0))
     }
 
     /// The compiler of this host.

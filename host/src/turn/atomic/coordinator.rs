@@ -15,11 +15,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::branches::LocalBranches;
-use super::locked_object::{check_size, check_timers};
+use super::locked_object::{EntryBudget, LockedObject, check_timers};
 use super::problems::lost_branch;
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
 use super::transaction_scope::{AtomicMethod, TransactionScope};
+use crate::fairness::ReadPool;
 use crate::turn::commit::{CommitResult, LinkedTurn, LinkedTurns, commit_linked, empty_commit};
 use crate::turn::hold::held_call::{CommittedTransaction, HeldCall, TransactionRecord};
 use crate::turn::hold::hold_context::{HoldContext, new_hold_id};
@@ -125,7 +126,7 @@ impl Coordinator {
     /// Commits what an atomic method and everything that it called have changed.
     ///
     /// # Errors
-    /// Those of [`crate::turn::commit::commit`]; `write-limit`.
+    /// Those of [`crate::turn::commit::commit`]; `write-limit`; `overloaded`.
     pub(in crate::turn) async fn commit(
         &self,
         scope: &TransactionScope,
@@ -144,6 +145,7 @@ impl Coordinator {
         ticket.pipeline().calling_turn.clear();
         let reads_only = has_failed || (write_set.is_empty() && !scope.has_written());
         let mut linked = LinkedTurns::default();
+        let mut objects = Vec::new();
         let mut awaiting = Vec::new();
         let mut is_cross_partition = false;
         for branch in scope.branches() {
@@ -165,18 +167,16 @@ impl Coordinator {
             let Some(local) = local.filter(|local| local.id() == branch.id) else {
                 return Ok(run_again(snapshot));
             };
-            for object in local.take_objects()? {
-                let turn = object.into_turn(&self.objects.reads, has_failed).await?;
-                linked.turns.push(turn);
-            }
+            objects.extend(local.take_objects()?);
         }
-        match check_entry(snapshot, &write_set, &linked.turns) {
+        let reads = &self.objects.reads;
+        match linked_turns(reads, snapshot, &write_set, objects, has_failed).await {
             // Each partition may still be within the limits. They must not depend on which partitions share a log.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
                 ticket.needs_two_phases = true;
                 return Ok(run_again(snapshot));
             }
-            checked => checked?,
+            turns => linked.turns = turns?,
         }
         let awaiting = match self
             .prepare_all(transaction, awaiting, reads_only, deadline)
@@ -245,21 +245,29 @@ impl Coordinator {
     }
 }
 
-/// Checks what the method's own log entry commits.
+/// The turns of the `objects` that commit with the method's own log entry.
 ///
 /// # Errors
-/// `write-limit`
-fn check_entry(
+/// `write-limit`; `overloaded`.
+async fn linked_turns(
+    reads: &ReadPool,
     snapshot: &TurnSnapshot,
     write_set: &WriteSet,
-    linked: &[LinkedTurn],
-) -> Result<(), Problem> {
-    let linked = linked.iter().map(|turn| (&turn.snapshot, &turn.write_set));
-    let objects = linked.chain([(snapshot, write_set)]);
-    check_size(objects.clone())?;
+    objects: Vec<LockedObject>,
+    has_failed: bool,
+) -> Result<Vec<LinkedTurn>, Problem> {
+    let mut budget = EntryBudget::default();
+    budget.take(snapshot, write_set)?;
+    let mut turns = Vec::with_capacity(objects.len());
+    for object in objects {
+        turns.push(object.into_turn(reads, has_failed, &mut budget).await?);
+    }
+    let linked = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
+    let all = linked.chain([(snapshot, write_set)]);
     // Counting reads the database. These objects are not held, so the entry sends none of their other timers.
-    let with_timers = objects.filter(|(_, write_set)| write_set.changes_timers());
-    check_timers(with_timers.map(|(snapshot, _)| snapshot))
+    let with_timers = all.filter(|(_, write_set)| write_set.changes_timers());
+    check_timers(with_timers.map(|(snapshot, _)| snapshot))?;
+    Ok(turns)
 }
 
 fn run_again(snapshot: &TurnSnapshot) -> CommitResult {

@@ -10,6 +10,7 @@ use oprc_types::wire::Invoke;
 use crate::components::class_registry::LoadedClass;
 use crate::fairness::ReadPool;
 use crate::turn::commit::LinkedTurn;
+use crate::turn::field_events::ReadBudget;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
@@ -52,17 +53,19 @@ impl LockedObject {
         let bytes = self.bytes();
         self.memory
             .as_mut()
-            .map_or(Ok(()), |memory| memory.reserve(bytes))
+            .map_or(Ok(()), |memory| memory.reserve_in_transaction(bytes))
     }
 
-    /// What the transaction changes of the object. If it `reads_only`, that is nothing.
+    /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts for the `budget` of its entry,
+    /// and for the memory of the class.
     ///
     /// # Errors
-    /// `write-limit` if triggers would send too much.
+    /// `write-limit` if triggers would read or send too much, or the entry is too large; `overloaded`.
     pub(super) async fn into_turn(
         self,
         reads: &ReadPool,
         reads_only: bool,
+        budget: &mut EntryBudget,
     ) -> Result<LinkedTurn, Problem> {
         let Self {
             ticket,
@@ -70,15 +73,23 @@ impl LockedObject {
             snapshot,
             changes,
             events,
-            memory,
+            mut memory,
             ..
         } = self;
         let write_set = if reads_only {
             WriteSet::unchanged()
         } else {
+            let old_values = &mut budget.old_values;
+            let write_set =
+                WriteSet::of_called(reads, &class.class, &snapshot, changes, events, old_values)
+                    .await?;
+            budget.take(&snapshot, &write_set)?;
+            if let Some(memory) = &mut memory {
+                memory.reserve_in_transaction(write_set.memory_bytes())?;
+            }
             WriteSet {
                 memory,
-                ..WriteSet::of_called(reads, &class.class, &snapshot, changes, events).await?
+                ..write_set
             }
         };
         Ok(LinkedTurn {
@@ -89,17 +100,28 @@ impl LockedObject {
     }
 }
 
-/// Checks what an atomic method commits in one partition, together with what replicas read for the indexes of its objects.
-///
-/// # Errors
-/// `write-limit`
-pub(super) fn check_size<'a>(
-    objects: impl Iterator<Item = (&'a TurnSnapshot, &'a WriteSet)>,
-) -> Result<(), Problem> {
-    let mut written = 0;
-    let mut indexed = 0;
-    let mut of_teams = 0;
-    for (snapshot, write_set) in objects {
+/// Limits what an atomic method commits with one log entry. Each object counts before the messages of the next one are built:
+/// triggers can turn a small change into megabytes.
+#[derive(Default)]
+pub(super) struct EntryBudget {
+    written: usize,
+    /// What replicas read for the indexes of the objects.
+    indexed: usize,
+    /// The part of both that belongs to classes of teams.
+    of_teams: usize,
+    old_values: ReadBudget,
+}
+
+impl EntryBudget {
+    /// Counts the write set of an object.
+    ///
+    /// # Errors
+    /// `write-limit`
+    pub(super) fn take(
+        &mut self,
+        snapshot: &TurnSnapshot,
+        write_set: &WriteSet,
+    ) -> Result<(), Problem> {
         let partition = &snapshot.location.partition;
         let index_bytes = partition.index_bytes(ObjectWrite {
             class: snapshot.location.class,
@@ -108,16 +130,15 @@ pub(super) fn check_size<'a>(
             change: write_set.change.change,
             writes: &write_set.change.writes,
         })?;
-        written += write_set.bytes();
-        indexed += index_bytes;
-        // After each object, because counting reads its fields.
-        check_indexed_bytes(written, indexed)?;
+        let bytes = write_set.bytes();
+        self.written += bytes;
+        self.indexed += index_bytes;
+        check_indexed_bytes(self.written, self.indexed)?;
         if partition.team_of(snapshot.location.class).is_some() {
-            of_teams += write_set.bytes() + index_bytes;
-            check_team_bytes(of_teams)?;
+            self.of_teams += bytes + index_bytes;
         }
+        check_team_bytes(self.of_teams)
     }
-    Ok(())
 }
 
 /// Checks the bytes that an atomic method changes in the classes of teams, with their indexed fields.

@@ -17,12 +17,12 @@ use crate::turn::TurnExecutor;
 use crate::turn::executor::{QueuedTurn, take_snapshot};
 use crate::turn::guest_run::{call_context, reply};
 use crate::turn::hold::deadlock_prevention::name_busy_object;
+use crate::turn::method_events::event_of;
 use crate::turn::problems::check_deadline;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::stateless_function::run_function_in_transaction;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
 use crate::turn::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
-use crate::turn::write_set::event_of;
 
 /// Runs a call within a transaction. Nothing of it is committed yet.
 ///

@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use super::branches::PreparedObject;
 use super::end_holds::submit;
-use super::locked_object::{LockedObject, check_size, check_timers};
+use super::locked_object::{EntryBudget, LockedObject, check_timers};
 use super::problems::lost_branch;
 use crate::fairness::ReadPool;
 use crate::turn::TurnExecutor;
@@ -42,14 +42,11 @@ pub(crate) async fn prepare(
         .ok_or_else(lost_branch)?;
     let reads = &turns.guests.objects.reads;
     let mut objects = Vec::new();
+    let mut budget = EntryBudget::default();
     for object in local.take_objects()? {
-        objects.push(CalledObject::new(reads, object, branch.group, reads_only).await?);
+        let called = CalledObject::new(reads, object, branch.group, reads_only, &mut budget);
+        objects.push(called.await?);
     }
-    check_size(
-        objects
-            .iter()
-            .map(|object| (&object.turn.snapshot, &object.turn.write_set)),
-    )?;
     if reads_only {
         for CalledObject {
             turn:
@@ -99,6 +96,7 @@ impl CalledObject {
         object: LockedObject,
         group: u64,
         reads_only: bool,
+        budget: &mut EntryBudget,
     ) -> Result<Self, Problem> {
         let key = HeldObjectKey {
             group,
@@ -108,7 +106,7 @@ impl CalledObject {
         };
         let call = object.call.clone();
         Ok(Self {
-            turn: object.into_turn(reads, reads_only).await?,
+            turn: object.into_turn(reads, reads_only, budget).await?,
             key,
             call,
         })
@@ -139,7 +137,11 @@ async fn store(
         if snapshot.is_aborted() {
             return Err(lost_branch());
         }
-        let memory = write_set.memory.take();
+        let mut memory = write_set.memory.take();
+        if let Some(memory) = &mut memory {
+            // The record of the hold is a copy.
+            memory.reserve_in_transaction(2 * write_set.memory_bytes())?;
+        }
         let change = commit_of(&snapshot, write_set, &transaction.id);
         let hold = new_hold_id();
         let record = PreparedChange {

@@ -111,10 +111,13 @@ fn is_overloaded(problem: &Problem) -> bool {
 
 /// A failed call had changed other objects. Only the whole transaction can undo that.
 fn rolled_back(subject: &str, problem: Problem) -> Problem {
-    if matches!(
-        problem.kind(),
-        Code::Yield | Code::Unavailable | Code::Conflict
-    ) {
+    // `conflict` would be the outcome of the call, and cost a message an attempt.
+    if is_overloaded(&problem)
+        || matches!(
+            problem.kind(),
+            Code::Yield | Code::Unavailable | Code::Conflict
+        )
+    {
         return problem;
     }
     let detail = format!(
@@ -123,4 +126,19 @@ fn rolled_back(subject: &str, problem: Problem) -> Problem {
     Problem::new(Code::Conflict, detail)
         .with_execution(Execution::NotRun)
         .hint("let the called method check before it calls others, or let the atomic method fail itself")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rollback_for_lack_of_memory_is_not_a_conflict() {
+        let kind = |code| {
+            let problem = Problem::new(code, "x").with_execution(Execution::NotRun);
+            rolled_back("C/o.m", problem).kind()
+        };
+        assert_eq!(kind(Code::Overloaded), Code::Overloaded);
+        assert_eq!(kind(Code::Trap), Code::Conflict);
+    }
 }

@@ -101,7 +101,8 @@ pub struct HeldTurn {
     /// Approximate size with all inputs.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
-    /// The number of the team that it counts for; 0 if it counts for its class. From log version 8 on.
+    /// The number of the team that it counts for; 0 if it counts for its class. The decision of a transaction has the
+    /// share number of its atomic method's class. From log version 8 on.
     #[prost(fixed64, tag = "8")]
     pub team: u64,
 }

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use crate::commit::{Change, Commit, CommitOutcome};
 use crate::error::OdgmError;
-use crate::state_machine::holds::HoldChange;
+use crate::state_machine::holds::{HoldChange, share_number};
 use crate::state_machine::messaging::{
     MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage,
 };
@@ -111,6 +111,10 @@ impl CommitRecord {
         }
         for linked in &mut self.linked {
             linked.set_teams(team_of);
+            // The decision of a transaction has no class. Otherwise those of all teams would use one share.
+            if linked.class == 0 {
+                linked.team = share_number(self.class, team_of(self.class));
+            }
         }
     }
 
@@ -201,5 +205,30 @@ impl Commit {
             hold: record.hold,
             linked: Vec::new(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state_machine::holds::BeginHold;
+
+    #[test]
+    fn decision_uses_the_share_of_its_atomic_method() {
+        let decision = CommitRecord {
+            hold: Some(HoldChange::Begin(BeginHold::default())),
+            ..CommitRecord::default()
+        };
+        // Only class 1 has a team.
+        for (class, share) in [(1, 77), (2, 2)] {
+            let mut commit = CommitRecord {
+                class,
+                linked: vec![decision.clone()],
+                ..CommitRecord::default()
+            };
+            commit.set_teams(&|class| if class == 1 { 77 } else { 0 });
+            let linked = &commit.linked[0];
+            assert_eq!(share_number(linked.class, linked.team), share);
+        }
     }
 }

@@ -6,6 +6,7 @@ wit_bindgen::generate!({
 });
 
 use exports::oprc::odgm::handler::{Error, Guest};
+use oprc::odgm::objects::{self, ObjectRef};
 use oprc::odgm::{context, fields};
 
 struct Handler;
@@ -18,12 +19,34 @@ impl Guest for Handler {
                 fields::set("value", &payload);
                 Ok(Vec::new())
             }
+            "clear" => {
+                fields::clear();
+                Ok(Vec::new())
+            }
+            "call-and-put" => {
+                call("other", "echo", &[])?;
+                Self::invoke("put".into(), payload)
+            }
+            // The payload is `METHOD ID,ID,... ARGUMENT`.
+            "call-all" => {
+                let text = String::from_utf8_lossy(&payload);
+                let parts: Vec<_> = text.splitn(3, ' ').collect();
+                for id in parts[1].split(',') {
+                    call(id, parts[0], parts[2].as_bytes())?;
+                }
+                Ok(Vec::new())
+            }
             "name" => Ok(context::method().into_bytes()),
             "fail-text" => Err(Error::Failed("no such luck".into())),
             "fail-json" => Err(Error::Failed("{\"left\": 3}".into())),
             _ => Err(Error::UnknownMethod),
         }
     }
+}
+
+fn call(id: &str, method: &str, payload: &[u8]) -> Result<Vec<u8>, Error> {
+    let object = ObjectRef { class: "C".into(), id: id.into() };
+    objects::invoke(&object, method, payload).map_err(|_| Error::Failed(id.into()))
 }
 
 export!(Handler);

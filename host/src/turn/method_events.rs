@@ -1,0 +1,70 @@
+//! Finds the results of methods that triggers fire on.
+
+use oprc_types::catalog::{Class, TriggerEvent};
+use oprc_types::error::{Execution, Problem};
+
+use super::request::MethodCall;
+use super::run_result::is_undecided;
+use super::triggers::TriggeringEvent;
+use crate::wasm::CallOutput;
+
+/// Bytes of a method's error that its triggers get.
+const ERROR_BYTES_MAX: usize = 64 * 1024;
+
+/// The event of a method that has ended, if a trigger listens to it. `None` if it did not run, or will run again.
+pub(super) fn event_of(
+    class: &Class,
+    call: &MethodCall<'_>,
+    result: &Result<CallOutput, Problem>,
+) -> Option<TriggeringEvent> {
+    match result {
+        Ok(output) => method_event(
+            class,
+            call,
+            TriggerEvent::Complete,
+            output.payload.clone(),
+            None,
+        ),
+        Err(problem) if problem.execution() == Execution::NotRun || is_undecided(problem) => None,
+        Err(problem) => method_event(
+            class,
+            call,
+            TriggerEvent::Error,
+            None,
+            Some(error_text(problem)),
+        ),
+    }
+}
+
+/// An event of the method, if a trigger listens to it.
+fn method_event(
+    class: &Class,
+    call: &MethodCall<'_>,
+    kind: TriggerEvent,
+    new: Option<bytes::Bytes>,
+    problem: Option<String>,
+) -> Option<TriggeringEvent> {
+    let has_trigger = class
+        .settings
+        .triggers
+        .iter()
+        .any(|trigger| trigger.listens_to(kind));
+    has_trigger.then(|| TriggeringEvent {
+        kind,
+        subject: call.method.as_str().to_owned(),
+        old: None,
+        new,
+        problem,
+    })
+}
+
+/// Why a method failed: the guest's own error as it is, otherwise the problem as text.
+fn error_text(problem: &Problem) -> String {
+    let mut text = if problem.error.is_empty() {
+        problem.to_string()
+    } else {
+        problem.error.clone()
+    };
+    text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
+    text
+}

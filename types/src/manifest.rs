@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
+use toml::de::{DeTable, DeValue};
 
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
@@ -18,7 +19,7 @@ use crate::id::{ClassName, MethodName};
 use crate::indexes::{IndexTable, check_index_tables};
 use crate::limits::{
     ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, LIMIT_SETTINGS, LimitSetting,
-    MANIFEST_BYTES_MAX, MESSAGE_ATTEMPTS_MAX,
+    MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX,
 };
 use crate::rate_limits::check_burst;
 use crate::schedules::{ScheduleTable, check_schedule_tables};
@@ -174,8 +175,14 @@ impl Manifest {
             );
             return Err(Problem::new(Code::PayloadTooLarge, detail).on("parse", "manifest"));
         }
-        let file: File =
-            toml::from_str(text).map_err(|error| invalid(error.to_string().trim_end()))?;
+        let invalid_toml = |error: toml::de::Error| invalid(error.to_string().trim_end());
+        let depth = depth(DeTable::parse(text).map_err(invalid_toml)?.into_inner());
+        if depth > MANIFEST_DEPTH_MAX {
+            return Err(invalid(format!(
+                "its tables and arrays have {depth} levels; {MANIFEST_DEPTH_MAX} are allowed"
+            )));
+        }
+        let file: File = toml::from_str(text).map_err(invalid_toml)?;
         let class = file.class.unwrap_or_default();
         let readonly = check_methods("readonly", class.readonly)?;
         let atomic = check_methods("atomic", class.atomic)?;
@@ -371,6 +378,23 @@ fn check_grid(setting: Option<GridSetting>) -> Result<Option<OwnGrid>, Problem> 
             }))
         }
     }
+}
+
+/// Returns the levels of tables and arrays in a document. The parser accepts over 6,000, because it limits dotted keys and inline
+/// tables separately. Deserialization is recursive, and would overflow the stack.
+fn depth(document: DeTable<'_>) -> usize {
+    let mut deepest = 0;
+    let mut unvisited = vec![(DeValue::Table(document), 0)];
+    while let Some((value, level)) = unvisited.pop() {
+        let items: Vec<_> = match value {
+            DeValue::Table(table) => table.into_iter().map(|(_, item)| item).collect(),
+            DeValue::Array(array) => array.into_iter().collect(),
+            _ => continue,
+        };
+        deepest = deepest.max(level);
+        unvisited.extend(items.into_iter().map(|item| (item.into_inner(), level + 1)));
+    }
+    deepest
 }
 
 #[cfg(test)]

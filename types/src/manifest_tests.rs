@@ -262,6 +262,42 @@ fn stuck_turns_are_released_by_default() {
     );
 }
 
+/// A manifest with a schedule, whose arguments are at the fourth level.
+fn with_arguments(arguments: &str) -> String {
+    format!(
+        "[[class.schedule]]\nname = 's'\ncron = '* * * * *'\nmethod = 'm'\narguments = {arguments}"
+    )
+}
+
+#[test]
+fn manifest_above_64_levels_is_rejected() {
+    let nested = |levels: usize| {
+        let arrays = levels - 4;
+        let value = format!("{{ a = {}{} }}", "[".repeat(arrays), "]".repeat(arrays));
+        Manifest::parse(&with_arguments(&value))
+    };
+    nested(MANIFEST_DEPTH_MAX).unwrap();
+    let detail = nested(MANIFEST_DEPTH_MAX + 1).unwrap_err().detail;
+    assert!(detail.contains("65 levels; 64 are allowed"), "{detail}");
+}
+
+#[test]
+fn deepest_document_of_the_parser_does_not_overflow_the_stack() {
+    let key = ["a"; 80].join(".");
+    let value = format!("{}1{}", format!("{{{key}=").repeat(79), "}".repeat(79));
+    let manifests = [
+        with_arguments(&value),
+        format!("[class]\ngrid = {value}"),
+        // the parser drops these itself
+        format!("[{key}]\n{key} = {value}\n="),
+        format!("[{key}]\n{key} = {value}\n{key} = {value}"),
+    ];
+    let parse = move || manifests.map(|text| Manifest::parse(&text).unwrap_err().kind());
+    // half of the stack of a server's thread
+    let thread = std::thread::Builder::new().stack_size(1 << 20).spawn(parse);
+    assert_eq!(thread.unwrap().join().unwrap(), [Code::Invalid; 4]);
+}
+
 #[test]
 fn manifest_above_64_kib_is_rejected() {
     let text = |bytes: usize| format!("#{}", "x".repeat(bytes - 1));

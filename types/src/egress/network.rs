@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::ip_classification::canonical;
+use super::ip_classification::{canonical, is_cloud_metadata};
 
 /// Shortest prefix of an IPv4 network. Shorter ones would allow large parts of the Internet.
 const BITS_V4_MIN: u8 = 8;
@@ -63,7 +63,7 @@ impl Network {
     }
 
     /// Whether the network consists of this address only.
-    pub(super) fn is_single_address(self, address: IpAddr) -> bool {
+    fn is_single_address(self, address: IpAddr) -> bool {
         self.0 == IpNet::from(address)
     }
 
@@ -72,9 +72,19 @@ impl Network {
         self.0.contains(&address)
     }
 
-    /// Whether all addresses of `other` are in the network.
+    /// Whether the network allows the address. The metadata service of a cloud needs a network of its single address.
+    pub(super) fn allows(self, address: IpAddr) -> bool {
+        self.is_single_address(address) || (self.contains(address) && !is_cloud_metadata(address))
+    }
+
+    /// Whether the network allows all addresses that `other` allows.
     pub(super) fn covers(self, other: Self) -> bool {
-        self.0.contains(&other.0)
+        let first = other.0.network();
+        if other.is_single_address(first) {
+            self.allows(first)
+        } else {
+            self.0.contains(&other.0)
+        }
     }
 }
 

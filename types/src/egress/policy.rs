@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::ip_classification::{canonical, is_cloud_metadata, is_public};
+use super::ip_classification::{canonical, is_public};
 use super::network::Network;
 use super::origin::{Host, Origin, Scheme, split_port};
 use crate::limits::{HTTP_NETWORKS_MAX, HTTP_ORIGINS_MAX};
@@ -106,16 +106,8 @@ impl EgressPolicy {
         match host {
             Host::Address(named) => *named == address,
             Host::Name(name) if name == LOCALHOST => address.is_loopback(),
-            Host::Name(_) if is_cloud_metadata(address) => self
-                .networks
-                .iter()
-                .any(|network| network.is_single_address(address)),
             Host::Name(_) => {
-                is_public(address)
-                    || self
-                        .networks
-                        .iter()
-                        .any(|network| network.contains(address))
+                is_public(address) || self.networks.iter().any(|network| network.allows(address))
             }
         }
     }

@@ -46,7 +46,7 @@ impl EgressScope {
             },
             Self::Origin(own) => own.covers(origin),
             Self::Network(network) => {
-                matches!(&origin.hosts, HostPattern::Exact(Host::Address(address)) if network.contains(*address))
+                matches!(&origin.hosts, HostPattern::Exact(Host::Address(address)) if network.allows(*address))
             }
         }
     }
@@ -90,6 +90,8 @@ mod tests {
             ("10.0.0.0/8", "http://10.0.0.1:81", true),
             ("10.0.0.0/8", "http://11.0.0.1", false),
             ("10.0.0.0/8", "http://db.internal", false),
+            ("100.64.0.0/10", "http://100.100.100.200", false),
+            ("100.100.100.200", "http://100.100.100.200", true),
             ("https://api.example.com", "https://api.example.com", true),
             ("https://api.example.com", "http://api.example.com", false),
             (
@@ -124,6 +126,9 @@ mod tests {
             !scope.covers_network(network("11.0.0.0/8"))
                 && !scope.covers_network(network("fc00::/7"))
         );
+        let private = EgressScope::Network(network("fc00::/7"));
+        assert!(private.covers_network(network("fd00:ec2::253")));
+        assert!(!private.covers_network(network("fd00:ec2::254")));
         assert!(!EgressScope::Public.covers_network(network("10.0.0.0/8")));
         assert!(EgressScope::All.covers_network(network("10.0.0.0/8")));
     }

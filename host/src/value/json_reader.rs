@@ -34,6 +34,14 @@ pub(super) struct JsonReader<'a> {
 /// Characters of a value that an error message shows.
 const EXCERPT_CHARS_MAX: usize = 40;
 
+/// Returns the first characters of a text for an error message, and marks a longer one with `...`.
+pub(super) fn excerpt(text: &str) -> Cow<'_, str> {
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]).into(),
+        None => text.into(),
+    }
+}
+
 impl<'a> JsonReader<'a> {
     /// Reads `text` without a memory limit.
     pub(super) fn new(text: &'a str) -> Self {
@@ -225,11 +233,7 @@ impl<'a> JsonReader<'a> {
             "string " => JsonReader::new(rest).string_length().unwrap_or(rest.len()),
             _ => rest.len(),
         };
-        let value = &rest[..length];
-        match value.char_indices().nth(EXCERPT_CHARS_MAX) {
-            Some((end, _)) => format!("{kind}{}...", &value[..end]),
-            None => format!("{kind}{value}"),
-        }
+        format!("{kind}{}", excerpt(&rest[..length]))
     }
 
     fn string_length(mut self) -> Option<usize> {

@@ -6,7 +6,7 @@ use wasmtime::component::Val;
 
 use super::argument_memory::ALLOCATION_BYTES;
 use super::error::ValueError;
-use super::json_reader::{JsonReader, ValueKind};
+use super::json_reader::{JsonReader, ValueKind, excerpt};
 use super::json_to_wit_scalar::{
     VALUE_BYTES, bytes, character, expect, float, integer, text, type_error,
 };
@@ -158,7 +158,7 @@ pub(super) fn object_members(
         let Some(index) = fields.position_of(&name) else {
             return Err(ValueError(format!(
                 "{}: unknown {kind}, {}",
-                path_to(&name),
+                path_to(&excerpt(&name)),
                 expected_names(fields)
             )));
         };
@@ -290,7 +290,8 @@ fn case_object<'t>(
     // the value owns the name of the case and the box of its payload
     reader.reserve(name.len() + 2 * ALLOCATION_BYTES)?;
     let Some((index, payload)) = case(&name) else {
-        return Err(type_error(ty, path, note, &format!("the case {name:?}")));
+        let found = format!("the case {:?}", excerpt(&name));
+        return Err(type_error(ty, path, note, &found));
     };
     let inner = path.name(&name);
     let value = match payload {
@@ -326,7 +327,7 @@ fn name_index(
 ) -> Result<usize, ValueError> {
     names
         .position_of(name)
-        .ok_or_else(|| type_error(ty, path, "", &format!("string {name:?}")))
+        .ok_or_else(|| type_error(ty, path, "", &format!("string {:?}", excerpt(name))))
 }
 
 fn flags(

@@ -39,6 +39,21 @@ fn assert_rejected(ty: &WitType, text: &str, error: &str) {
     assert_eq!(from_json(ty, text).unwrap_err(), error, "{ty} from {text}");
 }
 
+#[test]
+fn error_shows_only_the_beginning_of_an_unknown_name() {
+    let name = "x".repeat(1_000);
+    let names = || NamedItems::new(vec!["a".to_owned()]);
+    for (ty, text) in [
+        (point(), format!(r#"{{"{name}":1}}"#)),
+        (shape(), format!(r#"{{"{name}":1}}"#)),
+        (WitType::Enum(names()), format!(r#""{name}""#)),
+        (WitType::Flags(names()), format!(r#"["{name}"]"#)),
+    ] {
+        let error = from_json(&ty, &text).unwrap_err();
+        assert!(error.contains("xxx...") && error.len() < 300, "{error}");
+    }
+}
+
 fn option(ty: WitType) -> WitType {
     WitType::Option(Box::new(ty))
 }

@@ -1,6 +1,7 @@
 //! A loaded component, and the run of one call in an instance of it.
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::overload::no_memory;
 use super::resource_call::ResourceCall;
-use super::result_memory::ResultKind;
+use super::result_memory::{ResultKind, UNTYPED_IMPORT_BYTES};
 use super::spin_imports::with_spin_imports;
 use super::store_data;
 use super::store_data::StoreData;
@@ -51,6 +52,8 @@ pub(crate) struct LoadedComponent {
     pub(super) places: u32,
     /// See [`super::memory_footprint::Footprint::instance_bytes`].
     instance_bytes: usize,
+    /// The component imports services of Spin. The engine copies their arguments as values before the call fails.
+    has_untyped_imports: bool,
     interface: ComponentInterface,
     pub(super) http_handler: Option<HttpHandler>,
     pub(super) limits: RuntimeLimits,
@@ -80,6 +83,7 @@ impl LoadedComponent {
         let engine = linker.engine().clone();
         check_imports(component, &engine)?;
         let linker = with_spin_imports(linker, component);
+        let has_untyped_imports = matches!(linker, Ok(Cow::Owned(_)));
         let pre = linker.and_then(|linker| linker.instantiate_pre(component));
         let pre = pre.map_err(|error| {
             invalid(format!(
@@ -96,6 +100,7 @@ impl LoadedComponent {
             pre,
             places: places_of(component),
             instance_bytes,
+            has_untyped_imports,
             interface,
             http_handler,
             limits,
@@ -286,6 +291,9 @@ impl LoadedComponent {
             // the limiter has the reason for the caller
             wasmtime::bail!("no memory for the instances of the component");
         }
+        if self.has_untyped_imports {
+            store.data_mut().result.import_bytes_max = UNTYPED_IMPORT_BYTES;
+        }
         self.pre.instantiate_async(store).await
     }
 
@@ -319,7 +327,9 @@ impl LoadedComponent {
                     Err(HandlerError::UnknownMethod) => {
                         return Err(unknown_method(call, "none of that name").into());
                     }
-                    Err(HandlerError::Failed(text)) => return Err(handler_error(&text).into()),
+                    Err(HandlerError::Failed(text)) => {
+                        return Err(handler_error(text, payload_bytes_max(call)).into());
+                    }
                 }
             }
             CallPlan::Bytes(export, bytes, _memory) if export.is_async => {
@@ -456,11 +466,29 @@ fn unknown_method(call: &CallContext, methods: &str) -> Problem {
     Problem::new(Code::NotFound, detail).hint(format!("its methods: {methods}"))
 }
 
-/// The problem for a generic handler's own error. Text that is not JSON becomes a JSON string.
-fn handler_error(text: &str) -> Problem {
-    function_error(if is_json(text) {
-        text.to_owned()
-    } else {
-        serde_json::Value::from(text).to_string()
-    })
+/// The problem for a generic handler's own error. Text that is not JSON becomes a JSON string of up to `bytes_max`.
+fn handler_error(text: String, bytes_max: usize) -> Problem {
+    if is_json(&text) {
+        return function_error(text);
+    }
+    // escapes can make it six times as large, so the check comes first
+    let bytes = oprc_types::json::string_bytes(&text);
+    if bytes > bytes_max {
+        return too_large(
+            &format!("the function's error has {bytes} bytes"),
+            bytes_max,
+        );
+    }
+    function_error(serde_json::Value::from(text).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_past_the_limit_is_not_escaped() {
+        assert_eq!(handler_error("\0".into(), 8).error, r#""\u0000""#);
+        assert_eq!(handler_error("\0".into(), 7).kind(), Code::PayloadTooLarge);
+    }
 }

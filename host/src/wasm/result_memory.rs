@@ -26,6 +26,8 @@ pub(super) const COPY_BYTES: usize = 40 * MIB;
 pub(super) const VALUE_BYTES: usize = 48;
 /// The memory that a copy can always have, however little the class has left.
 const UNCOUNTED_BYTES: usize = 96 * MIB;
+/// The fuel for the arguments of one import, if some imports have no typed function. A list of flags takes 16 times its fuel there.
+pub(super) const UNTYPED_IMPORT_BYTES: usize = UNCOUNTED_BYTES / 16;
 /// Text can be twice as long in UTF-8 as in the guest's encoding.
 const TEXT_OVERHEAD: usize = 2;
 const _: () = assert!(COPY_BYTES * TEXT_OVERHEAD <= UNCOUNTED_BYTES);
@@ -70,6 +72,8 @@ impl ResultKind {
 pub(super) struct ResultMemory {
     share: Share,
     payload_bytes_max: usize,
+    /// The most fuel for the arguments of one import.
+    pub(super) import_bytes_max: usize,
     /// `None` until a function with a result is called.
     kind: Option<ResultKind>,
     /// The calls of the guest's `realloc` that come before that function. The engine does not say which function it calls.
@@ -90,6 +94,7 @@ impl ResultMemory {
         Self {
             share,
             payload_bytes_max,
+            import_bytes_max: COPY_BYTES,
             kind: None,
             allocations_left: 0,
             depth: 0,
@@ -120,10 +125,10 @@ impl ResultMemory {
     /// Notes that the guest calls the host, and has `memory_bytes`. Returns the fuel for the arguments.
     pub(super) fn enter_host(&self, memory_bytes: usize) -> usize {
         let (Some(bytes), Some(kind)) = (&self.async_bytes, self.kind) else {
-            return COPY_BYTES;
+            return self.import_bytes_max;
         };
         bytes.store(kind.async_bytes(memory_bytes), Ordering::Relaxed);
-        kind.async_fuel()
+        kind.async_fuel().min(self.import_bytes_max)
     }
 
     /// Notes that the event loop runs. So the guest has returned only to wait, and not to run `post-return`. Returns the fuel for

@@ -1,7 +1,11 @@
 //! A component may import services of Spin, up to a limit.
 
+use oprc_types::error::Code;
+
 use super::deploy::rejection;
-use super::{Fixture, call_json};
+use super::hostile::unlimited;
+use super::{Fixture, call_error, call_json};
+use crate::wasm::result_memory::{UNTYPED_IMPORT_BYTES, VALUE_BYTES};
 use crate::wasm::spin_imports::SPIN_ITEMS_MAX;
 
 /// A component that imports this many functions and types of Spin, and calls none of them.
@@ -29,4 +33,25 @@ async fn unused_imports_are_accepted_up_to_their_limit() {
         detail.ends_with("Spin has no more than 1000 functions and types"),
         "{detail}"
     );
+}
+
+#[tokio::test]
+async fn arguments_of_a_missing_service_are_copied_up_to_a_lower_limit() {
+    let text = r#"(component
+        (import "spin:mqtt/mqtt@3.0.0" (instance $spin (export "send" (func (param "payload" (list u8))))))
+        (core module $memory (memory (export "memory") 4))
+        (core instance $memory (instantiate $memory))
+        (alias core export $memory "memory" (core memory $bytes))
+        (core func $send (canon lower (func $spin "send") (memory $bytes)))
+        (core module $m
+            (import "host" "send" (func $send (param i32 i32)))
+            (func (export "run") (param i32) (call $send (i32.const 0) (local.get 0))))
+        (core instance $i (instantiate $m (with "host" (instance (export "send" (func $send))))))
+        (func (export "run") (param "count" u32) (canon lift (core func $i "run"))))"#;
+    let fixture = Fixture::new();
+    let component = fixture.load_text(text).await.unwrap();
+    let call = |count: usize| unlimited(&format!("[{count}]"));
+    let values_max = UNTYPED_IMPORT_BYTES / VALUE_BYTES;
+    call_error(&component, call(values_max), Code::Trap).await;
+    call_error(&component, call(values_max + 1), Code::PayloadTooLarge).await;
 }

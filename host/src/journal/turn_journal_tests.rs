@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::access::Scopes;
+use oprc_types::id::ClassName;
+
 use super::*;
 
 const SEED: [u8; 32] = [7; 32];
@@ -103,6 +106,30 @@ fn answers_are_found_by_number_although_they_arrived_in_another_order() {
     let second = Journal::replay(SEED, &stored).unwrap();
     assert_eq!(ask(&second, "a", "late").unwrap(), answer("late"));
     assert_eq!(ask(&second, "b", "x").unwrap(), answer("fast"));
+}
+
+#[test]
+fn class_of_a_team_records_fewer_answers() {
+    let mut settings = ClassSettings::default();
+    let scopes = Scopes::from_words(["deploy:Team*"]);
+    let name = ClassName::parse("TeamOrder").unwrap();
+    settings.limit_to(&scopes, &name).unwrap();
+    let record = |settings: &ClassSettings, bytes: usize| {
+        let journal = Journal::new(SEED).for_class(settings);
+        let Asked::New(question) = journal.ask(&[b"q"]).unwrap() else {
+            panic!("an answer is recorded")
+        };
+        let recorded = journal.record(question, Answer::Returned(vec![0; bytes].into()));
+        recorded
+            .map(|()| journal.bytes())
+            .map_err(|problem| problem.kind())
+    };
+    let sample = TEAM_TURN_ANSWERS_BYTES_MAX - 1_000;
+    let overhead = record(&settings, sample).unwrap() - sample;
+    let largest = TEAM_TURN_ANSWERS_BYTES_MAX - overhead;
+    assert!(record(&settings, largest).is_ok());
+    assert_eq!(record(&settings, largest + 1), Err(Code::WriteLimit));
+    assert!(record(&ClassSettings::default(), largest + 1).is_ok());
 }
 
 #[test]

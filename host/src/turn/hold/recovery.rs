@@ -362,7 +362,8 @@ async fn run_turn(
         request_and_snapshot(turns, partition, key, &class.class, method_call)?;
     let inputs = partition.turn_inputs(key.class, &key.object, &held)?;
     let seed = call.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
-    let journal = Arc::new(Journal::replay(seed, &inputs)?.with_effects(effects));
+    let journal = Journal::replay(seed, &inputs)?.for_class(&class.class.settings);
+    let journal = Arc::new(journal.with_effects(effects));
     drop(inputs); // the journal has copied some of them
     let age = call.invoke.age.unwrap_or_default();
     let hold = TurnHold::resume(

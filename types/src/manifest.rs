@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::thread;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -19,13 +20,15 @@ use crate::id::{ClassName, MethodName};
 use crate::indexes::{IndexTable, check_index_tables};
 use crate::limits::{
     ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, LIMIT_SETTINGS, LimitSetting,
-    MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX,
+    MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX, MIB,
 };
 use crate::rate_limits::check_burst;
 use crate::schedules::{ScheduleTable, check_schedule_tables};
 use crate::triggers::{TriggerTable, check_trigger_tables};
 use crate::web_socket_methods::SocketTable;
 
+/// The parser itself needs up to 2 MiB for its deepest document.
+const PARSER_STACK_BYTES: usize = 16 * MIB;
 /// The name of the shared grid.
 pub const DEFAULT_GRID: &str = "default";
 /// Most methods that a manifest can list under one key.
@@ -175,14 +178,8 @@ impl Manifest {
             );
             return Err(Problem::new(Code::PayloadTooLarge, detail).on("parse", "manifest"));
         }
-        let invalid_toml = |error: toml::de::Error| invalid(error.to_string().trim_end());
-        let depth = depth(DeTable::parse(text).map_err(invalid_toml)?.into_inner());
-        if depth > MANIFEST_DEPTH_MAX {
-            return Err(invalid(format!(
-                "its tables and arrays have {depth} levels; {MANIFEST_DEPTH_MAX} are allowed"
-            )));
-        }
-        let file: File = toml::from_str(text).map_err(invalid_toml)?;
+        check_depth(text)?;
+        let file: File = toml::from_str(text).map_err(|error| invalid_toml(&error))?;
         let class = file.class.unwrap_or_default();
         let readonly = check_methods("readonly", class.readonly)?;
         let atomic = check_methods("atomic", class.atomic)?;
@@ -380,8 +377,30 @@ fn check_grid(setting: Option<GridSetting>) -> Result<Option<OwnGrid>, Problem> 
     }
 }
 
-/// Returns the levels of tables and arrays in a document. The parser accepts over 6,000, because it limits dotted keys and inline
+fn invalid_toml(error: &toml::de::Error) -> Problem {
+    invalid(error.to_string().trim_end())
+}
+
+/// Checks the syntax and the levels of a manifest. The parser accepts over 6,000 levels, because it limits dotted keys and inline
 /// tables separately. Deserialization is recursive, and would overflow the stack.
+fn check_depth(text: &str) -> Result<(), Problem> {
+    let parse = || DeTable::parse(text).map(|document| depth(document.into_inner()));
+    let parsed = thread::scope(|scope| {
+        let parser = thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+        parser.spawn_scoped(scope, parse).ok()?.join().ok()
+    });
+    let depth = parsed
+        .ok_or_else(|| Problem::new(Code::Internal, "the parser failed").on("parse", "manifest"))?
+        .map_err(|error| invalid_toml(&error))?;
+    if depth > MANIFEST_DEPTH_MAX {
+        return Err(invalid(format!(
+            "its tables and arrays have {depth} levels; {MANIFEST_DEPTH_MAX} are allowed"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the levels of tables and arrays in a document.
 fn depth(document: DeTable<'_>) -> usize {
     let mut deepest = 0;
     let mut unvisited = vec![(DeValue::Table(document), 0)];

@@ -1,11 +1,12 @@
 //! A component may import services of Spin, up to a limit.
 
 use oprc_types::error::Code;
+use wasmtime::component::Val;
 
 use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json};
-use crate::wasm::result_memory::{UNTYPED_IMPORT_BYTES, VALUE_BYTES};
+use crate::wasm::result_memory::UNTYPED_IMPORT_BYTES;
 use crate::wasm::spin_imports::SPIN_ITEMS_MAX;
 
 /// A component that imports this many functions and types of Spin, and calls none of them.
@@ -51,7 +52,7 @@ async fn arguments_of_a_missing_service_are_copied_up_to_a_lower_limit() {
     let fixture = Fixture::new();
     let component = fixture.load_text(text).await.unwrap();
     let call = |count: usize| unlimited(&format!("[{count}]"));
-    let values_max = UNTYPED_IMPORT_BYTES / VALUE_BYTES;
+    let values_max = UNTYPED_IMPORT_BYTES / size_of::<Val>();
     call_error(&component, call(values_max), Code::Trap).await;
     call_error(&component, call(values_max + 1), Code::PayloadTooLarge).await;
 }

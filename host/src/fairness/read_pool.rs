@@ -160,12 +160,32 @@ impl ReadSlice {
         }
     }
 
-    /// Ends the step if it has read much. The caller must await nothing else, because each thread has its own count.
+    /// Ends the step if it has read much. The caller must await only the slice, because each thread has its own count.
     pub(crate) async fn yield_if_large(&mut self) {
         if bytes_read() - self.bytes_before > SMALL_READ_BYTES_MAX {
             yield_now().await;
             *self = Self::begin();
         }
+    }
+
+    /// As [`ReadPool::read_for_turn`]. The repetition of a large read is a step of its own.
+    ///
+    /// # Errors
+    /// What `read` fails with.
+    pub(crate) async fn read<T>(
+        &mut self,
+        pool: &ReadPool,
+        class: &ClassName,
+        read: impl Fn() -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        if let Some(result) = read_within(SMALL_READ_BYTES_MAX, &read) {
+            return result;
+        }
+        yield_now().await;
+        let result = Box::pin(pool.repeat(class.as_str(), read)).await;
+        yield_now().await;
+        *self = Self::begin();
+        result
     }
 }
 

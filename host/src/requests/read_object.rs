@@ -105,7 +105,7 @@ pub(crate) async fn class_number(
 /// Reads an object whole.
 ///
 /// # Errors
-/// Those of [`object_snapshot`]; `object-too-large`.
+/// Those of [`object_snapshot`]; `object-too-large`; `overloaded` if a large read gets no thread in time.
 pub(crate) async fn read_object(
     turns: &TurnExecutor,
     read: &ObjectAddress,
@@ -125,7 +125,9 @@ pub(crate) async fn read_object(
         stale_ms,
     } = snapshot;
     let range = FieldRange::first(OBJECT_READ_FIELDS_MAX, OBJECT_READ_BYTES_MAX);
-    let (fields, more) = reader.fields(class, &object, &head, range)?;
+    let page = || reader.fields(class, &object, &head, range);
+    let reads = &turns.guests.objects.reads;
+    let (fields, more) = reads.read(&read.class, deadline, page).await?;
     if more {
         let detail = format!(
             "the object has more than {OBJECT_READ_FIELDS_MAX} fields or {OBJECT_READ_BYTES_MAX} bytes"
@@ -176,7 +178,7 @@ pub(crate) async fn read_field(
 /// Reads a page of an object's fields.
 ///
 /// # Errors
-/// Those of [`object_snapshot`]; `invalid` for the page size.
+/// Those of [`object_snapshot`]; `invalid` for the page size; `overloaded` if a large read gets no thread in time.
 pub(crate) async fn list_fields(
     turns: &TurnExecutor,
     list: &ListFields,
@@ -202,7 +204,9 @@ pub(crate) async fn list_fields(
         items: limit,
         bytes: PAGE_BYTES_MAX,
     };
-    let (items, more) = reader.fields(class, &object, &head, range)?;
+    let page = || reader.fields(class, &object, &head, range);
+    let reads = &turns.guests.objects.reads;
+    let (items, more) = reads.read(&list.class, deadline, page).await?;
     Ok(FieldPage {
         tag: head.tag,
         items,

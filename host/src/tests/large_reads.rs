@@ -13,7 +13,8 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::MIB_U64;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
-    Condition, EventPage, Invoke, ListObjects, PayloadForm, QueryObjects, ReadEvents, WriteMode,
+    Condition, EventPage, Invoke, ListFields, ListObjects, ObjectAddress, PayloadForm,
+    QueryObjects, ReadEvents, WriteMode,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,7 @@ use super::test_host::{TestHost, deploy_with, soon};
 use crate::events::EventReader;
 use crate::requests::invoke::invoke;
 use crate::requests::query_objects::query_objects;
-use crate::requests::read_object::list_objects;
+use crate::requests::read_object::{list_fields, list_objects, read_object};
 
 /// `prune` deletes the fields `k0` to `k5` with `delete-many`, and lists the remaining ones. `wipe` deletes the object.
 const COMPONENT: &str = r#"(component
@@ -172,6 +173,34 @@ async fn page_of_events_ends_by_the_bytes_that_it_reads() {
     host.odgm.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_of_an_object_use_the_pool_only_if_it_is_large() {
+    let host = host_with("").await;
+    let address = ObjectAddress {
+        class: "C".into(),
+        object: "o".into(),
+        revision: host.revision,
+        ..ObjectAddress::default()
+    };
+    let list = ListFields {
+        class: "C".into(),
+        object: "o".into(),
+        limit: 10,
+        revision: host.revision,
+        ..ListFields::default()
+    };
+    let read_both = async || {
+        let _ = read_object(&host.turns, &address, soon()).await; // too large after `fill`
+        list_fields(&host.turns, &list, soon()).await.unwrap();
+        large_reads(&host)
+    };
+    write_small_fields(&host).await;
+    assert_eq!(read_both().await, 0);
+    fill(&host, 2).await;
+    assert_eq!(read_both().await, 2);
+    host.odgm.shutdown().await;
+}
+
 /// Runs a query with an index, a listing of a client and one of a guest.
 async fn query_and_list(host: &TestHost) {
     let query = ObjectQuery {
@@ -250,5 +279,6 @@ async fn guest_deletes_and_lists_past_large_fields_in_several_steps() {
     .await;
     assert!(steps_mib.iter().sum::<u64>() >= 2 * FIELDS, "{steps_mib:?}");
     assert!(steps_mib.iter().all(|mib| *mib <= 3), "{steps_mib:?}");
+    assert!(large_reads(&host) > 0, "the listing uses the pool");
     host.odgm.shutdown().await;
 }

@@ -2,7 +2,6 @@
 
 use super::group_state::{GroupState, decode};
 use super::records::StoredOutcomeRecord;
-use super::state_db::scan_through;
 use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{Message, message_keys};
@@ -97,8 +96,8 @@ impl GroupState {
         range: PageRange<'_>,
         parse: impl Fn(&[u8]) -> Result<T, OdgmError>,
     ) -> Result<RecordPage<T>, OdgmError> {
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.to_vec()));
-        stored.seek([prefix, range.after, &[0]].concat()); // the least key after the position
+        let start = [prefix, range.after, &[0]].concat(); // the least key after the position
+        let mut stored = self.db.newest().scan(start, prefix.to_vec());
         let mut items = Vec::new();
         let mut bytes = 0;
         while let Some((key, value)) = stored.item() {
@@ -107,7 +106,7 @@ impl GroupState {
             }
             bytes += value.len();
             items.push((key[prefix.len()..].to_vec(), parse(value)?));
-            stored.next();
+            stored.advance();
         }
         stored
             .status()

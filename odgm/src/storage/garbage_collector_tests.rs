@@ -9,8 +9,8 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::Change;
 use crate::storage::Reader;
-use crate::storage::dense_deletions::skipped_keys;
 use crate::storage::key_layout::KeySpace;
+use crate::storage::read_meter::skipped_keys;
 use crate::storage::records::AppliedRecord;
 use crate::testing::{TestDataDir, applied, commit, fields, pairs};
 

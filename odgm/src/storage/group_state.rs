@@ -310,17 +310,13 @@ impl GroupState {
     pub(crate) fn keys(&self, prefix: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, OdgmError> {
         let mut options = scan_through(prefix.to_vec());
         options.fill_cache(false);
-        let mut stored = self.db.db.raw_iterator_opt(options);
         // Each deleted object leaves a deleted marker, which each later pass of the garbage collector steps over.
-        self.db.dense_deletions.watch(
-            &mut stored,
-            |stored| stored.seek(prefix),
-            |_| prefix.to_vec()..prefix_end(prefix.to_vec()).unwrap_or_default(),
-        );
+        let range = prefix.to_vec()..prefix_end(prefix.to_vec()).unwrap_or_default();
+        let mut stored = self.db.newest().scan_range(options, range, false);
         let mut keys = Vec::new();
         while let Some(key) = stored.key().filter(|_| keys.len() < limit) {
             keys.push(key.to_vec());
-            stored.next();
+            stored.advance();
         }
         stored
             .status()

@@ -65,11 +65,8 @@ impl GroupState {
     ) -> Result<Records, OdgmError> {
         let space = self.space();
         let skip = space.message_record(&[]).len();
-        let mut stored = self
-            .db
-            .db
-            .raw_iterator_opt(scan_through(space.message_record(within)));
-        stored.seek(space.message_record(from));
+        let start = space.message_record(from);
+        let mut stored = self.db.newest().scan(start, space.message_record(within));
         let mut found = Vec::new();
         let mut total = 0;
         while let Some((key, value)) = stored.item().filter(|_| items > 0) {
@@ -78,7 +75,7 @@ impl GroupState {
             if found.len() == items || total >= bytes {
                 break; // A step would read the next record, which can be large.
             }
-            stored.next();
+            stored.advance();
         }
         stored
             .status()

@@ -55,6 +55,9 @@ mod queue_depths;
 mod read_meter;
 pub(crate) mod records;
 mod rocksdb_options;
+mod scan;
+#[cfg(test)]
+mod scan_tests;
 mod state_db;
 pub(crate) mod state_key;
 mod state_machine_io;
@@ -84,6 +87,7 @@ pub use self::object_reader::Reader;
 pub(crate) use self::partition_states::{PartitionStates, put_generation};
 pub use self::query::QueryReader;
 pub(crate) use self::queue_depths::QueueDepths;
+pub(crate) use self::read_meter::BlockMeter;
 pub use self::read_meter::{bytes_read, read_within};
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;

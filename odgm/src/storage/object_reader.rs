@@ -6,20 +6,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::id::{FieldKey, ObjectId};
-use oprc_types::limits::MIB;
+use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::{Field, ObjectEntry};
 use prost::Message as _;
-use rocksdb::{DB, DBPinnableSlice, DBRawIteratorWithThreadMode, ReadOptions};
+use rocksdb::DBPinnableSlice;
 
 use super::database_snapshot::DatabaseSnapshot;
 use super::field_range::FieldRange;
 use super::group_state::{GroupState, decode};
-use super::key_encoding::prefix_end;
 use super::key_layout::KeySpace;
 use super::object_cache::{CachedObject, WHOLE_BYTES_MAX, WHOLE_FIELDS_MAX};
 use super::read_meter::{self, LOOKUP_BYTES};
 use super::records::StoredOutcomeRecord;
-use super::state_db::{StateDb, scan_through};
+use super::scan::{Scan, ScanSource};
 use super::state_key::StateKey;
 use super::stored_outcomes::complete_outcome;
 use crate::commit::{Head, StoredOutcome};
@@ -31,6 +30,8 @@ use crate::state_machine::messaging::{ReadyKey, TimerTotals, message_keys};
 const STEPS_BEFORE_SEEK: usize = 8;
 /// Size of the values that a page of objects steps over. The database reads them, because they lie between the heads.
 const SKIPPED_BYTES_MAX: usize = 8 * MIB;
+/// An object is not cached whole if reading it costs more, because of its deleted fields.
+const LOAD_BYTES_MAX: u64 = 512 * KIB as u64;
 
 /// Reads one partition.
 ///
@@ -141,7 +142,9 @@ impl Reader {
             return Ok(None);
         };
         let range = FieldRange::first(WHOLE_FIELDS_MAX, WHOLE_BYTES_MAX);
-        let (fields, more) = self.stored_fields(class, object, &head, range)?;
+        let read = || self.stored_fields(class, object, &head, range);
+        let page = read_meter::read_within(LOAD_BYTES_MAX, read).transpose()?;
+        let (fields, more) = page.unwrap_or((Vec::new(), true));
         let loaded = CachedObject::with_fields(head, fields, more);
         Ok(group.cached.end_load(&load, class, object.as_str(), loaded))
     }
@@ -297,7 +300,7 @@ impl Reader {
         } else {
             start.push(0); // the first key that is greater than `after`
         }
-        let mut records = self.scan(&start, first)?;
+        let mut records = self.scan(start, first)?;
         let mut page = Vec::new();
         let mut total = 0;
         while let Some((key, value)) = records.item() {
@@ -313,7 +316,7 @@ impl Reader {
                 value: Bytes::copy_from_slice(value),
             });
             read_meter::check()?;
-            records.next();
+            records.advance();
         }
         records
             .status()
@@ -354,7 +357,7 @@ impl Reader {
         } else {
             end_of_object(space, class, after).max(first.clone())
         };
-        let mut records = self.scan(&start, first)?;
+        let mut records = self.scan(start, first)?;
         let mut page: Vec<ObjectEntry> = Vec::new();
         let mut steps = 0;
         let mut bytes = 0;
@@ -376,15 +379,15 @@ impl Reader {
                         tag: head.tag,
                     });
                     steps = 0;
-                    records.next();
+                    records.advance();
                 }
                 StateKey::Field { object, .. } if steps == STEPS_BEFORE_SEEK => {
                     steps = 0;
-                    records.seek(end_of_object(space, class, &object));
+                    records.seek(&end_of_object(space, class, &object));
                 }
                 _ => {
                     steps += 1;
-                    records.next();
+                    records.advance();
                 }
             }
         }
@@ -403,6 +406,7 @@ impl Reader {
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
         read_meter::check()?;
+        let file_bytes = read_meter::file_bytes();
         let value = match &self.0 {
             Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().get(key),
             Source::Snapshot { snapshot, .. } => snapshot
@@ -410,44 +414,27 @@ impl Reader {
                 .get_pinned(key)
                 .map_err(OdgmError::database("read the state")),
         }?;
-        read_meter::count(LOOKUP_BYTES + value.as_deref().map_or(0, <[u8]>::len));
+        // An absent key that passes a filter costs the block of the next record.
+        let block_bytes = || (read_meter::file_bytes() - file_bytes) as usize;
+        read_meter::count(LOOKUP_BYTES + value.as_deref().map_or_else(block_bytes, <[u8]>::len));
         Ok(value)
     }
 
     /// The records from `start` to the last one whose key begins with `prefix`, which must contain a class
     /// number.
-    fn scan(
-        &self,
-        start: &[u8],
-        prefix: Vec<u8>,
-    ) -> Result<DBRawIteratorWithThreadMode<'_, DB>, OdgmError> {
+    fn scan(&self, start: Vec<u8>, prefix: Vec<u8>) -> Result<Scan<'_>, OdgmError> {
         read_meter::check()?;
         read_meter::count(LOOKUP_BYTES);
-        let (db, mut records) = self.iterate(scan_through(prefix.clone()));
-        let skipped = |records: &DBRawIteratorWithThreadMode<'_, DB>| {
-            let end = records
-                .key()
-                .map(<[u8]>::to_vec)
-                .or_else(|| prefix_end(prefix));
-            start.to_vec()..end.unwrap_or_default()
-        };
-        db.dense_deletions
-            .watch(&mut records, |records| records.seek(start), skipped);
-        Ok(records)
+        Ok(self.scan_source().scan(start, prefix))
     }
 
-    /// The database, and an iterator without a position.
-    pub(super) fn iterate(
-        &self,
-        options: ReadOptions,
-    ) -> (&StateDb, DBRawIteratorWithThreadMode<'_, DB>) {
+    pub(super) fn scan_source(&self) -> ScanSource<'_> {
         match &self.0 {
-            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => {
-                (group.db(), group.db().db.raw_iterator_opt(options))
-            }
-            Source::Snapshot { snapshot, .. } => {
-                (snapshot.db(), snapshot.view().raw_iterator_opt(options))
-            }
+            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().newest(),
+            Source::Snapshot { snapshot, .. } => ScanSource {
+                db: snapshot.db(),
+                snapshot: Some(snapshot.view()),
+            },
         }
     }
 }

@@ -10,7 +10,6 @@ use std::ops::Range;
 
 use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::wire::{ObjectEntry, QueryObjects};
-use rocksdb::{DB, DBRawIteratorWithThreadMode};
 
 use super::group_state::decode;
 use super::index_keys::{invert, matching_rows, push_field, row_key};
@@ -18,6 +17,7 @@ use super::indexes::CLASS_INDEXES;
 use super::object_reader::Reader;
 use super::read_meter;
 use super::records::ClassIndexes;
+use super::scan::Scan;
 use super::state_db::total_order;
 use crate::commit::Head;
 use crate::error::OdgmError;
@@ -47,10 +47,7 @@ pub(super) struct RowMerge<'r> {
 
 /// The remaining rows of one partition, in the order of the query.
 enum PartitionRows<'r> {
-    Stored {
-        rows: DBRawIteratorWithThreadMode<'r, DB>,
-        prefix_bytes: usize,
-    },
+    Stored { rows: Scan<'r>, prefix_bytes: usize },
     Computed(VecDeque<ScannedRow>),
 }
 
@@ -105,7 +102,7 @@ impl<'r> RowMerge<'r> {
             return Ok(());
         };
         let rows = &mut self.partitions[first.0.partition];
-        rows.advance(self.is_reversed);
+        rows.advance();
         if rows.copy_current(&mut first.0, self.is_reversed)? {
             self.rows_read += 1;
         } else {
@@ -147,10 +144,9 @@ impl PartitionRows<'_> {
         Ok(true)
     }
 
-    fn advance(&mut self, is_reversed: bool) {
+    fn advance(&mut self) {
         match self {
-            Self::Stored { rows, .. } if is_reversed => rows.prev(),
-            Self::Stored { rows, .. } => rows.next(),
+            Self::Stored { rows, .. } => rows.advance(),
             Self::Computed(rows) => drop(rows.pop_front()),
         }
     }
@@ -236,29 +232,11 @@ impl Reader {
     }
 
     /// An iterator over the keys of a range, at the first one, or at the last one if it is to run backwards.
-    fn rows(
-        &self,
-        range: Range<Vec<u8>>,
-        is_reversed: bool,
-    ) -> DBRawIteratorWithThreadMode<'_, DB> {
+    fn rows(&self, range: Range<Vec<u8>>, is_reversed: bool) -> Scan<'_> {
         let mut options = total_order(); // Prefix filters do not support the reverse order.
         options.set_iterate_lower_bound(range.start.clone());
         options.set_iterate_upper_bound(range.end.clone());
-        let (db, mut rows) = self.iterate(options);
-        let seek = |rows: &mut DBRawIteratorWithThreadMode<'_, DB>| {
-            if is_reversed {
-                rows.seek_to_last();
-            } else {
-                rows.seek_to_first();
-            }
-        };
-        db.dense_deletions
-            .watch(&mut rows, seek, |rows| match rows.key() {
-                Some(found) if is_reversed => found.to_vec()..range.end,
-                Some(found) => range.start..found.to_vec(),
-                None => range,
-            });
-        rows
+        self.scan_source().scan_range(options, range, is_reversed)
     }
 }
 

@@ -5,12 +5,23 @@
 
 use std::cell::Cell;
 
+use oprc_types::limits::KIB;
+use rocksdb::perf::{PerfContext, PerfMetric};
+
 use crate::error::OdgmError;
 
 /// Counted for the search of a key in the database, also if the key is absent.
 pub(super) const LOOKUP_BYTES: usize = 256;
+/// Counted for each deleted key that a scan steps over. That takes about as long as reading a record of this size.
+pub(super) const SKIPPED_KEY_BYTES: u64 = 64;
+/// Size of the blocks that an ordinary lookup reads besides its value.
+const ORDINARY_BLOCKS_BYTES: usize = 16 * KIB;
+/// LZ4 shrinks a block by at most this factor.
+const COMPRESSION_RATIO_MAX: u64 = 255;
 
 thread_local! {
+    /// The counters of `RocksDB` for this thread, which are on by default. Kept, because a new handle allocates.
+    static COUNTERS: PerfContext = PerfContext::default();
     static BYTES_READ: Cell<u64> = const { Cell::new(0) };
     static LIMIT: Cell<Limit> = const { Cell::new(Limit::Unlimited) };
 }
@@ -24,12 +35,12 @@ enum Limit {
     Reached,
 }
 
-/// Ends the limit, also after a panic: other tasks use the thread next.
-struct LimitGuard;
+/// Restores the outer limit, also after a panic: other tasks use the thread next.
+struct LimitGuard(Limit);
 
 impl Drop for LimitGuard {
     fn drop(&mut self) {
-        LIMIT.set(Limit::Unlimited);
+        LIMIT.set(self.0);
     }
 }
 
@@ -38,12 +49,10 @@ pub fn bytes_read() -> u64 {
     BYTES_READ.get()
 }
 
-/// Runs `read`. Returns `None` if it needs another record after more than `bytes_max`; that access fails. Calls must not be
-/// nested.
+/// Runs `read`. Returns `None` if it needs another record after more than `bytes_max`; that access fails. A nested call has its
+/// own limit, and its bytes count for the outer one too.
 pub fn read_within<T>(bytes_max: u64, read: impl FnOnce() -> T) -> Option<T> {
-    debug_assert!(LIMIT.get() == Limit::Unlimited);
-    let _guard = LimitGuard;
-    LIMIT.set(Limit::At(bytes_read() + bytes_max));
+    let _guard = LimitGuard(LIMIT.replace(Limit::At(bytes_read() + bytes_max)));
     let output = read();
     (LIMIT.get() != Limit::Reached).then_some(output)
 }
@@ -62,6 +71,69 @@ pub(super) fn check() -> Result<(), OdgmError> {
             LIMIT.set(Limit::Reached);
             Err(OdgmError::ReadLimit)
         }
+    }
+}
+
+/// The bytes that the thread may still read. `None` if it has no limit.
+pub(super) fn bytes_left() -> Option<u64> {
+    match LIMIT.get() {
+        Limit::Unlimited => None,
+        Limit::At(end) => Some(end.saturating_sub(bytes_read())),
+        Limit::Reached => Some(0),
+    }
+}
+
+/// Notes that the database has stopped a read because of [`bytes_left`].
+pub(super) fn stop() {
+    if LIMIT.get() != Limit::Unlimited {
+        LIMIT.set(Limit::Reached);
+    }
+}
+
+/// The deleted keys that iterators of this thread have stepped over.
+pub(super) fn skipped_keys() -> u64 {
+    COUNTERS.with(|counters| counters.metric(PerfMetric::InternalDeleteSkippedCount))
+}
+
+/// Size of the blocks that this thread has read from files, before decompression.
+pub(super) fn file_bytes() -> u64 {
+    COUNTERS.with(|counters| counters.metric(PerfMetric::BlockReadByte))
+}
+
+/// Measures the blocks that a series of lookups reads. A key that is absent or small can cost the block of a large value.
+///
+/// `RocksDB` counts decompressed bytes only for the whole database, behind a mutex. So the meter reads this count only after a
+/// lookup has read from a file, and that first lookup counts with its compressed size.
+pub(crate) struct BlockMeter<F> {
+    /// Returns the bytes that all threads have decompressed.
+    decompressed_bytes: F,
+    /// Its result after the last lookup.
+    last: Option<u64>,
+}
+
+impl<F: Fn() -> u64> BlockMeter<F> {
+    pub(crate) fn new(decompressed_bytes: F) -> Self {
+        Self {
+            decompressed_bytes,
+            last: None,
+        }
+    }
+
+    /// Runs `lookup`, which returns the size of a value. Returns this size, or that of the blocks if they are much larger.
+    pub(crate) fn measure(
+        &mut self,
+        lookup: impl FnOnce() -> Result<usize, OdgmError>,
+    ) -> Result<usize, OdgmError> {
+        let before = file_bytes();
+        let value_bytes = lookup()?;
+        let compressed = file_bytes() - before;
+        if compressed == 0 && self.last.is_none() {
+            return Ok(value_bytes);
+        }
+        let now = (self.decompressed_bytes)();
+        let by_all_threads = now.saturating_sub(self.last.replace(now).unwrap_or(now));
+        let blocks = by_all_threads.clamp(compressed, compressed * COMPRESSION_RATIO_MAX);
+        Ok(value_bytes.max((blocks as usize).saturating_sub(ORDINARY_BLOCKS_BYTES)))
     }
 }
 

@@ -154,6 +154,11 @@ pub(super) fn cache_reads(options: &Options) -> CacheReads {
     }
 }
 
+/// Size of the blocks that the database with these options has decompressed.
+pub(super) fn decompressed_bytes(options: &Options) -> u64 {
+    options.get_ticker_count(Ticker::BytesDecompressedTo)
+}
+
 /// Bytes that are not in table files yet; 0 if the database cannot tell.
 pub(super) fn buffered_bytes(db: &DB) -> u64 {
     db.property_int_value(CUR_SIZE_ALL_MEM_TABLES)

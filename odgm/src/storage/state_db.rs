@@ -158,6 +158,11 @@ impl StateDb {
         rocksdb_options::cache_reads(&self.options)
     }
 
+    /// Size of the blocks that all threads have decompressed since the database was opened.
+    pub(crate) fn decompressed_bytes(&self) -> u64 {
+        rocksdb_options::decompressed_bytes(&self.options)
+    }
+
     /// Bytes that are not in table files yet.
     pub(crate) fn buffered_bytes(&self) -> u64 {
         rocksdb_options::buffered_bytes(&self.db)

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::group_state::{GroupState, decode};
-use super::state_db::scan_through;
+use super::read_meter::{self, bytes_read, read_within};
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
     Message, MessageStore as _, ReadyKey, TimerRecord, message_keys,
@@ -48,8 +48,8 @@ impl GroupState {
         let space = self.space();
         let skip = space.message_record(&[]).len();
         let prefix = space.message_record(&message_keys::timers_prefix());
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix));
-        stored.seek(space.message_record(&message_keys::timer(keys.start)));
+        let start = space.message_record(&message_keys::timer(keys.start));
+        let mut stored = self.db.newest().scan(start, prefix);
         let mut entries = Vec::new();
         let mut total = 0;
         while let Some((key, value)) = stored.item() {
@@ -68,7 +68,7 @@ impl GroupState {
             if entries.len() >= items || total >= bytes {
                 break; // A step would read the next timer, which can be large.
             }
-            stored.next();
+            stored.advance();
         }
         stored
             .status()
@@ -81,6 +81,29 @@ impl GroupState {
         let first =
             self.timer_entries(ReadyKey::first_at(from_ms)..ReadyKey::END, 1, usize::MAX)?;
         Ok(first.first().map(|timer| timer.key.at_ms))
+    }
+
+    /// The cost of the deleted keys among the message records with this prefix, in bytes of the read meter. `None` if it exceeds
+    /// `bytes_max`.
+    pub(crate) fn deleted_records_bytes(
+        &self,
+        prefix: &[u8],
+        bytes_max: u64,
+    ) -> Result<Option<u64>, OdgmError> {
+        let prefix = self.space().message_record(prefix);
+        let before = bytes_read();
+        let scan = || -> Result<u64, OdgmError> {
+            let mut stored = self.db.newest().scan(prefix.clone(), prefix);
+            while stored.valid() {
+                read_meter::check()?;
+                stored.advance();
+            }
+            stored
+                .status()
+                .map_err(OdgmError::database("read the state"))?;
+            Ok(bytes_read() - before)
+        };
+        read_within(bytes_max, scan).transpose()
     }
 
     /// The size of the record of an object's timer; 0 if it has none of this name. Parked timers have 0 too: only the end of

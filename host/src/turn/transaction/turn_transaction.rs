@@ -192,17 +192,6 @@ impl TurnTransaction {
         )
     }
 
-    /// A page of the fields below this run's writes.
-    fn page_below(&self, prefix: &str, after: &str, items: usize) -> Result<SnapshotPage, Problem> {
-        if self.changes.fields.shows_committed() {
-            return self.snapshot.fields(prefix, after, items);
-        }
-        Ok(SnapshotPage {
-            items: Vec::new(),
-            more: false,
-        })
-    }
-
     /// See [`ObjectAccess::list`]. The fields that the run has deleted are read too, so this can take several steps.
     async fn list_fields(
         &mut self,
@@ -219,7 +208,18 @@ impl TurnTransaction {
             slice.yield_if_large().await;
             // one more than requested: only then it is certain that a field follows which this run has not deleted
             let missing = limit + 1 - found.len();
-            let page = self.page_below(prefix, &after, missing)?;
+            let page = if self.changes.fields.shows_committed() {
+                let snapshot = &self.snapshot;
+                let read = || snapshot.fields(prefix, &after, missing);
+                slice
+                    .read(&self.external.client.reads, &snapshot.class, read)
+                    .await?
+            } else {
+                SnapshotPage {
+                    items: Vec::new(),
+                    more: false,
+                }
+            };
             let MergedPage {
                 items,
                 more,

@@ -130,7 +130,7 @@ pub(crate) fn parked_timer(class: u64, object: &str, key: ReadyKey) -> Vec<u8> {
 }
 
 /// The beginning of the keys of an object's parked timers.
-pub(super) fn parked_timers_prefix(class: u64, object: &str) -> Vec<u8> {
+pub(crate) fn parked_timers_prefix(class: u64, object: &str) -> Vec<u8> {
     let mut key = with_numbers(&PARKED_TIMER, &[class]);
     push_text(&mut key, object);
     key

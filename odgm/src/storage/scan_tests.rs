@@ -1,0 +1,108 @@
+//! Scans count the deleted keys that they step over, stop at the limit of a read, and have dense ranges compacted.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use oprc_types::wire::Tag;
+use rocksdb::WriteBatch;
+
+use super::dense_deletions::SKIPPED_KEYS_MAX;
+use super::read_meter::{SKIPPED_KEY_BYTES, skipped_keys};
+use super::{FieldRange, GroupState, Reader, bytes_read, read_within};
+use crate::commit::Change;
+use crate::state_machine::CommittedState as _;
+use crate::state_machine::messaging::{MessageStore as _, message_keys};
+use crate::testing::{TestDataDir, applied, commit, id};
+
+const DELETED: u64 = 3 * SKIPPED_KEYS_MAX;
+
+/// Leaves deleted keys that begin with `prefix`.
+fn delete_keys(group: &GroupState, prefix: &[u8], count: u64) {
+    let mut batch = WriteBatch::default();
+    for number in 0..count {
+        batch.delete([prefix, format!("{number:06}").as_bytes()].concat());
+    }
+    group.db().write(batch).unwrap();
+}
+
+/// Creates the object `o`, which is too large for the cache, with `gap` deleted fields after each of its fields.
+fn sparse_object(group: &Arc<GroupState>, fields: u64, gap: u64) {
+    let keys: Vec<_> = (0..fields).map(|number| format!("k{number:02}")).collect();
+    let value = "v".repeat(3_000);
+    let writes: Vec<_> = keys.iter().map(|key| (&**key, Some(&*value))).collect();
+    applied(
+        group,
+        1,
+        commit("o", Tag::default(), Change::Merge, &writes),
+    );
+    let generation = group.head(1, "o").unwrap().unwrap().field_generation;
+    for key in &keys {
+        delete_keys(group, &group.space().field(1, "o", generation, key), gap);
+    }
+}
+
+#[test]
+fn deleted_fields_behind_live_ones_make_a_read_large_and_are_compacted() {
+    const LIMIT_KEYS: u64 = 4_000;
+    for fields in [2, 30] {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        sparse_object(&group, fields, DELETED / fields);
+        let head = group.head(1, "o").unwrap().unwrap();
+        let reader = Reader::snapshot(&group);
+        let list = || reader.fields(1, &id("o"), &head, FieldRange::first(100, usize::MAX));
+
+        let before = skipped_keys();
+        assert!(read_within(LIMIT_KEYS * SKIPPED_KEY_BYTES, list).is_none());
+        let skipped = skipped_keys() - before;
+        assert!(skipped <= 2 * LIMIT_KEYS + 10, "{skipped}");
+
+        let before = bytes_read();
+        assert_eq!(list().unwrap().0.len() as u64, fields);
+        assert!(bytes_read() - before > DELETED * SKIPPED_KEY_BYTES);
+        let range = group.db.dense_deletions.take().unwrap();
+        for key in ["k000", "k010"] {
+            assert!(range.contains(&group.space().field(1, "o", head.field_generation, key)));
+        }
+    }
+}
+
+#[test]
+fn cache_gives_up_on_an_object_with_many_deleted_fields() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    // Written past the state machine, which would cache the object.
+    let head = crate::commit::Head::default();
+    let field = |key| group.space().field(1, "o", head.field_generation, key);
+    let mut batch = WriteBatch::default();
+    batch.put(
+        group.space().head(1, "o"),
+        prost::Message::encode_to_vec(&head),
+    );
+    batch.put(field("a"), "1");
+    batch.put(field("z"), "2");
+    group.db().write(batch).unwrap();
+    delete_keys(&group, &field("m"), DELETED);
+
+    let reader = Reader::newest(group.clone());
+    let before = skipped_keys();
+    for _ in 0..10 {
+        assert_eq!(reader.head(1, &id("o")).unwrap(), Some(head));
+    }
+    let skipped = skipped_keys() - before;
+    assert!((1..DELETED).contains(&skipped), "{skipped}");
+    let page = reader.fields(1, &id("o"), &head, FieldRange::first(9, 99));
+    assert_eq!(page.unwrap().0.len(), 2);
+}
+
+#[test]
+fn deleted_timers_are_compacted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let names = message_keys::timer_names_prefix(1, "o");
+    let stored = group.space().message_record(&names);
+    delete_keys(&group, &stored, SKIPPED_KEYS_MAX + 1);
+    assert!(group.scan(&names, &names, usize::MAX).unwrap().is_empty());
+    assert!(group.db.dense_deletions.take().unwrap().contains(&stored));
+}

@@ -82,7 +82,7 @@ fn separate_logs_commit_in_two_phases() {
 #[test]
 fn shared_log_commits_with_one_entry_unless_a_host_is_older() {
     run(async {
-        for (log_version, expected) in [("8", 3), ("7", 0)] {
+        for (log_version, expected) in [("9", 3), ("8", 0)] {
             let server = Server::prepare(Kind::Embedded);
             server.start_host_with(&[("OPRC_TEST_LOG_VERSION", log_version)]);
             server.launch().await;

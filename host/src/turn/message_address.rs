@@ -5,6 +5,7 @@ use oprc_types::catalog::CatalogView;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::PayloadForm;
 
+use super::trigger_depth::TriggerDepth;
 use crate::value::is_json;
 use crate::wasm::GuestMessage;
 
@@ -23,7 +24,7 @@ impl MessageSender<'_> {
         &self,
         catalog: &CatalogView,
         message: GuestMessage,
-        trigger_depth: u32,
+        trigger_depth: TriggerDepth,
         triggered: bool,
     ) -> OutgoingMessage {
         let located = message.object.as_ref().and_then(|object| {
@@ -50,7 +51,8 @@ impl MessageSender<'_> {
             } else {
                 PayloadForm::Raw
             } as i32,
-            depth: trigger_depth,
+            depth: trigger_depth.triggers,
+            restarts: trigger_depth.restarts,
             sent_ms: 0,
             triggered,
             async_invocation: None,
@@ -91,10 +93,15 @@ mod tests {
             object: &object,
             group: 5,
         };
-        let outgoing = sender.address(&catalog, message("{}"), 3, false);
+        let depth = TriggerDepth {
+            triggers: 3,
+            restarts: 2,
+        };
+        let outgoing = sender.address(&catalog, message("{}"), depth, false);
         assert_eq!((outgoing.to_group, outgoing.message.depth), (5, 3));
+        assert_eq!(outgoing.message.restarts, 2);
         assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
-        let raw = sender.address(&catalog, message("x"), 0, true);
+        let raw = sender.address(&catalog, message("x"), depth, true);
         assert_eq!(raw.message.form, PayloadForm::Raw as i32);
     }
 }

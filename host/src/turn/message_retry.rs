@@ -110,6 +110,7 @@ fn backoff_ms(attempts: u32) -> u64 {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::turn::trigger_depth::TriggerDepth;
 
     fn delivery(attempts: u32) -> Delivery {
         Delivery {
@@ -121,7 +122,7 @@ mod tests {
     fn message(attempts: u32) -> TurnSource {
         TurnSource::Message {
             delivery: delivery(attempts),
-            trigger_depth: 0,
+            trigger_depth: TriggerDepth::default(),
         }
     }
 

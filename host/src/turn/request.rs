@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::idempotency::IdempotencyKey;
 use super::mailbox::QueuedCall;
 use super::mailbox_call::MailboxCall;
-use super::trigger_depth;
+use super::trigger_depth::{self, TriggerDepth};
 use super::turn_queue::QueuePlace;
 
 /// A turn to be run on an object.
@@ -73,7 +73,7 @@ pub(crate) enum TurnSource {
     Message {
         delivery: Delivery,
         /// The triggers that led to the message; see [`trigger_depth`].
-        trigger_depth: u32,
+        trigger_depth: TriggerDepth,
     },
     /// An asynchronous invocation. It is delivered like a message, and its outcome is stored for the client.
     AsyncInvocation {
@@ -278,10 +278,10 @@ impl TurnSource {
     }
 
     /// The triggers that led to this call; see [`trigger_depth`].
-    pub(super) fn trigger_depth(self) -> u32 {
+    pub(super) fn trigger_depth(self) -> TriggerDepth {
         match self {
             Self::Message { trigger_depth, .. } => trigger_depth,
-            Self::Caller | Self::AsyncInvocation { .. } => 0,
+            Self::Caller | Self::AsyncInvocation { .. } => TriggerDepth::default(),
         }
     }
 }

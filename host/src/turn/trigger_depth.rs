@@ -2,8 +2,6 @@
 //!
 //! The count begins anew in each team. Otherwise the sender of a message could turn the triggers of its receiver into dead
 //! letters. Loops between teams end because the restarts are counted too.
-//!
-//! [`Message::depth`] is `restarts * RESTART + triggers`. Hosts that do not know restarts do not know teams either.
 
 use oprc_odgm::Message;
 use oprc_types::catalog::{CatalogView, Class};
@@ -11,27 +9,49 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::CALL_DEPTH;
 
-const RESTART: u32 = 1 << 16;
+/// The log version that has [`Message::restarts`]. An older replica would store the message without them.
+const RESTARTS_VERSION: u32 = 9;
 /// How often a chain of triggers can pass to another team. Beyond it, the message becomes a dead letter.
 const RESTARTS_MAX: u32 = CALL_DEPTH.cap as u32;
 
+/// The chain of triggers that led to a message.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct TriggerDepth {
+    /// The triggers since the last restart.
+    pub(super) triggers: u32,
+    /// How often the chain passed to another team.
+    pub(super) restarts: u32,
+}
+
+impl TriggerDepth {
+    /// The depth after one more trigger.
+    pub(super) fn next(self) -> Self {
+        Self {
+            triggers: self.triggers + 1,
+            ..self
+        }
+    }
+}
+
 /// The depth that a message runs with. The retry of a dead letter begins a new chain.
-pub(super) fn of(message: &Message) -> u32 {
+pub(super) fn of(message: &Message) -> TriggerDepth {
     if message.dead_letter_retries > 0 {
-        0
-    } else {
-        message.depth
+        return TriggerDepth::default();
+    }
+    TriggerDepth {
+        triggers: message.depth,
+        restarts: message.restarts,
     }
 }
 
 /// The depth of a message that `sender` sends to `receiver` at `depth`.
 pub(super) fn on_arrival(
-    depth: u32,
+    depth: TriggerDepth,
     sender: &Class,
     receiver: &ClassName,
     catalog: &CatalogView,
-) -> u32 {
-    if depth.is_multiple_of(RESTART) {
+) -> TriggerDepth {
+    if depth.triggers == 0 {
         return depth; // messages without triggers may go back and forth forever
     }
     let team = sender.settings.team_classes();
@@ -41,8 +61,11 @@ pub(super) fn on_arrival(
             .any(|version| version.settings.team_classes() != team),
         None => team.is_some_and(|classes| !classes.contain(receiver.as_str())),
     };
-    if leaves_team {
-        depth.next_multiple_of(RESTART)
+    if leaves_team && catalog.log_version() >= RESTARTS_VERSION {
+        TriggerDepth {
+            triggers: 0,
+            restarts: depth.restarts + 1,
+        }
     } else {
         depth
     }
@@ -53,8 +76,7 @@ pub(super) fn on_arrival(
 /// # Errors
 /// `invalid`
 pub(crate) fn check(message: &Message, call_depth: u64) -> Result<(), Problem> {
-    let triggers = of(message) % RESTART;
-    let restarts = of(message) / RESTART;
+    let TriggerDepth { triggers, restarts } = of(message);
     let detail = if u64::from(triggers) > call_depth {
         format!(
             "a chain of {triggers} triggers led to this message; the class allows call_depth = {call_depth}"
@@ -71,12 +93,12 @@ pub(crate) fn check(message: &Message, call_depth: u64) -> Result<(), Problem> {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::catalog::ClassSettings;
+    use oprc_types::catalog::{ClassSettings, Node};
 
     use super::*;
 
-    #[test]
-    fn each_team_gets_its_depth_and_loops_between_teams_end() {
+    /// The depth of a message of the team `Red*`, in a cluster with this log version.
+    fn sent(depth: TriggerDepth, to: &str, log_version: u32) -> TriggerDepth {
         let [blue, red] = ["Blue", "Red"].map(|name| Class {
             name: name.into(),
             settings: ClassSettings::of_team(&format!("{name}*")),
@@ -84,26 +106,48 @@ mod tests {
         });
         let catalog = CatalogView {
             classes: [blue, red.clone()].into(),
+            nodes: vec![Node {
+                log_version,
+                ..Node::default()
+            }],
             ..CatalogView::default()
         };
-        let sent = |depth, to| on_arrival(depth, &red, &ClassName::parse(to).unwrap(), &catalog);
-        let runs = |depth| {
+        on_arrival(depth, &red, &ClassName::parse(to).unwrap(), &catalog)
+    }
+
+    const DEEPEST: TriggerDepth = TriggerDepth {
+        triggers: 16,
+        restarts: 0,
+    };
+
+    #[test]
+    fn each_team_gets_its_depth_and_loops_between_teams_end() {
+        let sent = |depth, to| sent(depth, to, RESTARTS_VERSION);
+        let runs = |depth: TriggerDepth| {
             let message = Message {
-                depth,
+                depth: depth.triggers,
+                restarts: depth.restarts,
                 ..Message::default()
             };
             check(&message, 16).is_ok()
         };
         for own in ["Red", "RedAbsent"] {
-            assert_eq!(sent(16, own), 16);
+            assert_eq!(sent(DEEPEST, own), DEEPEST);
         }
         for other in ["Blue", "BlueAbsent"] {
-            let depth = sent(16, other);
-            assert!(runs(depth + 16) && !runs(depth + 17));
+            let depth = sent(DEEPEST, other);
+            let deepest = (0..16).fold(depth, |depth, _| depth.next());
+            assert!(runs(deepest) && !runs(deepest.next()));
             assert_eq!(sent(depth, other), depth);
         }
-        let hops = std::iter::successors(Some(0), |depth| Some(sent(depth + 1, "Blue")));
+        let first = Some(TriggerDepth::default());
+        let hops = std::iter::successors(first, |depth| Some(sent(depth.next(), "Blue")));
         let delivered = hops.skip(1).take_while(|depth| runs(*depth)).count();
         assert_eq!(delivered, RESTARTS_MAX as usize);
+    }
+
+    #[test]
+    fn count_continues_while_a_host_cannot_store_restarts() {
+        assert_eq!(sent(DEEPEST, "Blue", 8), DEEPEST);
     }
 }

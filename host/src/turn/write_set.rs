@@ -22,7 +22,7 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::BufferedChanges;
 use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
-use super::trigger_depth;
+use super::trigger_depth::{self, TriggerDepth};
 use super::triggers;
 use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
@@ -291,7 +291,7 @@ impl WriteSet {
         let messages =
             triggers::messages(class, &snapshot.class, &snapshot.object, version, events)?;
         check_receivers(class, snapshot, &messages)?;
-        let depth = source.trigger_depth() + 1;
+        let depth = source.trigger_depth().next();
         self.messages.sends.extend(
             messages
                 .into_iter()
@@ -408,7 +408,7 @@ fn addressed(
     class: &Class,
     snapshot: &TurnSnapshot,
     message: GuestMessage,
-    depth: u32,
+    depth: TriggerDepth,
     triggered: bool,
 ) -> OutgoingMessage {
     let group = snapshot.location.partition.group();

@@ -8,6 +8,9 @@ use oprc_types::error::{Code, Problem};
 use super::state::{CatalogState, ClassEntry};
 use crate::storage::records::{CatalogChange, CatalogCommand, DeployRecord};
 
+/// The log version from which on the network of a scope includes no metadata service. All replicas must decide the same.
+const METADATA_SERVICES_VERSION: u32 = 9;
+
 /// Checks the versions that a command promotes or configures against the scopes of its caller.
 ///
 /// # Errors
@@ -28,7 +31,10 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     let Some(current) = state.classes.get(class).and_then(ClassEntry::current) else {
         return Ok(()); // the command itself reports this
     };
-    let scopes = Scopes::from_words(scopes.iter().map(String::as_str));
+    let mut scopes = Scopes::from_words(scopes.iter().map(String::as_str));
+    if change.log_version < METADATA_SERVICES_VERSION {
+        scopes = scopes.with_metadata_services();
+    }
     if concerns_current {
         current.check_reach(&scopes)?;
     }
@@ -64,7 +70,48 @@ mod tests {
 
     use super::*;
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::CanaryRecord;
+    use crate::storage::records::{CanaryRecord, PromoteRecord};
+
+    #[test]
+    fn network_of_a_scope_includes_metadata_services_in_older_entries() {
+        let mut settings = ClassSettings {
+            http_origins: vec!["http://100.100.100.200".into()],
+            ..ClassSettings::default()
+        };
+        let deployer = Scopes::from_words(["deploy:A*", "http"]);
+        assert!(settings.limit_to(&deployer, &"A".parse().unwrap()).is_ok());
+        let of = |digest: &'static str| DeployRecord {
+            settings: settings.clone(),
+            class: "A".into(),
+            digest: digest.into(),
+            ..DeployRecord::default()
+        };
+        let mut catalog = TestCatalog::with_nodes(1);
+        catalog.run(&CatalogCommand::Deploy(of("one"))).unwrap();
+        let canary = CanaryRecord {
+            deploy: of("two"),
+            share: 10,
+        };
+        catalog.run(&CatalogCommand::Canary(canary)).unwrap();
+        for (log_version, scope, is_allowed) in [
+            (8, "http:100.64.0.0/10", true),
+            (8, "http:10.0.0.0/8", false),
+            (9, "http:100.64.0.0/10", false),
+            (9, "http:100.100.100.200", true),
+        ] {
+            let promote = PromoteRecord {
+                class: "A".into(),
+                at_ms: 0,
+                scopes: vec!["deploy:A*".into(), scope.into()],
+            };
+            let change = CatalogChange {
+                log_version,
+                ..CatalogCommand::Promote(promote).into()
+            };
+            let checked = check_reach(&catalog.state, &change);
+            assert_eq!(checked.is_ok(), is_allowed, "{log_version}, {scope}");
+        }
+    }
 
     #[test]
     fn team_adds_a_canary_only_to_its_own_version() {

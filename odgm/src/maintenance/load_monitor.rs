@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::automatic_split::{
-    ClusterLoad, StoredSizes, choose_split_by_load, choose_split_by_size,
+    ClusterLoad, LedLogs, Replication, StoredSizes, choose_split_by_load, choose_split_by_size,
 };
 use crate::catalog::client::Catalog;
 use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
@@ -61,6 +61,7 @@ impl LoadMonitor {
             let Some(log_bytes_max) = self.split_log_bytes else {
                 continue;
             };
+            let led = self.led_logs();
             if let Some(own) = own {
                 let load = ClusterLoad {
                     own,
@@ -68,14 +69,16 @@ impl LoadMonitor {
                     commits: self.commits(),
                     since_last_split: now - newest_log_since,
                 };
-                stop.run_until_cancelled(self.split_busy_log(&load)).await;
+                stop.run_until_cancelled(self.split_busy_log(&led, &load))
+                    .await;
             }
             let sizes = StoredSizes {
                 bytes,
                 log_bytes_max,
                 live_hosts: self.live_hosts.borrow().clone(),
             };
-            stop.run_until_cancelled(self.split_large_log(&sizes)).await;
+            stop.run_until_cancelled(self.split_large_log(&led, &sizes))
+                .await;
         }
     }
 
@@ -92,6 +95,19 @@ impl LoadMonitor {
         tokio::task::spawn_blocking(sample)
             .await
             .unwrap_or_default()
+    }
+
+    fn led_logs(&self) -> LedLogs {
+        let groups = self.partitions.groups().into_iter();
+        let led = groups.filter(|group| group.is_leader()).map(|group| {
+            let replication = Replication {
+                members: group.members(),
+                progress: group.progress(),
+                last_index: group.last_index(),
+            };
+            (group.id(), replication)
+        });
+        led.collect()
     }
 
     /// The commits per minute of each partition that this host leads.
@@ -111,8 +127,8 @@ impl LoadMonitor {
     }
 
     /// Splits a log that this host leads, if the load demands it.
-    async fn split_busy_log(&self, load: &ClusterLoad) {
-        let Some(split) = choose_split_by_load(&self.catalog.view(), self.me, load) else {
+    async fn split_busy_log(&self, led: &LedLogs, load: &ClusterLoad) {
+        let Some(split) = choose_split_by_load(&self.catalog.view(), self.me, led, load) else {
             return;
         };
         let machine_percent = load.own.machine_percent;
@@ -121,8 +137,8 @@ impl LoadMonitor {
     }
 
     /// Splits a log that this host leads, if it is too large.
-    async fn split_large_log(&self, sizes: &StoredSizes) {
-        let Some(split) = choose_split_by_size(&self.catalog.view(), self.me, sizes) else {
+    async fn split_large_log(&self, led: &LedLogs, sizes: &StoredSizes) {
+        let Some(split) = choose_split_by_size(&self.catalog.view(), self.me, led, sizes) else {
             return;
         };
         tracing::info!(

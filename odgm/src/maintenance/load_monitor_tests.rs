@@ -7,6 +7,7 @@ use oprc_types::catalog::PartitionInfo;
 use super::*;
 use crate::load_statistics::ProcessorLoad;
 use crate::maintenance::verification_tests::{Cluster, until};
+use crate::node::Odgm;
 use crate::raft::LOG_VERSION;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,14 +30,30 @@ async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader()
         .iter()
         .find(|host| host.node_id().0 == hosts[0])
         .unwrap();
-    let monitor = LoadMonitor {
-        me: busy.node_id(),
-        partitions: busy.partitions.clone(),
-        catalog: busy.catalog.clone(),
-        rpc: busy.context.rpc.clone(),
+    let monitor = |host: &Odgm| LoadMonitor {
+        me: host.node_id(),
+        partitions: host.partitions.clone(),
+        catalog: host.catalog.clone(),
+        rpc: host.context.rpc.clone(),
         live_hosts: watch::channel(BTreeSet::new()).1,
         split_log_bytes: Some(u64::MAX),
     };
+    // From any leader, because the preferred one may take over only after half a minute.
+    let mut led = LedLogs::new();
+    until("all replicas have the whole log", || {
+        let monitors = cluster.hosts.iter().map(|host| monitor(host));
+        led = monitors.flat_map(|monitor| monitor.led_logs()).collect();
+        led.get(&view.partitions().next().unwrap().log_number())
+            .is_some_and(|log| {
+                let has_all = |node: &u64| log.progress.get(node) == Some(&log.last_index);
+                log.members.voters.len() == 3
+                    && log.members.committed
+                    && !log.members.joint
+                    && log.last_index > 0
+                    && hosts.iter().all(has_all)
+            })
+    })
+    .await;
     let load = ClusterLoad {
         own: ProcessorLoad {
             machine_percent: 100,
@@ -46,7 +63,7 @@ async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader()
         commits: view.partitions().map(|info| (info.group, 1_000)).collect(),
         since_last_split: Duration::MAX,
     };
-    monitor.split_busy_log(&load).await;
+    monitor(busy).split_busy_log(&led, &load).await;
     until("half of the partitions have moved", || {
         let view = catalog.view();
         let moved = view

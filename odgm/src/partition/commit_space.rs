@@ -43,12 +43,15 @@ impl Partition {
         db.teams.check_commit(commit)
     }
 
-    /// Returns the size of a commit in the log.
+    /// Returns the size of a commit in the log, with the `other_bytes` of its parts in other partitions.
     ///
     /// # Errors
     /// `write-limit` above [`COMMIT_BYTES_MAX`].
-    pub(super) fn checked_bytes(commit: &CommitRecord) -> Result<usize, Problem> {
-        let bytes = commit.bytes();
+    pub(super) fn checked_bytes(
+        commit: &CommitRecord,
+        other_bytes: usize,
+    ) -> Result<usize, Problem> {
+        let bytes = commit.bytes() + other_bytes;
         if bytes <= COMMIT_BYTES_MAX {
             return Ok(bytes);
         }
@@ -85,10 +88,11 @@ mod tests {
         };
         let free = MIB + COMMIT_BYTES_MAX - with_last(MIB).bytes();
         assert_eq!(
-            Partition::checked_bytes(&with_last(free)),
+            Partition::checked_bytes(&with_last(free), 0),
             Ok(COMMIT_BYTES_MAX)
         );
-        let problem = Partition::checked_bytes(&with_last(free + 1)).unwrap_err();
+        assert!(Partition::checked_bytes(&with_last(free), 1).is_err());
+        let problem = Partition::checked_bytes(&with_last(free + 1), 0).unwrap_err();
         assert_eq!(problem.kind(), Code::WriteLimit);
     }
 }

@@ -121,7 +121,7 @@ mod tests {
             ..CommitRecord::default()
         };
         let teams = ClassTeams::default();
-        let mut builder = EntryBuilder::new(0, 8, &teams);
+        let mut builder = EntryBuilder::new(0, 9, &teams);
         let positions = [
             builder.add(7, named("a"), Vec::new()),
             builder.add(3, named("b"), vec![(7, named("b7")), (5, named("b5"))]),

@@ -140,6 +140,21 @@ fn is_limited(commit: &CommitRecord) -> bool {
     matches!(commit.hold, Some(HoldChange::Begin(_))) || !commit.sends.is_empty()
 }
 
+/// What a commit changes in one partition.
+pub(super) struct SendingPart<'a> {
+    pub(super) limits: &'a SendLimits,
+    pub(super) state: &'a Arc<GroupState>,
+    pub(super) commit: &'a CommitRecord,
+}
+
+/// What the teams send in one part of a commit.
+struct PartDemands<'a, O> {
+    limits: &'a SendLimits,
+    by_team: BTreeMap<Team, Demand>,
+    /// An [`OutboxReader`] for the partition of the part.
+    outbox: O,
+}
+
 impl SendLimits {
     /// Whether [`Self::admit`] is needed for a commit. `team_of` returns the team of a class.
     pub(super) fn apply_to(commit: &CommitRecord, team_of: impl Fn(u64) -> Option<Team>) -> bool {
@@ -148,21 +163,35 @@ impl SendLimits {
             .any(|part| is_limited(part) && team_of(part.class).is_some())
     }
 
-    /// Counts the messages of a commit and its linked ones, each for the team of its sender.
+    /// Counts the messages of a commit and its linked ones, each for the team and in the partition of its sender. Each part
+    /// must be in another partition.
     ///
     /// # Errors
-    /// `overloaded` if a team must not send them now. They count for no team then.
+    /// `overloaded` if a team must not send them now. They count for no team and in no partition then.
     pub(super) async fn admit(
-        &self,
-        state: &Arc<GroupState>,
+        mut parts: Vec<SendingPart<'_>>,
         teams: &ClassTeams,
-        commit: &CommitRecord,
     ) -> Result<(), Problem> {
-        let demands = Demand::by_team(commit, teams, state.space().group);
-        for team in demands.keys() {
-            self.count_backlog_if_due(state, teams, *team).await?;
+        // All commits lock the partitions in the same order.
+        parts.sort_by_key(|part| part.state.space().group);
+        let mut demands = Vec::with_capacity(parts.len());
+        for SendingPart {
+            limits,
+            state,
+            commit,
+        } in parts
+        {
+            let by_team = Demand::by_team(commit, teams, state.space().group);
+            for team in by_team.keys() {
+                limits.count_backlog_if_due(state, teams, *team).await?;
+            }
+            demands.push(PartDemands {
+                limits,
+                by_team,
+                outbox: move |to_group: u64| state.outbox(to_group),
+            });
         }
-        self.admit_demands(demands, &|to_group| state.outbox(to_group), Instant::now())
+        Self::admit_demands(demands, Instant::now())
     }
 
     async fn count_backlog_if_due(
@@ -194,17 +223,24 @@ impl SendLimits {
     }
 
     fn admit_demands(
-        &self,
-        demands: BTreeMap<Team, Demand>,
-        outbox: OutboxReader<'_>,
+        parts: Vec<PartDemands<'_, impl Fn(u64) -> Result<OutboxRecord, OdgmError>>>,
         now: Instant,
     ) -> Result<(), Problem> {
-        let mut sends = self.0.lock();
-        for (team, demand) in &demands {
-            sends.entry(*team).or_default().check(demand, outbox, now)?;
+        let mut checked = Vec::with_capacity(parts.len());
+        for part in parts {
+            let mut sends = part.limits.0.lock();
+            for (team, demand) in &part.by_team {
+                sends
+                    .entry(*team)
+                    .or_default()
+                    .check(demand, &part.outbox, now)?;
+            }
+            checked.push((sends, part.by_team));
         }
-        for (team, demand) in demands {
-            sends.entry(team).or_default().charge(demand, now);
+        for (mut sends, by_team) in checked {
+            for (team, demand) in by_team {
+                sends.entry(team).or_default().charge(demand, now);
+            }
         }
         Ok(())
     }

@@ -84,7 +84,12 @@ fn admits_at(sends: &mut TeamSends, commit: &CommitRecord, trimmed: u64, now: In
     let red = teams.of(RED).unwrap();
     let limits = SendLimits::default();
     limits.0.lock().insert(red, std::mem::take(sends));
-    let admitted = limits.admit_demands(Demand::by_team(commit, &teams, OWN_GROUP), &outbox, now);
+    let part = PartDemands {
+        limits: &limits,
+        by_team: Demand::by_team(commit, &teams, OWN_GROUP),
+        outbox,
+    };
+    let admitted = SendLimits::admit_demands(vec![part], now);
     *sends = limits.0.lock().remove(&red).unwrap();
     admitted.is_ok()
 }
@@ -234,7 +239,7 @@ fn linked_commits_count_for_the_teams_of_their_own_classes() {
 }
 
 #[test]
-fn commit_that_one_team_must_not_send_counts_for_no_team() {
+fn commit_that_one_team_must_not_send_counts_for_no_team_in_any_partition() {
     let now = Instant::now();
     let teams = teams();
     let commit = CommitRecord {
@@ -250,16 +255,17 @@ fn commit_that_one_team_must_not_send_counts_for_no_team() {
         };
         let limits = SendLimits::default();
         limits.0.lock().insert(teams.of(class).unwrap(), throttled);
-        let demands = Demand::by_team(&commit, &teams, OWN_GROUP);
-        let outbox = |_| Ok(OutboxRecord::default());
-        assert!(limits.admit_demands(demands, &outbox, now).is_err());
-        assert!(
-            limits
-                .0
-                .lock()
-                .values()
-                .all(|sends| sends.sent_since_count == 0)
-        );
+        let unused = SendLimits::default();
+        let parts = [&unused, &limits].map(|limits| PartDemands {
+            limits,
+            by_team: Demand::by_team(&commit, &teams, OWN_GROUP),
+            outbox: |_: u64| Ok(OutboxRecord::default()),
+        });
+        assert!(SendLimits::admit_demands(parts.into(), now).is_err());
+        for partition in [unused, limits] {
+            let sends = partition.0.lock();
+            assert!(sends.values().all(|sends| sends.sent_since_count == 0));
+        }
     }
 }
 
@@ -309,7 +315,12 @@ async fn backlog_has_the_messages_among_all_classes_of_the_team() {
         call(COUNT_AFTER_MESSAGES as usize, OWN_GROUP),
         call(1, OWN_GROUP),
     ] {
-        limits.admit(&state, &teams, &commit).await.unwrap();
+        let part = SendingPart {
+            limits: &limits,
+            state: &state,
+            commit: &commit,
+        };
+        SendLimits::admit(vec![part], &teams).await.unwrap();
     }
     assert_eq!(limits.0.lock()[&team].backlog, 4);
     let overlapping = ClassPatterns {

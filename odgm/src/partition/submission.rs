@@ -11,15 +11,13 @@ use super::commit_work::CommitWork;
 use super::handle::Partition;
 use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
-use super::send_limits::SendLimits;
+use super::send_limits::{SendLimits, SendingPart};
 use crate::commit::{Commit, CommitReply};
 use crate::error::OdgmError;
+use crate::raft::CROSS_PARTITION_VERSION;
 use crate::state_machine::ObjectWrite;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
-
-/// The log version from which on commits to several partitions can take effect together.
-const CROSS_PARTITION_VERSION: u32 = 8;
 
 /// A commit for [`Partition::submit_linked`].
 pub struct LinkedCommit {
@@ -168,15 +166,18 @@ impl Partition {
         if self.log.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        let mut bytes = self.check_part(&mut commit, space)?;
+        self.check_part(&mut commit, space)?;
+        let mut other_bytes = 0;
         for other in &mut others {
             // The term fence would compare the terms of two logs.
             if !Arc::ptr_eq(&self.log, &other.partition.log) {
                 let problem = Problem::new(Code::Internal, "linked commits need one log");
                 return Err(problem.with_execution(Execution::NotRun));
             }
-            bytes += other.partition.check_part(&mut other.commit, space)?;
+            other.partition.check_part(&mut other.commit, space)?;
+            other_bytes += other.commit.bytes();
         }
+        let bytes = Self::checked_bytes(&commit, other_bytes)?;
         let parts: Vec<_> = others
             .iter()
             .map(|other| (other.partition.work(), &other.commit))
@@ -191,10 +192,7 @@ impl Partition {
             return Err(no_quorum());
         }
         // After the share, which limits how many admitted messages are not stored yet.
-        self.admit_messages(&commit).await?;
-        for other in &others {
-            other.partition.admit_messages(&other.commit).await?;
-        }
+        self.admit_messages(&commit, &others).await?;
         // Not `send`, whose future would store the large commit several times.
         let Ok(place) = self.log.commits.reserve().await else {
             return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
@@ -223,22 +221,47 @@ impl Partition {
         })
     }
 
-    /// Checks the size of a commit to this partition, and the space for it. Returns its size in the log.
-    fn check_part(&self, commit: &mut CommitRecord, space: Space) -> Result<usize, Problem> {
-        if space == Space::Needed {
-            self.fit_into_space(commit)?;
+    /// Checks the space for a commit to this partition.
+    fn check_part(&self, commit: &mut CommitRecord, space: Space) -> Result<(), Problem> {
+        match space {
+            Space::Needed => self.fit_into_space(commit),
+            Space::Granted => Ok(()),
         }
-        Self::checked_bytes(commit)
     }
 
-    /// Counts the messages of a commit to this partition for its [`SendLimits`].
-    async fn admit_messages(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        if SendLimits::apply_to(commit, |class| self.team_of(class)) {
+    /// Counts the messages of all parts of a commit for the [`SendLimits`] of their partitions, or those of none.
+    async fn admit_messages(
+        &self,
+        commit: &CommitRecord,
+        others: &[OtherPart],
+    ) -> Result<(), Problem> {
+        let parts = self.sending_parts(commit, others);
+        if !parts.is_empty() {
             let teams = self.log.catalog.teams();
             // Boxed, because it would make the future of the usual case larger.
-            Box::pin(self.send_limits.admit(self.state(), &teams, commit)).await?;
+            Box::pin(SendLimits::admit(parts, &teams)).await?;
         }
         Ok(())
+    }
+
+    /// The parts of a commit that [`SendLimits`] apply to.
+    fn sending_parts<'a>(
+        &'a self,
+        commit: &'a CommitRecord,
+        others: &'a [OtherPart],
+    ) -> Vec<SendingPart<'a>> {
+        let others = others
+            .iter()
+            .map(|other| (&*other.partition, &other.commit));
+        std::iter::once((self, commit))
+            .chain(others)
+            .filter(|(_, commit)| SendLimits::apply_to(commit, |class| self.team_of(class)))
+            .map(|(partition, commit)| SendingPart {
+                limits: &partition.send_limits,
+                state: partition.state(),
+                commit,
+            })
+            .collect()
     }
 
     /// The team whose share a commit uses. A message that is settled without a turn has no class in its commit.

@@ -39,8 +39,11 @@ const HEADER_BYTES: usize = 10;
 /// | 5 | no new kind, but settings of classes that limit which classes they may use |
 /// | 6 | kind 12: catalog commands with a record of the audit log |
 /// | 7 | kind 13: entries of logs that several partitions share |
-/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; kind 17: cross-partition commits; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
-pub const LOG_VERSION: u32 = 8;
+/// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
+/// | 9 | kind 17: cross-partition commits; messages with [`crate::Message::restarts`]; catalog commands for which the networks of a scope include no metadata service |
+pub const LOG_VERSION: u32 = 9;
+/// The log version from which on commits to several partitions can take effect together.
+pub(crate) const CROSS_PARTITION_VERSION: u32 = 9;
 
 /// Returns the log version that this process reports and accepts: [`LOG_VERSION`].
 ///
@@ -317,6 +320,7 @@ fn log_version(command: &Command) -> u32 {
                 .partitions
                 .iter()
                 .map(|commits| commits.batch.log_version)
+                .chain((!commits.cross_partition.is_empty()).then_some(CROSS_PARTITION_VERSION))
                 .max()
                 .unwrap_or(0),
             _ => 0,

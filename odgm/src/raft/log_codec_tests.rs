@@ -28,7 +28,7 @@ fn cross_partition_commit() -> Command {
         batch: CommitBatch {
             commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
             now_ms: 7,
-            log_version: 8,
+            log_version: 9,
         },
     };
     let parts = [1, 0]

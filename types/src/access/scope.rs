@@ -215,6 +215,19 @@ impl Scopes {
         self.allow(Action::Deploy, None) || self.egress().any(|scope| scope.covers_network(network))
     }
 
+    /// Also permits the metadata services of clouds in the networks of these scopes, as builds before log version 9 do.
+    #[must_use]
+    pub fn with_metadata_services(mut self) -> Self {
+        let mut services = Vec::new();
+        for scope in self.egress() {
+            if let EgressScope::Network(network) = scope {
+                services.extend(network.metadata_services().map(EgressScope::Network));
+            }
+        }
+        self.0.extend(services.into_iter().map(Scope::Http));
+        self
+    }
+
     fn egress(&self) -> impl Iterator<Item = &EgressScope> {
         self.0.iter().filter_map(|scope| match scope {
             Scope::Http(destination) => Some(destination),

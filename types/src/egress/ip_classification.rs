@@ -7,7 +7,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 
 /// Metadata services, from which cloud instances read their credentials. A network in a manifest does not
 /// allow these addresses, even if it contains them.
-const CLOUD_METADATA: &[IpAddr] = &[
+pub(super) const CLOUD_METADATA: &[IpAddr] = &[
     // AWS, Azure, Google and others
     IpAddr::V4(Ipv4Addr::new(169, 254, 169, 254)),
     // AWS: containers

@@ -2,15 +2,17 @@
 
 use bytes::Bytes;
 use oprc_odgm::ReadyKey;
-use oprc_types::catalog::{Class, ConfigEntry};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, Transaction, TurnAge};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use crate::components::class_registry::ClassDefinition;
+use crate::configuration::ClassConfig;
+use crate::journal::Journal;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
+use crate::turn::trigger_depth::TriggerDepth;
 use crate::wasm::CallContext;
 
 /// The stored form of a turn.
@@ -34,22 +36,26 @@ pub(crate) struct HeldCall {
     /// The ids of the turn's calls depend on `seed`. Older builds did not store this.
     #[prost(bool, tag = "7")]
     pub(super) seeds_calls: bool,
-    /// What the turn reads if its code is replaced before it has read the configuration. Older builds did not store this.
-    #[prost(message, optional, tag = "8")]
-    pub(super) config: Option<HeldConfig>,
+    // Tag 8 had a copy of the configuration.
+    /// The secrets that the turn may still read if its code is replaced. Older builds did not store this.
+    #[prost(message, optional, tag = "9")]
+    pub(super) secrets: Option<HeldSecrets>,
+    /// The limits of teams on answers and on the depth of calls apply. A turn of an older build may have exceeded them.
+    #[prost(bool, tag = "10")]
+    pub(super) has_team_limits: bool,
 }
 
-/// The values and encrypted secrets that were set for a class while the code of a turn was deployed.
+/// The secrets that a class had while the code of a turn was deployed. Copies would take up to 64 KiB in each hold.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct HeldConfig {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) entries: Vec<ConfigEntry>,
+pub(super) struct HeldSecrets {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub(super) ids: Vec<u64>,
 }
 
-impl HeldConfig {
-    pub(super) fn of(class: &ClassDefinition) -> Self {
+impl HeldSecrets {
+    pub(super) fn of(config: &ClassConfig) -> Self {
         Self {
-            entries: class.set_config.clone(),
+            ids: config.secret_ids(),
         }
     }
 }
@@ -94,7 +100,10 @@ pub(super) struct HeldDelivery {
     #[prost(uint32, optional, tag = "3")]
     revived: Option<u32>,
     #[prost(uint32, tag = "4")]
-    trigger_depth: u32,
+    triggers: u32,
+    /// From log version 9 on.
+    #[prost(uint32, tag = "5")]
+    restarts: u32,
 }
 
 impl HeldCall {
@@ -133,7 +142,8 @@ impl HeldCall {
             delivery: HeldDelivery::of(source),
             transaction: None,
             seeds_calls: false,
-            config: None,
+            secrets: Some(HeldSecrets::of(&call.config)),
+            has_team_limits: true,
         }
     }
 
@@ -154,7 +164,8 @@ impl HeldCall {
             delivery: None,
             transaction: Some(record),
             seeds_calls: false,
-            config: None,
+            secrets: None,
+            has_team_limits: false,
         }
     }
 
@@ -185,13 +196,28 @@ impl HeldCall {
         }
     }
 
+    /// The journal for another run of the turn, with its stored `inputs`.
+    ///
+    /// # Errors
+    /// Those of [`Journal::replay`].
+    pub(super) fn journal(&self, inputs: &[Bytes]) -> Result<Journal, Problem> {
+        let seed = self.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
+        let journal = Journal::replay(seed, inputs)?;
+        Ok(if self.has_team_limits {
+            journal.for_class(&self.class.settings)
+        } else {
+            journal
+        })
+    }
+
     /// Why the turn runs.
     pub(crate) fn source(&self) -> TurnSource {
         let Some(HeldDelivery {
             ready,
             attempts,
             revived,
-            trigger_depth,
+            triggers,
+            restarts,
         }) = self.delivery
         else {
             return TurnSource::Caller;
@@ -201,7 +227,7 @@ impl HeldCall {
             Some(revived) => TurnSource::AsyncInvocation { delivery, revived },
             None => TurnSource::Message {
                 delivery,
-                trigger_depth,
+                trigger_depth: TriggerDepth { triggers, restarts },
             },
         }
     }
@@ -227,7 +253,8 @@ impl HeldDelivery {
                 ready,
                 attempts,
                 revived: None,
-                trigger_depth,
+                triggers: trigger_depth.triggers,
+                restarts: trigger_depth.restarts,
             }),
             TurnSource::AsyncInvocation {
                 delivery: Delivery { ready, attempts },
@@ -236,7 +263,8 @@ impl HeldDelivery {
                 ready,
                 attempts,
                 revived: Some(revived),
-                trigger_depth: 0,
+                triggers: 0,
+                restarts: 0,
             }),
         }
     }
@@ -245,7 +273,11 @@ impl HeldDelivery {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::catalog::ClassSettings;
+    use oprc_types::limits::TEAM_TURN_ANSWERS_BYTES_MAX;
+
     use super::*;
+    use crate::journal::{Answer, Asked};
     use crate::wasm::bench::call;
 
     #[test]
@@ -262,7 +294,10 @@ mod tests {
             TurnSource::Caller,
             TurnSource::Message {
                 delivery,
-                trigger_depth: 5,
+                trigger_depth: TriggerDepth {
+                    triggers: 5,
+                    restarts: 6,
+                },
             },
             TurnSource::AsyncInvocation {
                 delivery,
@@ -285,6 +320,35 @@ mod tests {
     }
 
     #[test]
+    fn turn_of_an_older_build_keeps_its_limit_on_answers() {
+        let class = Class {
+            settings: ClassSettings::of_team("C*"),
+            ..Class::default()
+        };
+        let new = HeldCall::new(
+            &class,
+            &ObjectId::parse("o").unwrap(),
+            &call("C", "m").unwrap(),
+            TurnSource::Caller,
+            TurnAge::default(),
+            &[1],
+        );
+        let old = HeldCall {
+            class,
+            ..HeldCall::default()
+        };
+        let records_too_much = |stored: &HeldCall| {
+            let journal = stored.journal(&[]).unwrap();
+            let Asked::New(question) = journal.ask(&[b"q"]).unwrap() else {
+                panic!("an answer is recorded")
+            };
+            let answer = Answer::Returned(vec![0; TEAM_TURN_ANSWERS_BYTES_MAX + 1].into());
+            journal.record(question, answer).is_ok()
+        };
+        assert!(records_too_much(&old) && !records_too_much(&new));
+    }
+
+    #[test]
     fn class_that_sent_the_message_is_stored() {
         let object = ObjectId::parse("o").unwrap();
         let context = CallContext {
@@ -293,7 +357,7 @@ mod tests {
         };
         let source = TurnSource::Message {
             delivery: Delivery::default(),
-            trigger_depth: 0,
+            trigger_depth: TriggerDepth::default(),
         };
         let stored = HeldCall::new(
             &Class::default(),

@@ -40,8 +40,7 @@ pub struct Message {
     /// The encoding of `payload`: an [`oprc_types::wire::PayloadForm`].
     #[prost(int32, tag = "8")]
     pub form: i32,
-    /// The chain of triggers that led to this message. The low 16 bits count those of the receiver's team, the others
-    /// how often the chain passed to another team.
+    /// Number of triggers in the chain that led to this message, since the last of its `restarts`.
     #[prost(uint32, tag = "9")]
     pub depth: u32,
     /// When it was sent, by the clock of the sender's partition.
@@ -62,6 +61,9 @@ pub struct Message {
     /// The message was sent with a delay, so its turn begins a new trace.
     #[prost(bool, tag = "15")]
     pub delayed: bool,
+    /// How often the chain of triggers passed to another team. From log version 9 on.
+    #[prost(uint32, tag = "16")]
+    pub restarts: u32,
 }
 
 impl Message {

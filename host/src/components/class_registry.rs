@@ -21,7 +21,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::fetch::ComponentFetcher;
-use crate::configuration::{ClassConfig, SecretKeys};
+use crate::configuration::{ClassConfig, SecretKeys, secret_id};
 use crate::fairness::Shareholder;
 use crate::wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 
@@ -59,8 +59,6 @@ pub(crate) struct ClassDefinition {
     pub(crate) access: Arc<ClassAccess>,
     /// The configuration that its guests may read.
     pub(crate) config: Arc<ClassConfig>,
-    /// The part of `config` that was set without a deployment. Held turns store it.
-    pub(crate) set_config: Vec<ConfigEntry>,
     /// `None` unless its turns may share instances.
     pub(crate) reuse: Option<Arc<ClassRevision>>,
 }
@@ -160,8 +158,8 @@ impl ClassRegistry {
 
     /// Returns the class of a held turn exactly as given. It may be older than the deployed one.
     ///
-    /// Code that was replaced must not get later secrets, so it gets `stored_config`. Older builds stored none. Their turns get
-    /// only the secrets that were set before `begun_ms`.
+    /// Code that was replaced must not get later secrets, so it gets only those with `secret_ids`. Older builds stored none.
+    /// Their turns get only the secrets that were set before `begun_ms`.
     ///
     /// # Errors
     /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer.
@@ -169,7 +167,7 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         class: &Class,
-        stored_config: Option<&[ConfigEntry]>,
+        secret_ids: Option<&[u64]>,
         begun_ms: u64,
     ) -> Result<LoadedClass, Problem> {
         let catalog = self.odgm.catalog();
@@ -181,14 +179,15 @@ impl ClassRegistry {
         if let Some(deployed) = deployed {
             return self.get_or_load(name, deployed).await;
         }
-        let set_config = catalog
-            .config_for(class)
-            .or_else(|| stored_config.map(<[_]>::to_vec))
-            .unwrap_or_else(|| {
-                let mut current = catalog.class_config(name);
-                current.retain(|entry| !entry.is_secret() || entry.changed_at_ms < begun_ms);
-                current
-            });
+        let is_earlier = |secret: &ConfigEntry| match secret_ids {
+            Some(ids) => secret_id(secret).is_some_and(|id| ids.contains(&id)),
+            None => secret.changed_at_ms < begun_ms,
+        };
+        let set_config = catalog.config_for(class).unwrap_or_else(|| {
+            let mut current = catalog.class_config(name);
+            current.retain(|entry| !entry.is_secret() || is_earlier(entry));
+            current
+        });
         self.load_component(name, class.clone(), set_config).await
     }
 
@@ -264,7 +263,6 @@ impl ClassRegistry {
             egress,
             access,
             config,
-            set_config,
             reuse,
         });
         Ok(LoadedClass {

@@ -19,6 +19,11 @@ impl ClassConfig {
         Self { entries, keys }
     }
 
+    /// The [ids](secret_id) of the secrets.
+    pub(crate) fn secret_ids(&self) -> Vec<u64> {
+        self.entries.iter().filter_map(secret_id).collect()
+    }
+
     /// The names and plain texts of `entries`, which are those of `class`, or were at an earlier time.
     ///
     /// # Errors
@@ -38,5 +43,15 @@ impl ClassConfig {
             texts.push((name, text));
         }
         Ok(texts)
+    }
+}
+
+/// Identifies a secret until it is set again: the beginning of its random nonce. `None` for other entries.
+pub(crate) fn secret_id(entry: &ConfigEntry) -> Option<u64> {
+    match &entry.value {
+        Some(ConfigValue::Secret(secret)) => {
+            secret.data.first_chunk().copied().map(u64::from_be_bytes)
+        }
+        _ => None,
     }
 }

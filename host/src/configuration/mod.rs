@@ -3,5 +3,5 @@
 mod class_config;
 mod secret_keys;
 
-pub(crate) use class_config::ClassConfig;
+pub(crate) use class_config::{ClassConfig, secret_id};
 pub use secret_keys::{SecretKeyError, SecretKeys};

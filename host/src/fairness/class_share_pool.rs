@@ -37,6 +37,9 @@ struct Inner {
 pub(crate) trait Evictable: Send + Sync {
     /// Drops one entry. Returns `false` if there is none.
     fn evict(&self) -> bool;
+
+    /// Calls `visit` with each share of each entry, of whichever pool.
+    fn for_each_share(&self, visit: &mut dyn FnMut(&Share));
 }
 
 /// The size of a pool, and what one class may use of it.
@@ -51,12 +54,14 @@ pub(crate) struct PoolSize {
     pub(crate) nested: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Usage {
     shared: usize,
     nested: usize,
     /// The shared units that each class holds.
     by_holder: HashMap<Shareholder, usize>,
+    /// The part of these that belongs to requests; see [`Share::for_request`].
+    by_requests: HashMap<Shareholder, usize>,
 }
 
 /// The units in use and their limit.
@@ -73,6 +78,8 @@ pub(crate) struct Share {
     holder: Shareholder,
     /// The number of callers that wait for the task.
     depth: usize,
+    /// See [`Self::for_request`].
+    is_request: bool,
     shared: usize,
     nested: usize,
 }
@@ -108,15 +115,10 @@ impl FairPool {
         Self(Arc::new(inner))
     }
 
-    /// Makes [`Share::grow`] evict the entries of `cache` before it fails. A pool has at most one cache.
+    /// Makes [`Share::grow`] evict the entries of `cache` if it then succeeds. A pool has at most one cache.
     pub(crate) fn set_cache(&self, cache: Weak<dyn Evictable>) {
         let is_first = self.0.cache.set(cache).is_ok();
         debug_assert!(is_first);
-    }
-
-    fn evict(&self) -> bool {
-        let cache = self.0.cache.get().and_then(Weak::upgrade);
-        cache.is_some_and(|cache| cache.evict())
     }
 
     /// Returns the units in use and their limit.
@@ -135,6 +137,7 @@ impl FairPool {
             pool: self.clone(),
             holder,
             depth,
+            is_request: false,
             shared: 0,
             nested: 0,
         }
@@ -188,6 +191,21 @@ impl Usage {
         free.is_some_and(|free| self.held(holder) + units <= size.factor * (free + 1))
     }
 
+    /// Whether a task with `depth` waiting callers may take this many of the units for nested calls.
+    fn has_nested_room(&self, size: PoolSize, depth: usize, units: usize) -> bool {
+        self.nested + units <= size.nested / LEVELS * depth.min(LEVELS)
+    }
+
+    /// Subtracts the units of a share. It saturates, because a copy of the usage can be older than the share.
+    fn remove(&mut self, share: &Share) {
+        self.shared = self.shared.saturating_sub(share.shared);
+        self.nested = self.nested.saturating_sub(share.nested);
+        subtract(&mut self.by_holder, share);
+        if share.is_request {
+            subtract(&mut self.by_requests, share);
+        }
+    }
+
     /// The most units for which [`Self::has_room`] is true, or 0.
     fn room(&self, size: PoolSize, holder: &Shareholder) -> usize {
         let free = size.shared - self.shared;
@@ -196,30 +214,79 @@ impl Usage {
     }
 }
 
+fn subtract(counts: &mut HashMap<Shareholder, usize>, share: &Share) {
+    if let Some(held) = counts.get_mut(&share.holder) {
+        *held = held.saturating_sub(share.shared);
+        if *held == 0 {
+            counts.remove(&share.holder);
+        }
+    }
+}
+
 impl Share {
+    /// Makes an empty share one of a request. The requests of a class leave it as many units as they have together,
+    /// because they can wait for a turn that needs units too.
+    pub(crate) fn for_request(mut self) -> Self {
+        debug_assert_eq!(self.units(), 0);
+        self.is_request = true;
+        self
+    }
+
     /// Takes this many units more.
     ///
     /// # Errors
     /// [`ShareReached`]. The share is unchanged.
     pub(crate) fn grow(&mut self, units: usize) -> Result<(), ShareReached> {
+        let Err(reached) = self.take_free(units) else {
+            return Ok(());
+        };
+        let cache = self.pool.0.cache.get().and_then(Weak::upgrade);
+        // Otherwise a class that has its share would empty the cache with each attempt.
+        let Some(cache) = cache.filter(|cache| self.fits_without(cache.as_ref(), units)) else {
+            return Err(reached);
+        };
         loop {
             let grown = self.take_free(units);
-            if grown.is_ok() || !self.pool.evict() {
+            if grown.is_ok() || !cache.evict() {
                 return grown;
             }
         }
     }
 
+    /// Whether the share could take this many units more if `cache` were empty.
+    fn fits_without(&self, cache: &dyn Evictable, units: usize) -> bool {
+        let Inner { size, usage, .. } = &*self.pool.0;
+        let mut usage = usage.lock().clone();
+        cache.for_each_share(&mut |share| {
+            if Arc::ptr_eq(&share.pool.0, &self.pool.0) {
+                usage.remove(share);
+            }
+        });
+        usage.has_room(*size, &self.holder, units + self.spare(&usage, units))
+            || usage.has_nested_room(*size, self.depth, units)
+    }
+
+    /// The room that the class must still have after the share has taken this many units.
+    fn spare(&self, usage: &Usage, units: usize) -> usize {
+        if !self.is_request {
+            return 0;
+        }
+        usage.by_requests.get(&self.holder).unwrap_or(&0) + units
+    }
+
     fn take_free(&mut self, units: usize) -> Result<(), ShareReached> {
         let Inner { size, usage, .. } = &*self.pool.0;
         let mut usage = usage.lock();
-        if usage.has_room(*size, &self.holder, units) {
+        if usage.has_room(*size, &self.holder, units + self.spare(&usage, units)) {
+            if self.is_request {
+                *usage.by_requests.entry(self.holder.clone()).or_default() += units;
+            }
             usage.shared += units;
             *usage.by_holder.entry(self.holder.clone()).or_default() += units;
             self.shared += units;
             return Ok(());
         }
-        if usage.nested + units <= size.nested / LEVELS * self.depth.min(LEVELS) {
+        if usage.has_nested_room(*size, self.depth, units) {
             usage.nested += units;
             self.nested += units;
             return Ok(());
@@ -277,16 +344,7 @@ impl Drop for Share {
         let Inner {
             usage, returned, ..
         } = &*self.pool.0;
-        let mut usage = usage.lock();
-        usage.shared -= self.shared;
-        usage.nested -= self.nested;
-        if let Some(held) = usage.by_holder.get_mut(&self.holder) {
-            *held -= self.shared;
-            if *held == 0 {
-                usage.by_holder.remove(&self.holder);
-            }
-        }
-        drop(usage);
+        usage.lock().remove(self);
         returned.notify_waiters();
     }
 }

@@ -151,3 +151,31 @@ fn share_of_any_size_leaves_half_of_the_room_of_its_class() {
     share.grow_up_to(100);
     assert_eq!(share.units(), 36, "the other units were returned");
 }
+
+struct Cache(Mutex<Vec<Share>>);
+
+impl Evictable for Cache {
+    fn evict(&self) -> bool {
+        self.0.lock().pop().is_some()
+    }
+
+    fn for_each_share(&self, visit: &mut dyn FnMut(&Share)) {
+        self.0.lock().iter().for_each(visit);
+    }
+}
+
+#[test]
+fn cache_is_evicted_only_for_a_request_that_then_fits() {
+    let pool = FairPool::new(12);
+    let mut running = pool.share(class("A"), 0);
+    running.grow(2).unwrap();
+    let of_other_pool = FairPool::new(2).take(&class("A")).unwrap();
+    let mut entries = vec![of_other_pool];
+    entries.extend(["A", "B", "B"].map(|name| pool.take(&class(name)).unwrap()));
+    let cache = Arc::new(Cache(Mutex::new(entries)));
+    pool.set_cache(Arc::<Cache>::downgrade(&cache));
+    assert!(running.grow(5).is_err());
+    assert_eq!(cache.0.lock().len(), 4);
+    running.grow(4).unwrap();
+    assert_eq!(cache.0.lock().len(), 1);
+}

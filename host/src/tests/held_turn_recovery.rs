@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::Partition;
-use oprc_types::catalog::{Class, ConfigEntry, ConfigValue, EncryptedSecret};
+use oprc_types::catalog::{Class, ClassSettings, ConfigEntry, ConfigValue, EncryptedSecret};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::wire::{
@@ -16,7 +16,7 @@ use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
 use super::held_turns::{
-    StoredChange, StoredConfig, StoredTurn, call, deployed, hold, partition_of,
+    StoredChange, StoredSecrets, StoredTurn, call, deployed, hold, partition_of,
 };
 use super::nested_calls::CallHandler;
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
@@ -101,6 +101,19 @@ fn text(value: &str) -> ConfigEntry {
     }
 }
 
+/// A secret of 4 KiB. Its id is `n` in each byte.
+fn secret(name: &str, n: u8) -> ConfigEntry {
+    let encrypted = EncryptedSecret {
+        key_id: 0,
+        data: vec![n; 4096].into(),
+    };
+    ConfigEntry {
+        name: name.into(),
+        value: Some(ConfigValue::Secret(encrypted)),
+        changed_at_ms: 10,
+    }
+}
+
 async fn set_config(host: &TestHost, entry: ConfigEntry) {
     let change = ChangeConfig {
         class: "C".into(),
@@ -123,17 +136,17 @@ async fn replace_code(host: &TestHost) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nested_turn_waits_for_memory_and_does_not_keep_its_caller() {
+async fn nested_turn_waits_for_memory_of_its_outermost_caller_and_does_not_keep_its_caller() {
     let host = TestHost::new().await;
     let memory = host
         .turns
         .holds
         .places
         .nested
-        .exhaust(&Shareholder::class("C"))
+        .exhaust(&Shareholder::class("Outer"))
         .await;
     let caller = WaitingCaller {
-        class: "C".into(),
+        class: "Outer".into(),
         object: Some("caller".into()),
         team: 0,
     };
@@ -154,6 +167,32 @@ async fn nested_turn_waits_for_memory_and_does_not_keep_its_caller() {
     eventually(|| (partition.hold_totals().turns == 0).then_some(())).await;
     let finished = invoke(&host.turns, nested, soon()).await.unwrap();
     assert!(finished.replayed);
+    assert_eq!(finished.payload.unwrap(), "42");
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turn_of_a_team_finishes_while_the_calling_team_has_its_shares() {
+    let host = TestHost::new().await;
+    let of_team = ClassSettings::of_team;
+    let red = of_team("Red*").team().unwrap();
+    let holder = Shareholder::Team(red);
+    let _records = host.turns.holds.places.nested.exhaust(&holder).await;
+    let caller = WaitingCaller {
+        class: "Red".into(),
+        object: Some("caller".into()),
+        team: red.number(),
+    };
+    let nested = Invoke {
+        chain: vec![caller],
+        ..call()
+    };
+    let class = Class {
+        settings: of_team("C*"),
+        ..deployed(&host)
+    };
+    hold_for(&host, &turn(class, nested.clone())).await;
+    let finished = invoke(&host.turns, nested, soon()).await.unwrap();
     assert_eq!(finished.payload.unwrap(), "42");
     host.odgm.shutdown().await;
 }
@@ -252,9 +291,10 @@ async fn call_stops_waiting_for_a_held_turn_if_the_host_no_longer_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hold_stores_the_configuration_that_its_turn_has_not_read() {
+async fn hold_stores_only_the_ids_of_secrets() {
     let host = TestHost::with(&guest("guest_walker"), 16).await;
-    set_config(&host, text("old")).await;
+    set_config(&host, text(&"x".repeat(4096))).await;
+    set_config(&host, secret("A", 1)).await;
     // Nothing serves the nested call, so the object stays held.
     let walk = Invoke {
         method: "walk".into(),
@@ -266,14 +306,15 @@ async fn hold_stores_the_configuration_that_its_turn_has_not_read() {
     let turns = host.turns.clone();
     let walking = tokio::spawn(async move { invoke(&turns, walk, soon()).await });
     let held = eventually(|| partition.held_turn(class, &id("o")).unwrap()).await;
-    let stored = StoredTurn::decode(held.turn).unwrap().config;
-    assert_eq!(stored.unwrap().entries, [text("old")]);
+    assert!(held.turn.len() < 4096);
+    let stored = StoredTurn::decode(held.turn).unwrap().secrets;
+    assert_eq!(stored.unwrap().ids, [u64::from_be_bytes([1; 8])]);
     walking.abort();
     host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rerun_reads_the_current_configuration_only_until_its_code_is_replaced() {
+async fn rerun_of_replaced_code_reads_current_values_and_no_later_secret() {
     let host = TestHost::with(&wat::parse_str(ENVIRONMENT).unwrap(), 16).await;
     let class = deployed(&host);
     let rerun = async |object: &str| {
@@ -282,9 +323,8 @@ async fn rerun_reads_the_current_configuration_only_until_its_code_is_replaced()
             invocation: object.into(),
             ..call()
         };
-        let entries = vec![text("old")];
         let stored = StoredTurn {
-            config: Some(StoredConfig { entries }),
+            secrets: Some(StoredSecrets::default()),
             ..turn(class.clone(), call.clone())
         };
         hold_for(&host, &stored).await;
@@ -297,7 +337,9 @@ async fn rerun_reads_the_current_configuration_only_until_its_code_is_replaced()
     set_config(&host, text("new")).await;
     assert_eq!(rerun("a").await, r#"[["KEY","new"]]"#);
     replace_code(&host).await;
-    assert_eq!(rerun("b").await, r#"[["KEY","old"]]"#);
+    // Its time is before the hold, as if a clock were wrong.
+    set_config(&host, secret("A", 1)).await;
+    assert_eq!(rerun("b").await, r#"[["KEY","new"]]"#);
     host.odgm.shutdown().await;
 }
 
@@ -305,22 +347,24 @@ async fn rerun_reads_the_current_configuration_only_until_its_code_is_replaced()
 async fn replaced_code_is_not_loaded_with_a_later_secret() {
     let host = TestHost::new().await;
     let old = deployed(&host);
+    set_config(&host, secret("A", 1)).await;
+    set_config(&host, secret("B", 2)).await;
     replace_code(&host).await;
-    let secret = ConfigEntry {
-        name: "KEY".into(),
-        value: Some(ConfigValue::Secret(EncryptedSecret::default())),
-        changed_at_ms: 10,
-    };
-    set_config(&host, secret).await;
+    set_config(&host, secret("B", 3)).await;
+    set_config(&host, secret("C", 4)).await;
     // as a call that has found the class before the deployment
     assert!(!host.classes.preload(&old, true).await);
-    // holds of older builds have no configuration
-    for (begun_ms, secrets) in [(10, 0), (11, 1)] {
+    let config = async |ids: Option<&[u64]>, begun_ms: u64| {
         let loaded = host
             .classes
-            .load_revision(&name(), &old, None, begun_ms)
+            .load_revision(&name(), &old, ids, begun_ms)
             .await;
-        assert_eq!(loaded.unwrap().config.entries.len(), secrets);
-    }
+        loaded.unwrap().config.entries.clone()
+    };
+    let ids = [1, 2].map(|n| u64::from_be_bytes([n; 8]));
+    assert_eq!(config(Some(&ids[..]), 11).await, [secret("A", 1)]);
+    // holds of older builds have no ids
+    assert_eq!(config(None, 10).await.len(), 0);
+    assert_eq!(config(None, 11).await.len(), 3);
     host.odgm.shutdown().await;
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{BeginHold, Change, Commit, CommitReply, HoldChange, MessageEffects, Partition};
-use oprc_types::catalog::{Class, ClassSettings, ConfigEntry, StuckTurnPolicy};
+use oprc_types::catalog::{Class, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::wire::{
@@ -31,8 +31,8 @@ pub(super) struct StoredTurn {
     pub(super) seed: Bytes,
     #[prost(message, optional, tag = "5")]
     pub(super) prepared: Option<StoredChange>,
-    #[prost(message, optional, tag = "8")]
-    pub(super) config: Option<StoredConfig>,
+    #[prost(message, optional, tag = "9")]
+    pub(super) secrets: Option<StoredSecrets>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -42,9 +42,9 @@ pub(super) struct StoredChange {
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct StoredConfig {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) entries: Vec<ConfigEntry>,
+pub(super) struct StoredSecrets {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub(super) ids: Vec<u64>,
 }
 
 /// Inputs with one answer.

@@ -1,7 +1,7 @@
 //! The instances that wait for another turn of a class with `instances = "reused"`.
 //!
-//! An idle instance keeps the place and the memory share of its last turn. Both pools evict idle instances before they reject a
-//! turn. Instances are always dropped outside the lock, because that takes time and locks the pools.
+//! An idle instance keeps the place and the memory share of its last turn. Both pools evict idle instances for a turn that then
+//! fits. Instances are always dropped outside the lock, because that takes time and locks the pools.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct IdleInstance {
     pub(super) store: Store<StoreData>,
     pub(super) instance: Instance,
     /// Dropped after the store, so that the pool has room for the next turn that gets the place.
-    _place: Share,
+    place: Share,
     lease: InstanceLease,
     since: Instant,
 }
@@ -39,7 +39,7 @@ impl IdleInstance {
         Self {
             store,
             instance,
-            _place: place,
+            place,
             lease: InstanceLease::default(),
             since: Instant::now(),
         }
@@ -168,5 +168,13 @@ impl Evictable for IdleInstances {
         let evicted = oldest.map(|idle| idle.remove(0));
         drop(classes);
         evicted.is_some()
+    }
+
+    fn for_each_share(&self, visit: &mut dyn FnMut(&Share)) {
+        let classes = self.classes.lock();
+        for idle in classes.values().flat_map(|class| &class.idle) {
+            visit(&idle.place);
+            visit(idle.store.data().memory.share());
+        }
     }
 }

@@ -41,6 +41,11 @@ impl MemoryLimiter {
         self.share.units()
     }
 
+    /// The share that counts the memory.
+    pub(super) fn share(&self) -> &Share {
+        &self.share
+    }
+
     /// The memory limit of the turn in MiB.
     pub(super) fn mib_max(&self) -> usize {
         self.bytes_max / MIB

@@ -86,7 +86,7 @@ impl TurnDurability {
             Arc::new(TurnHold::new(
                 context,
                 snapshot,
-                class,
+                &class.class,
                 call,
                 *source,
                 *age,

@@ -14,7 +14,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout};
 
 use super::given_up_turn::{give_up, request_and_snapshot};
-use super::held_call::{HeldCall, HeldConfig, TransactionRecord, stored_class};
+use super::held_call::{HeldCall, HeldSecrets, TransactionRecord, stored_class};
 use super::recovery::is_too_old;
 use super::unfinished_turns::HeldObjectKey;
 use crate::components::class_registry::LoadedClass;
@@ -228,7 +228,7 @@ fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem
     }
     Ok(HeldCall {
         class: stored_class(&class.class),
-        config: Some(HeldConfig::of(class)),
+        secrets: Some(HeldSecrets::of(&class.config)),
         ..call
     })
 }

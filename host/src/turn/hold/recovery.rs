@@ -24,7 +24,7 @@ use super::run_places::{GrantedMemory, RunNeeds};
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
-use crate::journal::{EffectList, Journal};
+use crate::journal::EffectList;
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
 use crate::turn::completed_run::CompletedRun;
@@ -297,10 +297,10 @@ async fn run_again(
     unfinished.begin_run();
     let since = runs.since.unwrap_or_else(Instant::now);
     let foreign_calls_until = (!needs_operator).then(|| since + FOREIGN_CALLS_MAX);
-    let config = call.config.as_ref().map(|config| &config.entries[..]);
+    let secret_ids = call.secrets.as_ref().map(|secrets| &secrets.ids[..]);
     let class = turns
         .classes
-        .load_revision(&key.name, &call.class, config, held.begun_ms)
+        .load_revision(&key.name, &call.class, secret_ids, held.begun_ms)
         .await?;
     let effects = turns.holds.effects.find(partition, key, &held);
     unfinished.keep_effects(effects.clone());
@@ -361,9 +361,7 @@ async fn run_turn(
     let (request, snapshot) =
         request_and_snapshot(turns, partition, key, &class.class, method_call)?;
     let inputs = partition.turn_inputs(key.class, &key.object, &held)?;
-    let seed = call.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
-    let journal = Journal::replay(seed, &inputs)?.for_class(&class.class.settings);
-    let journal = Arc::new(journal.with_effects(effects));
+    let journal = Arc::new(call.journal(&inputs)?.with_effects(effects));
     drop(inputs); // the journal has copied some of them
     let age = call.invoke.age.unwrap_or_default();
     let hold = TurnHold::resume(

@@ -8,7 +8,7 @@ use oprc_odgm::{
     BeginHold, Commit, CommitReply, HeldTurn, HoldChange, MessageEffects, NewInputs, Partition,
     PlannedOutcome, ReadyKey, Rejection,
 };
-use oprc_types::catalog::LINKED_COMMITS_VERSION;
+use oprc_types::catalog::{Class, LINKED_COMMITS_VERSION};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Tag, TurnAge};
@@ -16,11 +16,10 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::held_call::{HeldCall, HeldConfig};
+use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
 use super::hold_context::{HoldContext, new_hold_id, too_many_holds};
 use super::unfinished_turns::HeldObjectKey;
-use crate::components::class_registry::ClassDefinition;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
 use crate::turn::follow_commit::{FollowedCommit, PipelinedCommit};
@@ -59,6 +58,8 @@ pub(crate) struct TurnHold {
     log_version: u32,
     /// The ids of the turn's calls depend on its seed.
     seeds_calls: bool,
+    /// See [`HeldCall::has_team_limits`].
+    pub(in crate::turn) has_team_limits: bool,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
     /// Earlier runs of the turn on this host that used all of their time by themselves.
@@ -81,7 +82,7 @@ impl TurnHold {
     pub(in crate::turn) fn new(
         context: &Arc<HoldContext>,
         snapshot: &TurnSnapshot,
-        class: &ClassDefinition,
+        class: &Class,
         call: &CallContext,
         source: TurnSource,
         age: TurnAge,
@@ -91,8 +92,7 @@ impl TurnHold {
         let seeds_calls = snapshot.location.catalog.log_version() >= CALL_SEED_VERSION;
         let held_call = HeldCall {
             seeds_calls,
-            config: Some(HeldConfig::of(class)),
-            ..HeldCall::new(&class.class, &snapshot.object, call, source, age, &seed)
+            ..HeldCall::new(class, &snapshot.object, call, source, age, &seed)
         };
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();
@@ -132,6 +132,7 @@ impl TurnHold {
         let age = call.invoke.age.unwrap_or_default();
         let mut new = Self::with(context, snapshot, age, invocation, message, turn, journal);
         new.seeds_calls = call.seeds_calls;
+        new.has_team_limits = call.has_team_limits;
         new.id = AtomicU64::new(id);
         new.is_resumed = true;
         new.slow_runs = slow_runs;
@@ -170,6 +171,7 @@ impl TurnHold {
             journal,
             log_version: location.catalog.log_version(),
             seeds_calls: false,
+            has_team_limits: true,
             is_resumed: false,
             slow_runs: 0,
             foreign_calls_until: None,

@@ -75,7 +75,7 @@ impl ExternalAccess {
             .and_then(|hold| self.replaced_call(call, object, &callee, hold));
         let seed = hold.as_ref().and_then(|hold| hold.call_seed());
         let plan = self
-            .plan(call, object, callee, false)
+            .plan(call, object, callee, false, hold.as_deref())
             .map(|plan| plan.of_turn(seed));
         let outcome = async move {
             let outcome = match (plan?, hold.zip(question)) {
@@ -101,7 +101,7 @@ impl ExternalAccess {
         scope: Arc<TransactionScope>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
-        let plan = self.plan(call, object, callee, true);
+        let plan = self.plan(call, object, callee, true, None);
         let outcome = async move {
             let outcome = match plan? {
                 CallPlan::Send(outgoing) => {
@@ -129,6 +129,7 @@ impl ExternalAccess {
             object,
             reads_only: false,
             is_atomic: false,
+            has_team_limits: hold.has_team_limits,
             number: self.calls,
         };
         let call_in = |catalog: &CatalogView| match from.plan(callee.clone(), catalog) {
@@ -157,6 +158,7 @@ impl ExternalAccess {
         object: Option<&ObjectId>,
         callee: Callee,
         is_atomic: bool,
+        hold: Option<&TurnHold>,
     ) -> Result<CallPlan, Problem> {
         let reads_only = self.permission == EffectPermission::ReadOnlyMethod;
         let from = CallingRun {
@@ -164,6 +166,7 @@ impl ExternalAccess {
             object,
             reads_only,
             is_atomic,
+            has_team_limits: hold.is_none_or(|hold| hold.has_team_limits),
             number: self.calls,
         };
         self.calls += 1;

@@ -41,6 +41,8 @@ pub(super) struct CallingRun<'a> {
     pub(super) reads_only: bool,
     /// The run belongs to the transaction of an atomic method.
     pub(super) is_atomic: bool,
+    /// `false` for a held turn of an older build. Its earlier run may have made a call that the limits between teams reject.
+    pub(super) has_team_limits: bool,
     /// Number of calls that it made before.
     pub(super) number: u64,
 }
@@ -142,7 +144,10 @@ impl CallingRun<'_> {
             format!("call_depth = {depth_max}")
         } else if all >= CALL_DEPTH.cap {
             format!("all teams together can make {}", CALL_DEPTH.cap)
-        } else if (own >= TEAM_CALLERS_MAX || all >= ALL_CALLERS_MAX) && leaves_team() {
+        } else if self.has_team_limits
+            && (own >= TEAM_CALLERS_MAX || all >= ALL_CALLERS_MAX)
+            && leaves_team()
+        {
             format!(
                 "a class of another team accepts {ALL_CALLERS_MAX} callers, and {TEAM_CALLERS_MAX} of the calling team"
             )

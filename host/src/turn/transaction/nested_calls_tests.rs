@@ -74,6 +74,7 @@ fn planned(call: &CallContext, reads_only: bool, callee: Callee) -> Planned {
         object: Some(&object("a")),
         reads_only,
         is_atomic: false,
+        has_team_limits: true,
         number: 0,
     };
     match from.plan(callee, &catalog()) {
@@ -117,6 +118,25 @@ fn arguments_beyond_the_limit_of_the_callee_are_not_sent() {
     };
     plan(KIB).sent();
     assert_eq!(plan(KIB + 1), Planned::Rejected(Code::PayloadTooLarge));
+}
+
+#[test]
+fn held_turn_of_an_older_build_keeps_its_depth_for_other_teams() {
+    let mut call = call_with_callers(usize::try_from(ALL_CALLERS_MAX).unwrap());
+    call.team = ClassSettings::of_team("Red*").team();
+    call.limits.call_depth = CALL_DEPTH.cap;
+    for has_team_limits in [false, true] {
+        let from = CallingRun {
+            call: &call,
+            object: None,
+            reads_only: false,
+            is_atomic: false,
+            has_team_limits,
+            number: 0,
+        };
+        let plan = from.plan(callee(None, "f"), &catalog()).unwrap();
+        assert_eq!(matches!(plan, CallPlan::Reject(_)), has_team_limits);
+    }
 }
 
 #[test]
@@ -198,6 +218,7 @@ fn atomic_method_calls_another_owner_only_with_consent() {
             object: None,
             reads_only: false,
             is_atomic,
+            has_team_limits: true,
             number: 0,
         };
         from.plan(callee(Some("b"), "value"), &catalog()).unwrap()
@@ -234,6 +255,7 @@ fn headers_of_the_client_reach_no_class_of_another_team() {
             object: None,
             reads_only: false,
             is_atomic: false,
+            has_team_limits: true,
             number: 0,
         };
         let outgoing = from.outgoing(callee(None, "f"), class, false);
@@ -285,6 +307,7 @@ fn call_has_the_same_id_in_each_run_and_no_other_call_has_it() {
             object: of.as_ref(),
             reads_only: false,
             is_atomic: false,
+            has_team_limits: true,
             number,
         }
         .invocation()
@@ -334,6 +357,7 @@ fn turns_with_the_same_key_make_different_calls() {
             object: None,
             reads_only: false,
             is_atomic: false,
+            has_team_limits: true,
             number: 0,
         };
         let Ok(CallPlan::Send(outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {

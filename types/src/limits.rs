@@ -150,7 +150,7 @@ pub const HTTP_BETWEEN_BYTES_MS_MAX: u64 = 10_000;
 /// Size of the request body, and of the response body. Beyond it: `HTTP-request-body-size` or
 /// `HTTP-response-body-size`.
 pub const HTTP_BODY_BYTES_MAX: u64 = 16 * MIB_U64;
-/// Bytes that the host reads for one response, with interim responses and the framing of chunks. Beyond it:
+/// Bytes that the host reads for one response, with interim responses and the framing of chunks and TLS. Beyond it:
 /// `HTTP-response-body-size`.
 pub const HTTP_RESPONSE_WIRE_BYTES_MAX: usize = 24 * MIB;
 /// Size of the request headers. Beyond it: `HTTP-request-header-section-size`.

@@ -19,4 +19,4 @@ pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use read_pool::{ReadPool, ReadSlice};
 pub(crate) use record_memory::{RecordMemory, RecordShare};
 pub(crate) use shareholder::Shareholder;
-pub(crate) use step_permits::StepPermits;
+pub(crate) use step_permits::{FIRST_SLICE, StepPermits};

@@ -24,11 +24,20 @@ impl Shareholder {
         team.map_or_else(|| Self::Class(class.clone()), Self::Team)
     }
 
-    /// The shareholder of the outermost caller, if there is one.
+    /// The shareholder of the turn that has sent a nested call, if there is one. The request counts for it.
     pub(crate) fn of_chain(chain: &[WaitingCaller]) -> Option<Self> {
-        let caller = chain.first()?;
+        let caller = WaitingCaller::shareholder(chain)?;
         let class = ClassName::parse(&caller.class).ok()?;
         Some(Self::new(&class, Team::from_number(caller.team)))
+    }
+
+    /// The shareholder of a run with these callers, if `self` is that of its class. A team always uses its own shares. Otherwise
+    /// a caller could keep its held turns from finishing, and its code could use up the shares of a caller.
+    pub(crate) fn called_by(self, chain: &[WaitingCaller]) -> Self {
+        match self {
+            Self::Team(_) => self,
+            _ => Self::of_chain(chain).unwrap_or(self),
+        }
     }
 
     /// The shareholder of a class by the catalog.

@@ -1,10 +1,13 @@
-//! Permits for the steps of busy turns, which classes and teams get in rotation.
+//! Permits for the steps of busy turns and of their HTTP connections, which classes and teams get in rotation.
 //!
 //! Without them, each busy turn would be in the run queue, and other tasks would wait for one step of each. With one permit for
 //! each processor, they wait for about one step.
 
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::task::ready;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
@@ -12,6 +15,8 @@ use tokio::time::timeout;
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 
+/// The steps of a turn or connection need no permit until they have taken this long together.
+pub(crate) const FIRST_SLICE: Duration = Duration::from_millis(2);
 /// After this time, a permit goes to the next turn even if it was not returned. A turn can be part of a task that stops
 /// polling it, such as that of a connection whose client does not read.
 const LEASE: Duration = Duration::from_millis(20);
@@ -78,6 +83,27 @@ impl StepPermits {
             drop(timeout(lease, returned).await);
         });
         granted
+    }
+
+    /// Runs `work` for `holder`. After [`FIRST_SLICE`], each poll needs a permit.
+    pub(crate) async fn run<F: Future>(self: Arc<Self>, holder: Shareholder, work: F) -> F::Output {
+        let mut work = pin!(work);
+        let mut request = None;
+        let mut used = Duration::ZERO;
+        poll_fn(|cx| {
+            let _permit = if used < FIRST_SLICE {
+                None
+            } else {
+                let pending = request.get_or_insert_with(|| self.request(&holder));
+                ready!(Pin::new(pending).poll(cx)).ok()
+            };
+            request = None;
+            let start = Instant::now();
+            let output = work.as_mut().poll(cx);
+            used += start.elapsed();
+            output
+        })
+        .await
     }
 
     /// Waits for a permit that does not expire, for work that needs no further poll. Returns `None` if the caller was not polled

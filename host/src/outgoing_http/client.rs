@@ -13,7 +13,7 @@ use super::connect::{self, DnsResolver};
 use super::exchange::{ResponseHead, exchange};
 use super::timeouts::Timeouts;
 use super::tls::TlsClient;
-use crate::fairness::{FairPool, Shareholder};
+use crate::fairness::{FairPool, Shareholder, StepPermits};
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
 #[derive(Clone)]
@@ -24,6 +24,8 @@ struct Shared {
     places: FairPool,
     resolver: DnsResolver,
     tls: TlsClient,
+    /// The permits of busy turns. A server decides how much processor time its connection takes.
+    steps: Arc<StepPermits>,
 }
 
 /// How [`HttpClient::send`] sends a request.
@@ -42,13 +44,20 @@ pub(crate) struct SendOptions {
 
 impl HttpClient {
     /// Creates a client without open connections.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(steps: Arc<StepPermits>) -> Self {
         let places = FairPool::new(HTTP_REQUESTS_PER_HOST_MAX);
         Self(Arc::new(Shared {
             places,
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
+            steps,
         }))
+    }
+
+    /// Creates a client with step permits of its own.
+    #[cfg(test)]
+    pub(crate) fn for_tests() -> Self {
+        Self::new(Arc::new(StepPermits::new(1)))
     }
 
     /// Sends a request, and returns once the head of the response is there.
@@ -76,13 +85,15 @@ impl HttpClient {
         let deadline = timeouts.deadline(timeouts.connect);
         let stream =
             connect::connect(&destination, &egress, &self.0.resolver, &holder, deadline).await?;
+        let steps = Arc::clone(&self.0.steps);
         match destination.scheme {
-            Scheme::Http => exchange(stream, request, timeouts, permit, place).await,
+            Scheme::Http => exchange(stream, request, timeouts, permit, place, steps).await,
             Scheme::Https => {
-                let handshake =
-                    timeout_at(deadline, self.0.tls.connect(&destination.host, stream)).await;
+                let handshake = Box::pin(self.0.tls.connect(&destination.host, stream));
+                let handshake = Arc::clone(&steps).run(holder, handshake);
+                let handshake = timeout_at(deadline, handshake).await;
                 let stream = handshake.map_err(|_| Error::ConnectionTimeout)??;
-                exchange(stream, request, timeouts, permit, place).await
+                exchange(stream, request, timeouts, permit, place, steps).await
             }
         }
     }
@@ -161,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_phase_ends_at_its_own_timeout() {
-        let client = HttpClient::new();
+        let client = HttpClient::for_tests();
         let silent = start_server("").await;
         // the connect timeout includes the TLS handshake
         let error = send(&client, Scheme::Https, &silent, [50, LONG_MS, LONG_MS])
@@ -194,7 +205,7 @@ mod tests {
 
     #[tokio::test]
     async fn request_past_the_share_of_its_class_is_rejected() {
-        let client = HttpClient::new();
+        let client = HttpClient::for_tests();
         let take = |_| client.0.places.take(&class("A")).unwrap();
         let _others: Vec<_> = (0..HTTP_REQUESTS_PER_HOST_MAX / 2 - 1).map(take).collect();
         let server = start_server("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc").await;

@@ -18,7 +18,7 @@ use super::body::{IncomingBody, OutgoingBody};
 use super::error::from_hyper;
 use super::limited_stream::LimitedStream;
 use super::timeouts::Timeouts;
-use crate::fairness::Share;
+use crate::fairness::{Share, StepPermits};
 
 /// Headers that a response may have.
 const RESPONSE_HEADERS_MAX: usize = 256;
@@ -31,13 +31,14 @@ pub(crate) type ResponseHead = (
 
 /// Sends `request` on `stream`, and returns once the head of the response is there. The response's body holds the permit of the
 /// turn and the place on the host until it is read or dropped. The connection holds the place too: it stays open while the
-/// request has not ended.
+/// request has not ended. If it is busy, it needs one of `steps` for each poll.
 pub(super) async fn exchange<S>(
     stream: S,
     request: Request<WasiBody>,
     timeouts: Timeouts,
     permit: OwnedSemaphorePermit,
     place: Share,
+    steps: Arc<StepPermits>,
 ) -> Result<ResponseHead, Error>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -49,6 +50,7 @@ where
         .handshake(TokioIo::new(LimitedStream::new(stream)))
         .await
         .map_err(|error| from_hyper(&error))?;
+    let connection = steps.run(place.holder().clone(), connection);
     // a separate task, so that the guest can write the request's body while it reads the response
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let response = timeout_at(

@@ -1,7 +1,7 @@
 //! Limits what the host reads from a server.
 //!
 //! hyper accepts any number of interim responses, and any padding after the size of a chunk. No limit on headers or bodies
-//! sees these bytes, and the time for parsing them counts for no turn.
+//! sees these bytes. A TLS connection has these limits on both sides of the decryption.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -12,6 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Other tasks run after this many bytes. hyper parses padding byte by byte, and yields only for a frame.
 const STEP_BYTES: usize = 64 * KIB;
+/// A smaller read counts as this many bytes of a step. hyper can parse an incomplete head again after each read.
+const READ_COST_BYTES_MIN: usize = 4 * KIB;
 
 /// A connection whose reads fail with [`ErrorKind::FileTooLarge`] beyond [`HTTP_RESPONSE_WIRE_BYTES_MAX`].
 ///
@@ -20,8 +22,8 @@ const STEP_BYTES: usize = 64 * KIB;
 pub(super) struct LimitedStream<S> {
     inner: S,
     bytes: usize,
-    /// The value of `bytes` at the last yield.
-    yielded_at: usize,
+    /// The cost of the reads since the last yield.
+    step_bytes: usize,
 }
 
 impl<S> LimitedStream<S> {
@@ -29,7 +31,7 @@ impl<S> LimitedStream<S> {
         Self {
             inner,
             bytes: 0,
-            yielded_at: 0,
+            step_bytes: 0,
         }
     }
 }
@@ -40,14 +42,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for LimitedStream<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.bytes - self.yielded_at >= STEP_BYTES {
-            self.yielded_at = self.bytes;
+        if self.step_bytes >= STEP_BYTES {
+            self.step_bytes = 0;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.inner).poll_read(cx, buf))?;
-        self.bytes += buf.filled().len() - before;
+        let read = buf.filled().len() - before;
+        self.bytes += read;
+        self.step_bytes += read.max(READ_COST_BYTES_MIN);
         if self.bytes > HTTP_RESPONSE_WIRE_BYTES_MAX {
             buf.set_filled(before); // a failed read returns no bytes
             return Poll::Ready(Err(ErrorKind::FileTooLarge.into()));
@@ -97,5 +101,12 @@ mod tests {
         let mut buffer = vec![0; STEP_BYTES];
         let is_ready = [(); 3].map(|()| stream.read(&mut buffer).now_or_never().is_some());
         assert_eq!(is_ready, [true, false, true]);
+    }
+
+    #[test]
+    fn other_tasks_run_between_many_small_reads() {
+        let mut stream = LimitedStream::new(&[0_u8; 100][..]);
+        let reads = (0..100).take_while(|_| stream.read_u8().now_or_never().is_some());
+        assert_eq!(reads.count(), STEP_BYTES / READ_COST_BYTES_MIN);
     }
 }

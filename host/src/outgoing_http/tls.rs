@@ -12,12 +12,14 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use wasmtime_wasi_http::Error;
 
+use super::limited_stream::LimitedStream;
+
 /// A TLS client. The first connection reads the root certificates.
 #[derive(Default)]
 pub(super) struct TlsClient(OnceCell<TlsConnector>);
 
 impl TlsClient {
-    /// Performs the TLS handshake on `stream`.
+    /// Performs the TLS handshake on `stream`. The limits count encrypted bytes, because a large record can contain one byte.
     ///
     /// # Errors
     /// `TlsCertificateError` if the server's certificate is not valid for `host`.
@@ -25,7 +27,7 @@ impl TlsClient {
         &self,
         host: &Host,
         stream: TcpStream,
-    ) -> Result<TlsStream<TcpStream>, Error> {
+    ) -> Result<TlsStream<LimitedStream<TcpStream>>, Error> {
         let name = match host {
             Host::Address(address) => ServerName::from(*address),
             Host::Name(name) => {
@@ -34,7 +36,7 @@ impl TlsClient {
         };
         let connector = self.0.get_or_try_init(connector).await?;
         connector
-            .connect(name, stream)
+            .connect(name, LimitedStream::new(stream))
             .await
             .map_err(|error| tls_error(&error))
     }

@@ -102,11 +102,9 @@ impl CallContext {
         })
     }
 
-    /// Returns the class or team that the call's places and memory count for: the one of the outermost caller. So a class cannot
-    /// use up the shares of those that it calls.
+    /// Returns the class or team that the call's places and memory count for.
     pub(crate) fn shareholder(&self) -> Shareholder {
-        Shareholder::of_chain(&self.chain)
-            .unwrap_or_else(|| Shareholder::new(&self.class, self.team))
+        Shareholder::new(&self.class, self.team).called_by(&self.chain)
     }
 }
 
@@ -118,7 +116,7 @@ mod tests {
     use crate::wasm::bench::call;
 
     #[test]
-    fn nested_call_counts_for_the_class_or_team_of_its_outermost_caller() {
+    fn run_counts_for_the_nearest_team_or_else_for_its_outermost_caller() {
         let [red, blue] =
             ["Red*", "Blue*"].map(|name| ClassSettings::of_team(name).team().unwrap());
         let mut call = call("C", "m").unwrap();
@@ -130,9 +128,17 @@ mod tests {
             object: None,
             team,
         };
-        call.chain = vec![caller("A", 0), caller("Red1", red.number())];
+        call.chain = vec![
+            caller("Blue1", blue.number()),
+            caller("Red1", red.number()),
+            caller("A", 0),
+        ];
+        assert_eq!(call.shareholder(), Shareholder::Team(blue));
+        call.team = None;
+        assert_eq!(call.shareholder(), Shareholder::Team(red));
+        call.chain = vec![caller("A", 0), caller("B", 0)];
         assert_eq!(call.shareholder(), Shareholder::class("A"));
-        call.chain.reverse();
+        call.team = Some(red);
         assert_eq!(call.shareholder(), Shareholder::Team(red));
     }
 }

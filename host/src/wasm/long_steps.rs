@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::num::NonZeroUsize;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::ready;
 use std::thread::available_parallelism;
@@ -23,12 +24,10 @@ use tokio::task::block_in_place;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::{nanos, thread_nanos};
 use super::epoch_ticker::TICK;
-use crate::fairness::{FairPool, Shareholder, StepPermits};
+use crate::fairness::{FIRST_SLICE, FairPool, Shareholder, StepPermits};
 
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);
-/// The steps of a turn need no permit until they have taken this long together.
-const FIRST_SLICE: Duration = TICK;
 /// Long steps of a class take about one part in this many of the time of a runtime thread.
 const PENALTY_FACTOR: u32 = 20;
 
@@ -43,7 +42,7 @@ pub(super) struct LongSteps {
     /// One class can have one for each processor.
     spare_threads: FairPool,
     /// One for each processor.
-    permits: StepPermits,
+    pub(super) permits: Arc<StepPermits>,
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
@@ -56,7 +55,7 @@ impl LongSteps {
         let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
             spare_threads: FairPool::new(2 * processors),
-            permits: StepPermits::new(processors),
+            permits: Arc::new(StepPermits::new(processors)),
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
@@ -193,7 +192,7 @@ mod tests {
     #[tokio::test]
     async fn busy_turn_needs_a_permit_only_for_its_steps() {
         let steps = LongSteps {
-            permits: StepPermits::with_lease(1, Duration::from_hours(1)),
+            permits: Arc::new(StepPermits::with_lease(1, Duration::from_hours(1))),
             ..LongSteps::new()
         };
         let call = call("A", "m").unwrap();

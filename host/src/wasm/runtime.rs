@@ -133,13 +133,14 @@ impl Runtime {
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
         let memory = guest_memory();
+        let long_steps = Arc::new(LongSteps::new());
         let limits = RuntimeLimits {
             ticker: Arc::new(ticker),
             idle: IdleInstances::new(&places, &memory),
             places,
             memory,
-            long_steps: Arc::new(LongSteps::new()),
-            http_client: HttpClient::new(),
+            http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
+            long_steps,
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(

@@ -431,7 +431,7 @@ mod tests {
     async fn guest_that_is_interrupted_after_any_transition_gets_no_event() {
         let call = Arc::new(call("Bench", "run").unwrap());
         let data = StoreData::new(
-            &HttpClient::new(),
+            &HttpClient::for_tests(),
             Arc::clone(&call),
             Box::new(MapObject::default()),
             call.deadline,

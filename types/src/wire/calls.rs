@@ -163,6 +163,15 @@ pub struct WaitingCaller {
     pub team: u64,
 }
 
+impl WaitingCaller {
+    /// The caller whose shares the last one of `chain` uses: the nearest one with a team, otherwise the outermost one. So the code
+    /// of a team runs on its own shares, and a class without a team does not lend its shares to its callers.
+    pub fn shareholder(chain: &[Self]) -> Option<&Self> {
+        let nearest = chain.iter().rfind(|caller| caller.team != 0);
+        nearest.or_else(|| chain.first())
+    }
+}
+
 /// A request header with a text value.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Header {

@@ -16,7 +16,18 @@ use crate::fairness::{FairPool, Shareholder};
 
 /// Sends a request to a server that answers with `response` and leaves the connection open.
 async fn post(body: WasiBody, response: String, places: &FairPool) -> Result<ResponseHead, Error> {
-    let (client, mut server) = duplex(1024 * 1024);
+    post_with(body, response, places, 1024 * 1024, 1).await
+}
+
+/// Like [`post`], with the largest size of a read and the number of step permits.
+async fn post_with(
+    body: WasiBody,
+    response: String,
+    places: &FairPool,
+    read_bytes: usize,
+    steps: usize,
+) -> Result<ResponseHead, Error> {
+    let (client, mut server) = duplex(read_bytes);
     tokio::spawn(async move {
         // hyper rejects a response that arrives before the request was sent
         server.read_exact(&mut [0; 8]).await?;
@@ -27,7 +38,8 @@ async fn post(body: WasiBody, response: String, places: &FairPool) -> Result<Res
     let timeouts = Timeouts::from_options(None, Instant::now() + Duration::from_mins(1));
     let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
     let place = places.take(&Shareholder::class("C")).unwrap();
-    exchange(client, request, timeouts, permit, place).await
+    let steps = Arc::new(StepPermits::new(steps));
+    exchange(client, request, timeouts, permit, place, steps).await
 }
 
 async fn receive(response: String) -> Result<ResponseHead, Error> {
@@ -70,6 +82,21 @@ async fn endless_interim_responses_are_rejected() {
         matches!(error, Some(Error::HttpResponseBodySize(_))),
         "{error:?}"
     );
+}
+
+#[tokio::test]
+async fn busy_connection_needs_step_permits() {
+    let receive = async |steps| {
+        let body = Empty::new().map_err(|never| match never {}).boxed_unsync();
+        // hyper scans all empty lines again after each read: more than 50 MB in all
+        let response = "\n".repeat(60_000) + "HTTP/1.1 204 \r\n\r\n";
+        post_with(body, response, &FairPool::new(1), 32, steps).await
+    };
+    let twice = async { receive(1).await.is_ok() && receive(1).await.is_ok() };
+    tokio::select! {
+        _ = receive(0) => panic!("a connection without permits has ended"),
+        is_ok = twice => assert!(is_ok),
+    }
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ impl RunNeeds {
         };
         Ok(Self {
             kind,
-            holder,
+            holder: holder.called_by(&call.invoke.chain),
             bytes: held.bytes as usize,
         })
     }

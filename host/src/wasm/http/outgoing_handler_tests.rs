@@ -19,7 +19,7 @@ fn requests(origins: &[&str], readonly: bool) -> OutgoingRequests {
         ..MapObject::default()
     };
     OutgoingRequests::new(
-        HttpClient::new(),
+        HttpClient::for_tests(),
         call,
         &access,
         Instant::now() + std::time::Duration::from_secs(9),

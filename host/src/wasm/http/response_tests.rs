@@ -129,7 +129,8 @@ impl Run {
         };
         let turn_end = Instant::now() + Duration::from_mins(1);
         let buffers = BufferMemory::new(guest_memory().share(call.shareholder(), 0));
-        let requests = OutgoingRequests::new(HttpClient::new(), call, &access, turn_end, buffers);
+        let requests =
+            OutgoingRequests::new(HttpClient::for_tests(), call, &access, turn_end, buffers);
         Self {
             journal,
             requests,

@@ -43,7 +43,7 @@ impl Turn {
             ..call("Bench", "run").unwrap()
         });
         let data = StoreData::new(
-            &HttpClient::new(),
+            &HttpClient::for_tests(),
             Arc::clone(&call),
             Box::new(MapObject::default()),
             call.deadline,

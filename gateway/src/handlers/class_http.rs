@@ -2,6 +2,8 @@
 //! (`wasi:http/incoming-handler`). The gateway forwards the request and the response unchanged, except for
 //! headers of the connection (RFC 9110, 7.6.1) and credentials for the gateway itself or for a proxy.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use hyper::header::{
     AUTHORIZATION, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
@@ -107,7 +109,7 @@ async fn forward_whole(
         return Err(ApiError::unexpected_answer());
     };
     Ok(StreamedResponse::new(context, class, head, |rest| {
-        read_rest(context.state.clone(), rest, deadline)
+        read_rest(context.state.clone(), class.clone(), rest, deadline)
     }))
 }
 
@@ -150,9 +152,7 @@ fn forwarded_headers(
             || name.as_str() == TIMEOUT_HEADER
             || (authenticated && *name == AUTHORIZATION)
             || is_connection_header(name)
-            || listed
-                .iter()
-                .any(|listed| listed.eq_ignore_ascii_case(name.as_str()))
+            || listed.contains(name)
     };
     let mut forwarded = Vec::new();
     let mut bytes = 0;
@@ -193,15 +193,14 @@ fn is_connection_header(name: &HeaderName) -> bool {
 }
 
 /// The further connection headers that the client lists in `Connection`.
-fn listed_in_connection(headers: &HeaderMap) -> Vec<&str> {
+fn listed_in_connection(headers: &HeaderMap) -> HashSet<HeaderName> {
     let values = headers
         .get_all(CONNECTION)
         .iter()
         .filter_map(|value| value.to_str().ok());
     values
         .flat_map(|value| value.split(','))
-        .map(str::trim)
-        .filter(|name| !name.is_empty())
+        .filter_map(|name| name.trim().parse().ok())
         .collect()
 }
 

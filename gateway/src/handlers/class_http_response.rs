@@ -87,11 +87,13 @@ fn while_permitted(
 /// before.
 pub(super) fn read_rest(
     state: Arc<GatewayState>,
+    class: ClassName,
     rest: ResponseRest,
     deadline: Instant,
 ) -> impl Stream<Item = Result<Bytes, ApiError>> + Send {
     stream::try_unfold(true, move |has_more| {
         let state = state.clone();
+        let class = class.clone();
         async move {
             if !has_more {
                 return Ok(None);
@@ -100,6 +102,7 @@ pub(super) fn read_rest(
                 Op::ReadResponse(ReadResponse {
                     stream: rest.stream,
                     wants_head: false,
+                    class: class.as_str().to_owned(),
                 })
             };
             let host = Target::Node(NodeId(rest.node));

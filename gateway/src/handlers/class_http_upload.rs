@@ -242,7 +242,8 @@ impl Upload {
         if is_complete {
             return Ok(());
         }
-        let mut pieces = pin!(read_rest(self.state.clone(), rest, self.deadline));
+        let class = self.class.clone();
+        let mut pieces = pin!(read_rest(self.state.clone(), class, rest, self.deadline));
         while let Some(data) = pieces.next().await {
             self.send(Ok(ResponsePart::Data(data?))).await;
         }
@@ -254,6 +255,7 @@ impl Upload {
         let operation = Op::ReadResponse(ReadResponse {
             stream: rest.stream,
             wants_head: true,
+            class: self.class.as_str().to_owned(),
         });
         match self.call_host(rest, operation).await {
             Ok(Answer::HttpHandled(response)) => Ok(response),
@@ -276,6 +278,7 @@ impl Upload {
             stream: rest.stream,
             data,
             state: state.into(),
+            class: self.class.as_str().to_owned(),
         };
         self.call_host(rest, Op::WriteUpload(write)).await
     }

@@ -91,6 +91,7 @@ mod tests {
             stream: 7,
             data: vec![0; bytes].into(),
             state: state.into(),
+            ..WriteUpload::default()
         }
     }
 

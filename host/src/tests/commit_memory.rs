@@ -156,8 +156,8 @@ fn stored(host: &TestHost, id: &str) -> Option<Bytes> {
 
 /// Takes the memory of the class and its reserve for nested calls, and leaves about `free_mib`.
 fn take_memory(host: &TestHost, free_mib: usize) -> Vec<Share> {
-    let take = || host.runtime.take_memory(Shareholder::class("C"), 1, MIB);
-    let mut shares: Vec<_> = std::iter::from_fn(|| take().ok()).collect();
+    let take = || host.runtime.take_mib(Shareholder::class("C"));
+    let mut shares: Vec<_> = std::iter::from_fn(take).collect();
     shares.split_off(free_mib)
 }
 

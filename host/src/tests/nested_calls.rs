@@ -9,9 +9,9 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{CALL_DEPTH, MIB};
-use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
+use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller, WriteObject};
 use tokio::time::{Instant, sleep};
 
 use super::test_host::{TestHost, soon};
@@ -135,11 +135,7 @@ async fn waiting_nested_calls_use_the_memory_share_of_their_caller() {
     drop(waiting);
     assert_eq!(in_use(), 0);
 
-    let take = || {
-        host.runtime
-            .take_memory(Shareholder::class("Red"), 1, MIB)
-            .ok()
-    };
+    let take = || host.runtime.take_mib(Shareholder::class("Red"));
     let _share: Vec<_> = std::iter::from_fn(take).collect();
     let rejected = call("Red", 1, MIB).now_or_never().unwrap().unwrap_err();
     assert_eq!(rejected.kind(), Code::Overloaded);
@@ -150,5 +146,25 @@ async fn waiting_nested_calls_use_the_memory_share_of_their_caller() {
     ] {
         assert!(admitted.now_or_never().is_none());
     }
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_requests_leave_half_of_the_memory_share_for_turns() {
+    let host = TestHost::new().await;
+    let class = ClassName::parse("C").unwrap();
+    let write = WriteObject {
+        invocation: "x".repeat(MIB),
+        ..WriteObject::default()
+    };
+    let wait = || host.turns.write_memory(&class, &write).ok().flatten();
+    let dropped: Vec<_> = std::iter::from_fn(wait).collect();
+    let requests_max = dropped.len();
+    drop(dropped);
+    let waiting: Vec<_> = std::iter::from_fn(wait).collect();
+    assert!(requests_max > 0 && waiting.len() == requests_max);
+    let take = || host.runtime.take_mib(Shareholder::class("C"));
+    let for_turns: Vec<_> = std::iter::from_fn(take).collect();
+    assert!(for_turns.len() >= requests_max);
     host.odgm.shutdown().await;
 }

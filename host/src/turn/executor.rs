@@ -276,6 +276,7 @@ impl TurnExecutor {
                     self.metrics.yields.increment();
                     let turn = YieldedTurn {
                         age: request.age,
+                        share: self.locator.share_number(request.class),
                         yields,
                         deadline: request.deadline(),
                     };

@@ -1,6 +1,7 @@
 //! Counts the arguments of nested calls, and the values of writes, for the memory of their class or team.
 //!
 //! Turns on all hosts can send these, and they can wait here for an object or a commit. So they count from their arrival on.
+//! They get at most half of the share: the rerun of a held turn that they wait for needs memory too.
 
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
@@ -15,7 +16,7 @@ use crate::fairness::{Share, Shareholder};
 const SMALL_BYTES_MAX: usize = 16 * KIB;
 
 impl TurnExecutor {
-    /// Takes the memory for a large nested call. Like its run, it can use the reserve for its depth.
+    /// Takes the memory for a large nested call from the share of its sender. Like its run, it can use the reserve for its depth.
     ///
     /// # Errors
     /// `overloaded`
@@ -30,7 +31,7 @@ impl TurnExecutor {
         }
         let holder = Shareholder::of_chain(chain).unwrap_or(Shareholder::Undeployed);
         let runtime = self.classes.runtime();
-        runtime.take_memory(holder, chain.len(), bytes).map(Some)
+        runtime.request_memory(holder, chain.len(), bytes).map(Some)
     }
 
     /// Takes the memory for a large write.
@@ -48,6 +49,6 @@ impl TurnExecutor {
         }
         let holder = Shareholder::find(&self.locator.catalog(), class);
         let runtime = self.classes.runtime();
-        runtime.take_memory(holder, 0, bytes).map(Some)
+        runtime.request_memory(holder, 0, bytes).map(Some)
     }
 }

@@ -172,16 +172,23 @@ impl Runtime {
         &self.0.components
     }
 
-    /// Takes memory for guests, for a request with `depth` waiting callers. Fails with `overloaded` beyond the share.
-    pub(crate) fn take_memory(
+    /// Takes memory for guests, for a request with `depth` waiting callers. Fails with `overloaded` beyond half of the share.
+    pub(crate) fn request_memory(
         &self,
         holder: Shareholder,
         depth: usize,
         bytes: usize,
     ) -> Result<Share, Problem> {
-        let mut share = self.0.limits.memory.share(holder, depth);
+        let mut share = self.0.limits.memory.share(holder, depth).for_request();
         share.grow(bytes).map_err(|reached| no_memory(&reached))?;
         Ok(share)
+    }
+
+    /// Takes one MiB as a nested call does for its guest.
+    #[cfg(test)]
+    pub(crate) fn take_mib(&self, holder: Shareholder) -> Option<Share> {
+        let mut share = self.0.limits.memory.share(holder, 1);
+        share.grow(oprc_types::limits::MIB).is_ok().then_some(share)
     }
 
     /// Returns empty memory for a turn without a guest.

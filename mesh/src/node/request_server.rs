@@ -1,8 +1,8 @@
 //! The serving side of a mesh call: decodes requests, runs each in a task of its own, and sends the reply.
 //! Zenoh's callback never blocks.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -27,8 +27,8 @@ use oprc_types::wire::{Answer, Op, Reply, Request, UNKNOWN_OPERATION, VERSION};
 /// Concurrent requests of one owner; one more is `overloaded`. Nested calls have a limit of their own with
 /// the same value, because the requests that wait for them must not keep them out.
 const REQUESTS_MAX: usize = 8_192;
-/// Concurrent reads for streams and waiting clients; one more is `overloaded`. Clients decide how long these
-/// last, so they must not keep other requests out. By default a gateway sends up to 4,096 for event streams.
+/// Concurrent requests for streams and waiting clients; one more is `overloaded`. Clients and HTTP handlers decide how long
+/// these last, so they must not keep other requests out. By default a gateway sends up to 4,096 for event streams.
 const POLLS_MAX: usize = 32_768;
 
 /// Receives the requests of other processes.
@@ -55,12 +55,16 @@ struct RequestPermits {
 struct RequestCounts {
     all: usize,
     by_owner: HashMap<Owner, usize>,
+    /// The owners and depths of the nested calls that run beyond their share.
+    beyond_share: HashSet<(Owner, usize)>,
 }
 
 /// Counts a request until it is dropped.
 struct RequestPermit {
     counts: Arc<Mutex<RequestCounts>>,
     owner: Owner,
+    /// Its depth in [`RequestCounts::beyond_share`].
+    reserved_depth: Option<usize>,
 }
 
 impl RequestPermits {
@@ -68,10 +72,12 @@ impl RequestPermits {
     fn try_acquire(&self, op: Option<&Op>, owner: Owner) -> Option<RequestPermit> {
         let depth = op.and_then(Op::call).map_or(0, |call| call.chain.len());
         let (counts, max) = match op {
-            // A turn waits for these. A deeper call gets in if its callers have used up the share.
-            _ if depth > 0 => (&self.nested, REQUESTS_MAX + depth),
+            // A turn waits for these.
+            _ if depth > 0 => (&self.nested, REQUESTS_MAX),
             Some(Op::Transaction(_) | Op::AwaitObject(_)) => (&self.nested, REQUESTS_MAX),
-            Some(Op::ReadEvents(_)) => (&self.polls, POLLS_MAX),
+            Some(Op::ReadEvents(_) | Op::ReadResponse(_) | Op::WriteUpload(_)) => {
+                (&self.polls, POLLS_MAX)
+            }
             Some(Op::ReadLogs(read)) if read.wait_ms > 0 => (&self.polls, POLLS_MAX),
             Some(Op::ReadInvocation(read)) if read.wait_ms > 0 => (&self.polls, POLLS_MAX),
             _ => (&self.general, REQUESTS_MAX),
@@ -79,7 +85,9 @@ impl RequestPermits {
         let mut running = counts.lock();
         let own = running.by_owner.get(&owner).copied().unwrap_or_default();
         // The requests of other owners count half. So no owner can keep the others out.
-        if own.midpoint(running.all) >= max {
+        let is_full = own.midpoint(running.all) >= max;
+        // One call of each owner and depth gets in anyway. So the deepest call runs, and its callers go on.
+        if is_full && (depth == 0 || !running.beyond_share.insert((owner, depth))) {
             return None;
         }
         running.by_owner.insert(owner, own + 1);
@@ -87,6 +95,7 @@ impl RequestPermits {
         Some(RequestPermit {
             counts: counts.clone(),
             owner,
+            reserved_depth: is_full.then_some(depth),
         })
     }
 }
@@ -95,6 +104,9 @@ impl Drop for RequestPermit {
     fn drop(&mut self) {
         let mut running = self.counts.lock();
         running.all -= 1;
+        if let Some(depth) = self.reserved_depth {
+            running.beyond_share.remove(&(self.owner, depth));
+        }
         if let Entry::Occupied(mut own) = running.by_owner.entry(self.owner) {
             *own.get_mut() -= 1;
             if *own.get() == 0 {
@@ -262,7 +274,10 @@ impl ReplyRoute {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::wire::{Empty, Invoke, ReadEvents, ReadInvocation, ReadLogs, WaitingCaller};
+    use oprc_types::wire::{
+        Empty, Invoke, ReadEvents, ReadInvocation, ReadLogs, ReadResponse, WaitingCaller,
+        WriteUpload,
+    };
 
     use super::*;
 
@@ -271,6 +286,8 @@ mod tests {
         let status = Op::ReadStatus(Empty {});
         for poll in [
             Op::ReadEvents(ReadEvents::default()),
+            Op::ReadResponse(ReadResponse::default()),
+            Op::WriteUpload(WriteUpload::default()),
             Op::ReadLogs(ReadLogs {
                 wait_ms: 1,
                 ..ReadLogs::default()
@@ -304,8 +321,11 @@ mod tests {
         let waiting = take_all(1, 1);
         assert_eq!(waiting.len(), REQUESTS_MAX + 1);
         assert_eq!(take_all(1, 2).len(), 1);
-        assert_eq!(take_all(2, 1).len(), REQUESTS_MAX / 2 + 1);
-        drop(waiting);
+        let others = take_all(2, 1);
+        assert_eq!(others.len(), REQUESTS_MAX / 2 + 1);
+        let deeper = [take_all(1, 2), take_all(1, 3), take_all(2, 2)];
+        assert_eq!(deeper.each_ref().map(Vec::len), [1; 3]);
+        drop((waiting, others, deeper));
         assert!(permits.nested.lock().by_owner.is_empty());
     }
 }

@@ -88,10 +88,12 @@ struct SendQueue {
 
 #[derive(Default)]
 struct QueueState {
-    /// Messages that arrived while there were no lanes. They are the next frame, whatever their owners.
+    /// Messages that arrived while there were no lanes. They begin the next frame, whatever their owners.
     first_frame: Vec<Bytes>,
     /// The other messages. No lane is empty.
-    lanes: VecDeque<Lane>,
+    lanes: HashMap<Owner, Lane>,
+    /// The owners of the lanes, in the order in which they send.
+    rotation: VecDeque<Owner>,
     /// Number and size of all messages.
     messages: usize,
     bytes: usize,
@@ -103,7 +105,6 @@ struct QueueState {
 
 /// The waiting messages of one owner.
 struct Lane {
-    owner: Owner,
     messages: VecDeque<Bytes>,
     bytes: usize,
 }
@@ -115,7 +116,7 @@ impl QueueState {
         let fits_first_frame = self.lanes.is_empty()
             && self.messages < limits.messages / FIRST_FRAME_DIVISOR
             && self.bytes + bytes <= FRAME_BYTES_MAX;
-        let lane = self.lanes.iter_mut().find(|lane| lane.owner == owner);
+        let lane = self.lanes.get_mut(&owner);
         let own_messages = lane.as_ref().map_or(0, |lane| lane.messages.len());
         let own_bytes = lane.as_ref().map_or(0, |lane| lane.bytes);
         // The messages of other owners count half. So no owner can use up the room of the others.
@@ -130,11 +131,11 @@ impl QueueState {
                 lane.bytes += bytes;
             }
             None if fits_first_frame => self.first_frame.push(message),
-            None => self.lanes.push_back(Lane {
-                owner,
-                messages: [message].into(),
-                bytes,
-            }),
+            None => {
+                let messages = [message].into();
+                self.lanes.insert(owner, Lane { messages, bytes });
+                self.rotation.push_back(owner);
+            }
         }
         self.messages += 1;
         self.bytes += bytes;
@@ -145,19 +146,24 @@ impl QueueState {
     fn take_frame(&mut self) -> Vec<Bytes> {
         let mut frame = std::mem::take(&mut self.first_frame);
         let mut bytes: usize = frame.iter().map(Bytes::len).sum();
-        if frame.is_empty()
-            && let Some(mut lane) = self.lanes.pop_front()
+        while let Some(&owner) = self.rotation.front()
+            && let Some(lane) = self.lanes.get_mut(&owner)
         {
+            let begins_frame = frame.is_empty();
             while let Some(next) = lane.messages.front().map(Bytes::len)
                 && (frame.is_empty() || bytes + next <= FRAME_BYTES_MAX)
             {
                 bytes += next;
+                lane.bytes -= next;
                 frame.extend(lane.messages.pop_front());
             }
-            lane.bytes -= bytes;
             if !lane.messages.is_empty() {
-                self.lanes.push_back(lane);
+                // A lane that got only the rest of a frame begins the next one. Otherwise its large message might never fit.
+                self.rotation.rotate_left(usize::from(begins_frame));
+                break;
             }
+            self.lanes.remove(&owner);
+            self.rotation.pop_front();
         }
         self.messages -= frame.len();
         self.bytes -= bytes;

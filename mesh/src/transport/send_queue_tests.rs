@@ -175,3 +175,25 @@ fn cancellation_does_not_overtake_its_large_request() {
     }
     assert_eq!(sizes.map(|_| queue.take_frame()[0].len()), sizes);
 }
+
+#[test]
+fn small_messages_of_many_lanes_leave_in_one_frame() {
+    let mut queue = QueueState::default();
+    for owner in 0..5_000 {
+        assert!(queue.add(Owner(owner % 100), "small".into(), QUEUE_LIMITS));
+    }
+    assert_eq!(queue.lanes.len(), 100);
+    assert_eq!(queue.take_frame().len(), 5_000);
+    assert!(queue.lanes.is_empty() && queue.rotation.is_empty());
+}
+
+#[test]
+fn lane_that_got_the_rest_of_a_frame_begins_the_next_one() {
+    let mut queue = QueueState::default();
+    let large = FRAME_BYTES_MAX;
+    for (owner, size) in [(1, 1), (2, large), (3, large + 1), (2, large)] {
+        assert!(queue.add(Owner(owner), vec![0; size].into(), QUEUE_LIMITS));
+    }
+    let sizes = [1, large, large + 1, large];
+    assert_eq!(sizes.map(|_| queue.take_frame()[0].len()), sizes);
+}

@@ -101,6 +101,9 @@ pub struct AwaitObject {
     /// How often the turn has given way. From the second time on, the object is reserved for its next run.
     #[prost(uint32, tag = "4")]
     pub yields: u32,
+    /// The [share number](crate::catalog::Class::share_number) of the turn's class; 0 from an older host.
+    #[prost(fixed64, tag = "5")]
+    pub share: u64,
 }
 
 /// Makes sure that a nested call never takes effect, because its caller no longer waits for it.
@@ -121,6 +124,9 @@ pub struct WithdrawCall {
     /// See [`Invoke::revision`].
     #[prost(uint64, tag = "5")]
     pub revision: u64,
+    /// The [`WaitingCaller::shareholder`] of the call; absent from an older host.
+    #[prost(message, optional, tag = "6")]
+    pub caller: Option<WaitingCaller>,
 }
 
 /// What became of a call that was withdrawn.

@@ -85,7 +85,7 @@ pub struct ResponseRest {
 }
 
 /// Waits for the next piece of a body.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReadResponse {
     /// See [`ResponseRest::stream`].
     #[prost(uint64, tag = "1")]
@@ -93,6 +93,9 @@ pub struct ReadResponse {
     /// Waits for the [`HttpResponse`] to an upload instead.
     #[prost(bool, tag = "2")]
     pub wants_head: bool,
+    /// The class of the handler, for whose shares the request counts; empty from an older gateway.
+    #[prost(string, tag = "3")]
+    pub class: String,
 }
 
 /// The next piece of an upload. The gateway sends one at a time, and repeats none.
@@ -107,6 +110,9 @@ pub struct WriteUpload {
     /// The state of the upload after this piece.
     #[prost(enumeration = "UploadState", tag = "3")]
     pub state: i32,
+    /// The class of the handler, for whose shares the request counts; empty from an older gateway.
+    #[prost(string, tag = "4")]
+    pub class: String,
 }
 
 /// Whether an upload goes on.

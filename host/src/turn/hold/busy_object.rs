@@ -21,6 +21,8 @@ pub(in crate::turn) struct YieldedTurn {
     pub(in crate::turn) age: TurnAge,
     /// How often it has given way.
     pub(in crate::turn) yields: u32,
+    /// See [`AwaitObject::share`].
+    pub(in crate::turn) share: u64,
     pub(in crate::turn) deadline: Instant,
 }
 
@@ -48,6 +50,7 @@ impl YieldedTurn {
             object: id,
             age: self.age,
             yields: self.yields,
+            share: self.share,
         });
         objects
             .send_to_leader(&class, &object, op, self.deadline)

@@ -35,6 +35,7 @@ pub(crate) async fn await_object(
         object,
         age,
         yields,
+        ..
     } = request;
     let class = ClassName::parse(&class)?;
     let object = ObjectId::parse(&object)?;

@@ -336,13 +336,10 @@ async fn listings(server: Server) {
             after: "p".repeat(bytes),
             ..list.clone()
         };
-        let pages: Result<Vec<_>, _> = objects
-            .list(list)
-            .await
-            .unwrap()
-            .into_inner()
-            .try_collect()
-            .await;
+        let pages: Result<Vec<_>, _> = match objects.list(list).await {
+            Ok(response) => response.into_inner().try_collect().await,
+            Err(status) => Err(status),
+        };
         assert_eq!(
             pages.map(drop).map_err(|status| status.code()),
             if is_allowed {

@@ -19,8 +19,8 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 
 use super::events::Events;
-use super::field_count::check_field_count;
 use super::invocations::Invocations;
+use super::message_check::check_request;
 use super::objects::Objects;
 use super::pb::event_service_server::{self, EventServiceServer};
 use super::pb::invocation_service_server::{self, InvocationServiceServer};
@@ -186,7 +186,7 @@ async fn admit_and_call(
     )
     .await?;
     drop(body_place);
-    check_field_count(&body.bytes)?;
+    check_request(parts.uri.path(), &body.bytes)?;
     let mut request = Request::from_parts(parts, Full::new(body.bytes.clone()));
     request.extensions_mut().insert(deadline);
     // the key may have been revoked while the body arrived

@@ -32,9 +32,10 @@ impl EventService for Events {
         request: Request<pb::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let request = GrpcRequest::new(request);
+        let class = status::short(&request.message.class_name);
         let subject = match &request.message.scope {
-            Some(Scope::Object(object)) => format!("{}/{object}", request.message.class_name),
-            Some(Scope::Prefix(_)) | None => request.message.class_name.clone(),
+            Some(Scope::Object(object)) => format!("{class}/{}", status::short(object)),
+            Some(Scope::Prefix(_)) | None => class.to_owned(),
         };
         let mut buffer = StreamBuffer::new(&self.0.stream_buffers, request.caller.name());
         let stream = self.subscribe(request).await;

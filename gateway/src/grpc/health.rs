@@ -4,9 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::AbortHandle;
 use futures::stream::{BoxStream, unfold};
+use http_body_util::{BodyExt as _, Full};
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::codegen::Service as _;
@@ -15,7 +17,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::pb;
+use super::message_check::{PREFIX_BYTES, only_message};
+use super::{pb, status};
 use crate::handlers::health;
 use crate::response_buffer::STREAM;
 use crate::shared_state::GatewayState;
@@ -43,11 +46,9 @@ pub(super) async fn handle_request(
     state: &Arc<GatewayState>,
     request: hyper::Request<Body>,
 ) -> Result<hyper::Response<Body>, Status> {
-    let mut server = HealthServer::new(HealthService(state.clone()))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let response = state.health_requests.wait(server.call(request));
+    let response = state.health_requests.wait(read_and_call(state, request));
     match timeout(Duration::from_millis(state.config.body_ms), response).await {
-        Ok(Some(Ok(response))) => Ok(response),
+        Ok(Some(response)) => response,
         Ok(None) => Err(Status::resource_exhausted(
             "too many health requests wait for their messages",
         )),
@@ -55,6 +56,29 @@ pub(super) async fn handle_request(
             "the request message did not arrive in time",
         )),
     }
+}
+
+/// Reads the body first, because tonic would decode any number of further messages.
+async fn read_and_call(
+    state: &Arc<GatewayState>,
+    request: hyper::Request<Body>,
+) -> Result<hyper::Response<Body>, Status> {
+    let (parts, mut body) = request.into_parts();
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let data = frame?.into_data().unwrap_or_default();
+        if bytes.len() + data.len() > PREFIX_BYTES + MESSAGE_BYTES_MAX {
+            let detail = format!("the request is larger than {MESSAGE_BYTES_MAX} bytes");
+            return Err(Status::out_of_range(detail));
+        }
+        bytes.extend_from_slice(&data);
+    }
+    only_message(&bytes).map_err(status::from_error)?;
+    let request = hyper::Request::from_parts(parts, Full::new(Bytes::from(bytes)));
+    let mut server = HealthServer::new(HealthService(state.clone()))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let Ok(response) = server.call(request).await;
+    Ok(response)
 }
 
 fn serving_status(state: &GatewayState, service: &str) -> ServingStatus {

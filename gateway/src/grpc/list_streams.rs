@@ -13,6 +13,7 @@ use tonic::Status;
 
 use super::object_messages::{self, object_state};
 use super::request_parsing::{GrpcRequest, first_page};
+use super::status::short;
 use super::{pb, status};
 use crate::admission::CallerShare;
 use crate::auth::{Caller, Permission};
@@ -37,7 +38,7 @@ pub(super) fn list_fields(
     } = request;
     let to_status = to_status(
         "list fields",
-        format!("{}/{}", message.class_name, message.object),
+        format!("{}/{}", short(&message.class_name), short(&message.object)),
     );
     let open = || {
         let class = ClassName::parse(&message.class_name)?;
@@ -97,7 +98,7 @@ pub(super) fn list_objects(
         deadline,
         ..
     } = request;
-    let to_status = to_status("list objects", message.class_name.clone());
+    let to_status = to_status("list objects", short(&message.class_name).to_owned());
     let open = || {
         let class = ClassName::parse(&message.class_name)?;
         caller.check(Permission::InClass(Action::Read, &class))?;

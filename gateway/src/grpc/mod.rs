@@ -9,12 +9,12 @@
 mod dispatch;
 mod event_messages;
 mod events;
-mod field_count;
 #[cfg(test)]
 mod fuzz_tests;
 mod health;
 mod invocations;
 mod list_streams;
+mod message_check;
 mod object_messages;
 mod objects;
 mod pb;

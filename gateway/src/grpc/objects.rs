@@ -300,7 +300,7 @@ impl Objects {
             fields,
             options,
         } = request;
-        let subject = format!("{class}/{object}");
+        let subject = format!("{}/{}", status::short(&class), status::short(&object));
         let result = async {
             let class = ClassName::parse(&class)?;
             let object = ObjectId::parse(&object)?;

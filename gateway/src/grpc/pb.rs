@@ -7,3 +7,6 @@
 )]
 
 include!(concat!(env!("OUT_DIR"), "/oprc.v1.rs"));
+
+/// The compiled `.proto` files with their comments.
+pub(super) const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/oprc.v1.bin"));

@@ -13,11 +13,10 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic_reflection::server::{Builder, Error};
 
+use super::pb::DESCRIPTORS;
 use super::status;
 use crate::shared_state::GatewayState;
 
-/// The compiled `.proto` files with their comments.
-const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/oprc.v1.bin"));
 /// Maximum size of a request.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 

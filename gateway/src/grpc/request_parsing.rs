@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
-use oprc_types::limits::{DEADLINE_MS_MAX, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
+use oprc_types::limits::{
+    DEADLINE_MS_MAX, FIELD_KEY_BYTES_MAX, OBJECT_ID_BYTES_MAX, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX,
+};
 use oprc_types::wire::{Consistency, PayloadForm};
 use tokio::time::Instant;
 use tonic::Request;
@@ -166,13 +168,20 @@ pub(super) fn precondition_headers(
 /// The first page of a listing. `size` is the number of items per page; 0 stands for the default.
 ///
 /// # Errors
-/// `invalid` for a size past the maximum and for an unknown consistency.
+/// `invalid` for a size or a name past the maximum, and for an unknown consistency.
 pub(super) fn first_page(
     prefix: String,
     after: String,
     size: u32,
     consistency: i32,
 ) -> Result<Page, ApiError> {
+    // a stream keeps both until its client reads the first page, and only then checks them further
+    let bytes_max = FIELD_KEY_BYTES_MAX.max(OBJECT_ID_BYTES_MAX);
+    if prefix.len().max(after.len()) > bytes_max {
+        return Err(ApiError::invalid(format!(
+            "prefix and after may have up to {bytes_max} bytes"
+        )));
+    }
     let limit = if size == 0 {
         PAGE_ITEMS_DEFAULT
     } else {
@@ -272,6 +281,14 @@ mod tests {
             PAGE_ITEMS_DEFAULT
         );
         assert!(first_page(String::new(), String::new(), PAGE_ITEMS_MAX as u32 + 1, 0).is_err());
+    }
+
+    #[test]
+    fn listing_keeps_no_oversized_name() {
+        let name = |excess| "a".repeat(FIELD_KEY_BYTES_MAX + excess);
+        assert!(first_page(name(0), name(0), 0, 0).is_ok());
+        assert!(first_page(name(1), name(0), 0, 0).is_err());
+        assert!(first_page(name(0), name(1), 0, 0).is_err());
     }
 
     #[test]

@@ -59,6 +59,11 @@ pub(super) fn from_error(error: ApiError) -> Status {
     Status::with_details(tonic::Code::from_i32(code), detail, encoded.into())
 }
 
+/// The beginning of a name that is not validated yet, for the subject of an error. It is longer than each valid name.
+pub(super) fn short(name: &str) -> &str {
+    &name[..name.floor_char_boundary(2 * TEXT_BYTES_MAX)]
+}
+
 /// The status of a call to a service that does not exist. It does not repeat the name, because the client needs no key.
 pub(super) fn unknown_service() -> Status {
     Status::unimplemented("the gateway has no service of this name")

@@ -27,6 +27,7 @@ pub(crate) struct ComponentUpload<'a> {
     chunks: Vec<UploadChunk>,
     /// The bytes after the last full chunk.
     partial_chunk: BytesMut,
+    partial_memory: Option<CallerShare>,
 }
 
 /// The data of one message to the host.
@@ -45,6 +46,7 @@ impl<'a> ComponentUpload<'a> {
             size_bytes: 0,
             chunks: Vec::new(),
             partial_chunk: BytesMut::new(),
+            partial_memory: None,
         }
     }
 
@@ -67,13 +69,21 @@ impl<'a> ComponentUpload<'a> {
                 self.finish_chunk()?;
             }
         }
+        if !self.partial_chunk.is_empty() {
+            self.partial_memory = Some(self.reserve_partial_chunk()?);
+        }
         Ok(())
     }
 
+    /// Replaces the share of the partial chunk with one for its current size.
+    fn reserve_partial_chunk(&mut self) -> Result<CallerShare, ApiError> {
+        self.partial_memory = None;
+        self.admission
+            .reserve_body_memory(self.caller, self.partial_chunk.len())
+    }
+
     fn finish_chunk(&mut self) -> Result<(), ApiError> {
-        let memory = self
-            .admission
-            .reserve_body_memory(self.caller, self.partial_chunk.len())?;
+        let memory = self.reserve_partial_chunk()?;
         self.chunks.push(UploadChunk {
             data: self.partial_chunk.split().freeze(),
             _memory: memory,
@@ -235,6 +245,8 @@ mod tests {
         });
         let mut component = upload(&admission, &[2 * COMPONENT_CHUNK_BYTES]).unwrap();
         assert_eq!(upload(&admission, &[1]).err(), Some(Code::Overloaded));
+        let partial = ComponentUpload::new(&admission, "").push("a".into());
+        assert!(partial.is_err(), "a partial chunk counts too");
         assert!(component.can_be_sent());
         component.release();
         assert!(!component.can_be_sent());

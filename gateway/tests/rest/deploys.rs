@@ -328,6 +328,15 @@ async fn malformed_multipart_bodies_are_rejected() {
         .put("/classes/New", multipart(&[]))
         .header(CONTENT_TYPE, "multipart/form-data");
     problem(request, 400, "invalid").await;
+    let boundary = "b".repeat(71);
+    let body = String::from_utf8(multipart(&[("component", b"x")])).unwrap();
+    let request = server
+        .put("/classes/New", body.replace("frontier", &boundary))
+        .header(
+            CONTENT_TYPE,
+            format!("multipart/form-data; boundary={boundary}"),
+        );
+    problem(request, 400, "invalid").await;
     // the parser must not buffer a whole body without a boundary
     problem(put_parts(&server, vec![b'x'; 8 << 20]), 400, "invalid").await;
     assert!(chunks(&server).is_empty());

@@ -182,6 +182,42 @@ async fn message_with_too_many_fields_is_rejected() {
     }
 }
 
+/// The short value would keep the allocation of the long one for as long as the stream or a cache has it.
+#[tokio::test]
+async fn second_value_of_a_string_is_rejected() {
+    let server = start().await;
+    let mut sender = connect(&server).await;
+    let class = field(1, b"Counter");
+    let twice = |tag| [field(tag, &[b'a'; 100]), field(tag, b"a")].concat();
+    let call = [class.clone(), twice(2), field(3, b"echo")].concat();
+    for (path, message) in [
+        (
+            "/oprc.v1.EventService/Watch",
+            [class.clone(), twice(4)].concat(),
+        ),
+        ("/oprc.v1.ObjectService/List", [class, twice(2)].concat()),
+        (INVOKE, field(1, &call)),
+    ] {
+        let request = request(&server, path, Full::new(framed(&message)));
+        let response = sender.send_request(request).await.unwrap();
+        assert_eq!(response.headers()["grpc-status"], "3", "{path}");
+    }
+}
+
+#[tokio::test]
+async fn second_message_is_rejected() {
+    let server = start().await;
+    for (path, body, status) in [
+        (INVOKE, invoke("echo").repeat(2), "3"),
+        (CHECK, framed(b"").repeat(2), "3"),
+        (CHECK, framed(b"").repeat(1_000), "11"),
+    ] {
+        let response = send(&server, path, Full::new(Bytes::from(body))).await;
+        assert_eq!(response.status, status, "{path}");
+    }
+    assert!(server.host.invocations().is_empty());
+}
+
 #[tokio::test]
 async fn incomplete_message_times_out() {
     let server = start_with(GatewayConfig {

@@ -1,8 +1,9 @@
 //! Reads `multipart/form-data` (RFC 7578) part by part, without buffering the body. axum's parser consumes
-//! all data that its stream has ready. This module therefore passes it one frame at a time, and limits what
+//! all data that its stream has ready. This module therefore passes it one small slice at a time, and limits what
 //! it may hold.
 
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
@@ -20,8 +21,13 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 use crate::http::api_error::ApiError;
 use crate::http::request::body::{RequestBody, timed_out};
 
-/// Bytes that the parser may hold at a time: boundaries, part headers and the data that it searches for them.
-const UNPARSED_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes of a body that may be preamble, boundaries and part headers. The parser searches all that it holds of them again
+/// after each frame, and a frame can have one byte.
+const UNPARSED_BYTES_MAX: usize = 8 * 1024;
+/// Bytes that the parser gets at a time. It can hold one slice that it has not searched yet, which counts as unparsed.
+const SLICE_BYTES: usize = UNPARSED_BYTES_MAX / 2;
+/// Maximum length of a boundary (RFC 2046, 5.1.1).
+const BOUNDARY_BYTES_MAX: usize = 70;
 
 /// Reader of a multipart body.
 pub(crate) struct MultipartReader {
@@ -43,7 +49,7 @@ impl MultipartReader {
     /// Starts to read `body`.
     ///
     /// # Errors
-    /// `invalid` if the content type has no boundary.
+    /// `invalid` if the content type has no boundary, or one that is too long.
     pub(crate) async fn new(
         headers: &HeaderMap,
         body: RequestBody,
@@ -53,12 +59,17 @@ impl MultipartReader {
         let rate_timer = Box::pin(sleep_until(body.data_rate.window_end()));
         let body = PacedBody {
             body,
+            rest: Bytes::new(),
             was_polled: true,
             shared: shared.clone(),
             rate_timer,
         };
         let mut request = Request::new(Body::new(body));
         if let Some(content_type) = headers.get(CONTENT_TYPE) {
+            if has_long_boundary(content_type.as_bytes()) {
+                let detail = format!("the boundary has more than {BOUNDARY_BYTES_MAX} bytes");
+                return Err(ApiError::invalid(detail));
+            }
             request
                 .headers_mut()
                 .insert(CONTENT_TYPE, content_type.clone());
@@ -77,18 +88,40 @@ impl MultipartReader {
         })
     }
 
-    /// Returns the next part, or `None` after the last.
+    /// Returns the next part, or `None` after the last. The caller must have read the previous part to its end.
     pub(crate) async fn next_part(&mut self) -> Result<Option<Part<'_>>, ApiError> {
-        let field = timeout_at(self.deadline, self.inner.next_field())
+        let shared = &*self.shared;
+        let mut next_field = pin!(self.inner.next_field());
+        let field = poll_fn(|cx| match next_field.as_mut().poll(cx) {
+            Poll::Pending if shared.unparsed_bytes.load(Ordering::Relaxed) > UNPARSED_BYTES_MAX => {
+                let detail = format!("no part begins within {UNPARSED_BYTES_MAX} bytes");
+                Poll::Ready(Err(ApiError::invalid(detail)))
+            }
+            polled => polled.map_err(|error| shared.error(&error)),
+        });
+        let field = timeout_at(self.deadline, field)
             .await
-            .map_err(|_| timed_out())?;
-        let field = field.map_err(|error| self.shared.error(&error))?;
+            .map_err(|_| timed_out())??;
         Ok(field.map(|field| Part {
             field,
-            shared: &self.shared,
+            shared,
             deadline: self.deadline,
         }))
     }
+}
+
+/// Whether a content type has a boundary past the limit. Checks each occurrence, because axum does not show its choice.
+fn has_long_boundary(content_type: &[u8]) -> bool {
+    let content_type = String::from_utf8_lossy(content_type).to_ascii_lowercase();
+    content_type.match_indices("boundary=").any(|(at, name)| {
+        let (value, end) = match &content_type.as_bytes()[at + name.len()..] {
+            [b'"', quoted @ ..] => (quoted, b'"'),
+            token => (token, b';'),
+        };
+        // the parser accepts a quote as the first byte
+        let tail = value.get(1..=BOUNDARY_BYTES_MAX);
+        tail.is_some_and(|tail| !tail.contains(&end))
+    })
 }
 
 /// One part of a multipart body.
@@ -153,10 +186,11 @@ fn malformed(error: &MultipartError) -> ApiError {
     }
 }
 
-/// Returns one frame, then `Pending` once, so that the parser processes the frame before it gets another.
-/// Fails if the parser holds too many bytes.
+/// Returns one slice of a frame, then `Pending` once, so that the parser processes the slice before it gets another.
 struct PacedBody {
     body: RequestBody,
+    /// The part of the last frame that the parser has not received.
+    rest: Bytes,
     /// The last poll returned a frame; the next one returns `Pending`.
     was_polled: bool,
     shared: Arc<ParserState>,
@@ -166,8 +200,6 @@ struct PacedBody {
 
 #[derive(Debug, thiserror::Error)]
 enum PacedError {
-    #[error("no part begins or ends within {UNPARSED_BYTES_MAX} bytes")]
-    Unparsed,
     #[error("the body arrives too slowly")]
     Slow,
     #[error(transparent)]
@@ -175,6 +207,15 @@ enum PacedError {
 }
 
 impl PacedBody {
+    fn next_slice(&mut self) -> Frame<Bytes> {
+        let slice = self.rest.split_to(self.rest.len().min(SLICE_BYTES));
+        self.shared
+            .unparsed_bytes
+            .fetch_add(slice.len(), Ordering::Relaxed);
+        self.was_polled = true;
+        Frame::data(slice)
+    }
+
     fn reset_timer(&mut self) {
         let window_end = self.body.data_rate.window_end();
         self.rate_timer.as_mut().reset(window_end);
@@ -196,19 +237,17 @@ impl hyper::body::Body for PacedBody {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        if self.shared.unparsed_bytes.load(Ordering::Relaxed) > UNPARSED_BYTES_MAX {
-            return Poll::Ready(Some(Err(PacedError::Unparsed)));
+        if !self.rest.is_empty() {
+            return Poll::Ready(Some(Ok(self.next_slice())));
         }
         let polled = Pin::new(&mut self.body)
             .poll_frame(cx)
             .map_err(PacedError::from);
-        if let Poll::Ready(Some(Ok(frame))) = &polled {
-            let bytes = frame.data_ref().map_or(0, Bytes::len);
-            self.body.data_rate.record(bytes);
-            self.shared
-                .unparsed_bytes
-                .fetch_add(bytes, Ordering::Relaxed);
-            self.was_polled = true;
+        if let Poll::Ready(Some(Ok(frame))) = polled {
+            let data = frame.into_data().unwrap_or_default();
+            self.body.data_rate.record(data.len());
+            self.rest = data;
+            return Poll::Ready(Some(Ok(self.next_slice())));
         }
         while polled.is_pending() && self.rate_timer.as_mut().poll(cx).is_ready() {
             if !self.body.data_rate.is_fast_enough(Instant::now()) {

@@ -19,7 +19,7 @@ use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-use super::MultipartReader;
+use super::{MultipartReader, SLICE_BYTES, UNPARSED_BYTES_MAX, has_long_boundary};
 use crate::http::api_error::ApiError;
 use crate::http::request::body::BodyDiscarder;
 use crate::http::request::body::RequestBody;
@@ -130,6 +130,42 @@ fn random_body() -> impl Strategy<Value = Vec<u8>> {
         prop::sample::select(elements.to_vec()).prop_map(|element| element.as_bytes().to_vec());
     let piece = prop_oneof![4 => element, 1 => prop::collection::vec(any::<u8>(), 0..6)];
     prop::collection::vec(piece, 0..16).prop_map(|pieces| pieces.concat())
+}
+
+#[test]
+fn preamble_and_part_headers_are_limited_but_content_is_not() {
+    let part = |name_bytes, content_bytes| ReceivedPart {
+        name: "n".repeat(name_bytes),
+        content: vec![b'a'; content_bytes],
+    };
+    let long = UNPARSED_BYTES_MAX + SLICE_BYTES;
+    for chunk_bytes in [100, 100_000] {
+        let parts = vec![part(1, 0), part(1, 1), part(3_000, 5 * long), part(1, 1)];
+        let with_preamble = |bytes| [vec![b'-'; bytes], encode(&parts)].concat();
+        assert_eq!(receive(&with_preamble(500), chunk_bytes), Ok(parts.clone()));
+        for body in [with_preamble(long), encode(&[part(long, 1)])] {
+            assert_eq!(receive(&body, chunk_bytes), Err(Code::Invalid));
+        }
+    }
+}
+
+#[test]
+fn long_boundary_is_found_in_each_notation() {
+    for (start, end) in [
+        ("Boundary=a", ""),
+        ("boundary=a", "; charset=utf-8"),
+        ("boundary=\";", "\""),
+        ("boundary=\"\"", "\""),
+        ("x=\"; boundary=a;\"; boundary=a", ""),
+    ] {
+        for (rest_bytes, is_long) in [(69, false), (70, true)] {
+            let text = format!(
+                "multipart/form-data; {start}{}{end}",
+                "a".repeat(rest_bytes)
+            );
+            assert_eq!(has_long_boundary(text.as_bytes()), is_long, "{text}");
+        }
+    }
 }
 
 proptest! {

@@ -5,7 +5,7 @@
 //! delays neither callers nor other routes. A full queue rejects messages at once. A thread ends when its
 //! queue was empty for a while.
 //!
-//! If more than a frame waits, each [`Owner`] has a lane with a share of the queue, and the lanes send in
+//! If more than a frame waits, each [`Owner`] has a backlog with a share of the queue, and the backlogs send in
 //! rotation. The messages of one owner keep their order.
 
 use std::collections::{HashMap, VecDeque};
@@ -28,7 +28,7 @@ use oprc_types::id::NodeId;
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long [`SendQueues::close`] waits for unsent messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// One part in this many of a queue's messages can wait outside the lanes.
+/// One part in this many of a queue's messages can wait outside the backlogs.
 const FIRST_FRAME_DIVISOR: usize = 8;
 
 /// Limits of the send queues. Several owners together can have up to twice as much in a queue as one alone.
@@ -88,11 +88,11 @@ struct SendQueue {
 
 #[derive(Default)]
 struct QueueState {
-    /// Messages that arrived while there were no lanes. They begin the next frame, whatever their owners.
+    /// Messages that arrived while there were no backlogs. They begin the next frame, whatever their owners.
     first_frame: Vec<Bytes>,
-    /// The other messages. No lane is empty.
-    lanes: HashMap<Owner, Lane>,
-    /// The owners of the lanes, in the order in which they send.
+    /// The other messages. No backlog is empty.
+    backlogs: HashMap<Owner, Backlog>,
+    /// The owners of the backlogs, in the order in which they send.
     rotation: VecDeque<Owner>,
     /// Number and size of all messages.
     messages: usize,
@@ -104,7 +104,7 @@ struct QueueState {
 }
 
 /// The waiting messages of one owner.
-struct Lane {
+struct Backlog {
     messages: VecDeque<Bytes>,
     bytes: usize,
 }
@@ -113,27 +113,27 @@ impl QueueState {
     /// Adds a message. Returns `false` if its owner has its share.
     fn add(&mut self, owner: Owner, message: Bytes, limits: QueueLimits) -> bool {
         let bytes = message.len();
-        let fits_first_frame = self.lanes.is_empty()
+        let fits_first_frame = self.backlogs.is_empty()
             && self.messages < limits.messages / FIRST_FRAME_DIVISOR
             && self.bytes + bytes <= FRAME_BYTES_MAX;
-        let lane = self.lanes.get_mut(&owner);
-        let own_messages = lane.as_ref().map_or(0, |lane| lane.messages.len());
-        let own_bytes = lane.as_ref().map_or(0, |lane| lane.bytes);
+        let backlog = self.backlogs.get_mut(&owner);
+        let own_messages = backlog.as_ref().map_or(0, |backlog| backlog.messages.len());
+        let own_bytes = backlog.as_ref().map_or(0, |backlog| backlog.bytes);
         // The messages of other owners count half. So no owner can use up the room of the others.
         let is_full = own_messages.midpoint(self.messages) >= limits.messages
             || (self.bytes > 0 && own_bytes.midpoint(self.bytes) + bytes > limits.bytes);
         if is_full {
             return false;
         }
-        match lane {
-            Some(lane) => {
-                lane.messages.push_back(message);
-                lane.bytes += bytes;
+        match backlog {
+            Some(backlog) => {
+                backlog.messages.push_back(message);
+                backlog.bytes += bytes;
             }
             None if fits_first_frame => self.first_frame.push(message),
             None => {
                 let messages = [message].into();
-                self.lanes.insert(owner, Lane { messages, bytes });
+                self.backlogs.insert(owner, Backlog { messages, bytes });
                 self.rotation.push_back(owner);
             }
         }
@@ -147,22 +147,22 @@ impl QueueState {
         let mut frame = std::mem::take(&mut self.first_frame);
         let mut bytes: usize = frame.iter().map(Bytes::len).sum();
         while let Some(&owner) = self.rotation.front()
-            && let Some(lane) = self.lanes.get_mut(&owner)
+            && let Some(backlog) = self.backlogs.get_mut(&owner)
         {
             let begins_frame = frame.is_empty();
-            while let Some(next) = lane.messages.front().map(Bytes::len)
+            while let Some(next) = backlog.messages.front().map(Bytes::len)
                 && (frame.is_empty() || bytes + next <= FRAME_BYTES_MAX)
             {
                 bytes += next;
-                lane.bytes -= next;
-                frame.extend(lane.messages.pop_front());
+                backlog.bytes -= next;
+                frame.extend(backlog.messages.pop_front());
             }
-            if !lane.messages.is_empty() {
-                // A lane that got only the rest of a frame begins the next one. Otherwise its large message might never fit.
+            if !backlog.messages.is_empty() {
+                // A backlog that got only the rest of a frame begins the next one. Otherwise its large message might never fit.
                 self.rotation.rotate_left(usize::from(begins_frame));
                 break;
             }
-            self.lanes.remove(&owner);
+            self.backlogs.remove(&owner);
             self.rotation.pop_front();
         }
         self.messages -= frame.len();

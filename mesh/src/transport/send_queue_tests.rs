@@ -177,14 +177,14 @@ fn cancellation_does_not_overtake_its_large_request() {
 }
 
 #[test]
-fn small_messages_of_many_lanes_leave_in_one_frame() {
+fn small_messages_of_many_backlogs_leave_in_one_frame() {
     let mut queue = QueueState::default();
     for owner in 0..5_000 {
         assert!(queue.add(Owner(owner % 100), "small".into(), QUEUE_LIMITS));
     }
-    assert_eq!(queue.lanes.len(), 100);
+    assert_eq!(queue.backlogs.len(), 100);
     assert_eq!(queue.take_frame().len(), 5_000);
-    assert!(queue.lanes.is_empty() && queue.rotation.is_empty());
+    assert!(queue.backlogs.is_empty() && queue.rotation.is_empty());
 }
 
 #[test]

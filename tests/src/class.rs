@@ -54,10 +54,15 @@ impl Class {
     /// If that takes too long.
     pub async fn known(&self) {
         eventually("the gateway knows the class", || async {
-            let reply = self.http.get(self.path()).try_send().await.ok()?;
-            (reply.status == 200).then_some(())
+            self.is_known().await.then_some(())
         })
         .await;
+    }
+
+    /// Whether the gateway answers, and knows the class.
+    pub(crate) async fn is_known(&self) -> bool {
+        let reply = self.http.get(self.path()).try_send().await;
+        reply.is_ok_and(|reply| reply.status == 200)
     }
 
     /// Deploys again, even if that breaks callers, and returns the response.

@@ -13,7 +13,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::{
-    BackgroundLoad, Class, ConnectionLost, Http, Ingress, Reply, encode, guests, tag, within,
+    BackgroundLoad, Class, ConnectionLost, Http, Ingress, Reply, encode, eventually, guests, tag,
+    within,
 };
 
 /// The number of objects, chosen so that some leaders have several and some have none.
@@ -76,7 +77,11 @@ impl Ledger {
                 ..self.clone()
             };
             load.spawn(|over| async move {
-                ledger.class.known().await;
+                // The test can kill the gateway and stop the load before the first answer.
+                eventually("the gateway knows the class", || async {
+                    (over.is_over() || ledger.class.is_known().await).then_some(())
+                })
+                .await;
                 for attempt in 0.. {
                     if over.is_over() {
                         return;

@@ -19,4 +19,6 @@ pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use read_pool::{ReadPool, ReadSlice};
 pub(crate) use record_memory::{RecordMemory, RecordShare};
 pub(crate) use shareholder::Shareholder;
-pub(crate) use step_permits::{FIRST_SLICE, StepPermits};
+#[cfg(test)]
+pub(crate) use step_permits::FIRST_SLICE;
+pub(crate) use step_permits::StepPermits;

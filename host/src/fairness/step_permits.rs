@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
-use std::task::ready;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -85,19 +85,31 @@ impl StepPermits {
         granted
     }
 
+    /// Polls for the permit of the next step, for work that has run for `used`. Returns `None` within [`FIRST_SLICE`]. The caller
+    /// keeps `request` between polls.
+    pub(crate) fn poll_permit(
+        &self,
+        cx: &mut Context<'_>,
+        request: &mut Option<oneshot::Receiver<StepPermit>>,
+        used: Duration,
+        holder: impl FnOnce() -> Shareholder,
+    ) -> Poll<Option<StepPermit>> {
+        if used < FIRST_SLICE {
+            return Poll::Ready(None);
+        }
+        let pending = request.get_or_insert_with(|| self.request(&holder()));
+        let permit = ready!(Pin::new(pending).poll(cx));
+        *request = None;
+        Poll::Ready(permit.ok())
+    }
+
     /// Runs `work` for `holder`. After [`FIRST_SLICE`], each poll needs a permit.
     pub(crate) async fn run<F: Future>(self: Arc<Self>, holder: Shareholder, work: F) -> F::Output {
         let mut work = pin!(work);
         let mut request = None;
         let mut used = Duration::ZERO;
         poll_fn(|cx| {
-            let _permit = if used < FIRST_SLICE {
-                None
-            } else {
-                let pending = request.get_or_insert_with(|| self.request(&holder));
-                ready!(Pin::new(pending).poll(cx)).ok()
-            };
-            request = None;
+            let _permit = ready!(self.poll_permit(cx, &mut request, used, || holder.clone()));
             let start = Instant::now();
             let output = work.as_mut().poll(cx);
             used += start.elapsed();

@@ -4,7 +4,7 @@
 //! of a large value. These take up to a second, and the host does not know that before. So after a long step, all turns of the
 //! class or its team run on spare threads for [`PENALTY_FACTOR`] times as long. The operating system can preempt those.
 //!
-//! A turn is busy after [`FIRST_SLICE`]. Each further step on a runtime thread then needs one of the [`StepPermits`].
+//! A turn is busy after its first 2 ms. Each further step on a runtime thread then needs one of the [`StepPermits`].
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -24,7 +24,7 @@ use tokio::task::block_in_place;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::{nanos, thread_nanos};
 use super::epoch_ticker::TICK;
-use crate::fairness::{FIRST_SLICE, FairPool, Shareholder, StepPermits};
+use crate::fairness::{FairPool, Shareholder, StepPermits};
 
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);
@@ -74,15 +74,11 @@ impl LongSteps {
         poll_fn(move |cx| {
             let now = Instant::now();
             if waiting.is_none() && !self.needs_spare_thread(call, now) {
-                let _permit = if used < FIRST_SLICE {
-                    None
-                } else {
-                    let request = permit_request
-                        .get_or_insert_with(|| self.permits.request(&call.shareholder()));
-                    let permit = ready!(Pin::new(request).poll(cx));
-                    permit_request = None;
-                    permit.ok()
-                };
+                let holder = || call.shareholder();
+                let permit = self
+                    .permits
+                    .poll_permit(cx, &mut permit_request, used, holder);
+                let _permit = ready!(permit);
                 return self.measure(call, now, &mut used, || work.as_mut().poll(cx));
             }
             permit_request = None;
@@ -208,7 +204,7 @@ mod tests {
         let done = Cell::new(0);
         let work = pin!(poll_fn(|_| {
             done.set(done.get() + 1);
-            std::thread::sleep(FIRST_SLICE);
+            std::thread::sleep(crate::fairness::FIRST_SLICE);
             Poll::<()>::Pending
         }));
         let mut run = pin!(steps.run(work, &call));

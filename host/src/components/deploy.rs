@@ -238,9 +238,9 @@ async fn check_revision(
 /// fail.
 ///
 /// # Errors
-/// `not-found` for an unknown class or version, `conflict` if there is no earlier version, `denied` if it can reach more than
-/// the caller, `invalid-component` if the
-/// component no longer loads, `unavailable`, `no-quorum`.
+/// `not-found` for an unknown class or version, `conflict` if there is no earlier version or the class is removed meanwhile,
+/// `denied` if the version can reach more than the caller, `invalid-component` if the component no longer loads,
+/// `unavailable`, `no-quorum`.
 pub(crate) async fn roll_back(
     host: &DeployContext,
     request: Rollback,
@@ -270,6 +270,11 @@ pub(crate) async fn roll_back(
         load_and_replicate(host, &class, &target, deadline)
             .await
             .map_err(|problem| problem.on("roll back", &class))?;
+        // That can take long. After a purge, the version number names other code, whose reach was not checked.
+        let class_id = catalog.view().class(class.as_str()).map(|now| now.id);
+        if class_id != Some(target.id) {
+            return Err(DeploymentStart::replaced().on("roll back", &class));
+        }
     }
     let deployed = catalog
         .rollback(&class, version, deployable, now_ms(), operation)

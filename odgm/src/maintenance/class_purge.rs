@@ -41,7 +41,7 @@ const INVOCATIONS_PER_STEP: usize = 1_024;
 pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut is_reported = false;
-    // A search reads a record for each class of the partition, so other changes of the catalog must not cause one.
+    // A search examines each class of the partition, so other changes of the catalog must not cause one.
     let cause = |view: &CatalogView| (catalog.purged_count(), view.log_version());
     loop {
         let before = cause(&catalog.view());
@@ -67,7 +67,8 @@ async fn purge_all(
     for class in catalog.purged(state.classes_with_invocations()?) {
         delete_dead_invocations(partition, class).await?;
     }
-    let classes = catalog.purged(state.unpurged_classes()?);
+    let state = state.clone();
+    let classes = catalog.purged(blocking(move || state.unpurged_classes()).await?);
     let view = catalog.view();
     if classes.is_empty() {
         return Ok(());
@@ -173,6 +174,6 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let read = tokio::task::spawn_blocking(read).await;
     Ok(read.map_err(|error| {
-        Problem::new(Code::Internal, format!("cannot search the timers: {error}"))
+        Problem::new(Code::Internal, format!("cannot search the state: {error}"))
     })??)
 }

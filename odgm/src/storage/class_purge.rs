@@ -8,7 +8,7 @@ use rocksdb::WriteBatch;
 
 use super::call_pages::count_within;
 use super::group_state::{GroupState, decode, get};
-use super::key_encoding::prefix_end;
+use super::key_layout::KeySpace;
 use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
 use super::state_db::scan_through;
 use super::state_key::StateKey;
@@ -53,7 +53,6 @@ impl GroupState {
         let key = space.class_revision(class);
         let before: ClassRevisionRecord = get(&self.db, &key, CLASS_REVISION)?.unwrap_or_default();
         if before.purge() == PurgeState::None || purge.repeats_deletion {
-            // Deleting a range costs the same for one object as for a million.
             for prefix in [
                 space.class_prefix(class),
                 space.class_orphans_prefix(class),
@@ -62,9 +61,7 @@ impl GroupState {
                 space.class_indexes(class),
                 space.class_index_rows_prefix(class),
             ] {
-                if let Some(end) = prefix_end(prefix.clone()) {
-                    batch.delete_range(prefix, end);
-                }
+                self.db.delete_all(batch, prefix);
             }
         }
         for object in &purge.held {
@@ -80,6 +77,7 @@ impl GroupState {
             }
         }
         let state = if purge.is_last {
+            self.unpurged.lock().classes.remove(&class);
             PurgeState::Complete
         } else {
             PurgeState::Begun
@@ -92,9 +90,22 @@ impl GroupState {
         Ok(())
     }
 
-    /// The classes that commits were applied for, and whose data no purge has deleted completely.
+    /// The classes that commits were applied for, and whose data no purge has deleted completely. The first call for a replica
+    /// generation blocks.
     pub(crate) fn unpurged_classes(&self) -> Result<Vec<u64>, OdgmError> {
-        let prefix = self.space().class_revisions_prefix();
+        let space = self.space();
+        if self.unpurged.lock().loaded != Some(space) {
+            // without the lock, which `apply` needs
+            let stored = self.read_unpurged_classes(space)?;
+            let mut unpurged = self.unpurged.lock();
+            unpurged.classes.extend(stored);
+            unpurged.loaded = Some(space);
+        }
+        Ok(self.unpurged.lock().classes.iter().copied().collect())
+    }
+
+    fn read_unpurged_classes(&self, space: KeySpace) -> Result<Vec<u64>, OdgmError> {
+        let prefix = space.class_revisions_prefix();
         let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
         stored.seek(&prefix);
         let mut classes = Vec::new();

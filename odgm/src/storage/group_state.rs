@@ -24,6 +24,7 @@ use super::message_notify::MessageNotify;
 use super::records::{AppliedRecord, FORMAT, GenerationRecord, LogPartitions, NumberRecord};
 use super::state_db::{StateDb, scan_through, total_order};
 use super::state_key::StateKey;
+use super::unpurged_classes::UnpurgedClasses;
 use crate::error::OdgmError;
 use crate::load_statistics::CommitRate;
 
@@ -47,6 +48,7 @@ pub(crate) struct GroupState {
     pub(super) size_bytes: Mutex<Option<u64>>,
     pub(super) holds: HoldIndex,
     pub(super) cached: CachedState,
+    pub(super) unpurged: Mutex<UnpurgedClasses>,
     /// See `verification_state.rs`.
     pub(super) quarantine: watch::Sender<Option<u64>>,
 }
@@ -81,6 +83,7 @@ impl GroupState {
             size_bytes: Mutex::new(None),
             holds: HoldIndex::default(),
             cached: CachedState::new(&db.objects),
+            unpurged: Mutex::default(),
             quarantine: watch::Sender::new(None),
         };
         state.delete_other_generations()?;

@@ -11,7 +11,6 @@ use rocksdb::WriteBatch;
 
 use super::group_state::{GroupState, decode, get};
 use super::index_keys::row_key;
-use super::key_encoding::prefix_end;
 use super::records::{
     BuildIndex, ClassIndexes, ClassRevisionRecord, DefineIndexes, IndexChange, IndexOperation,
     StoredIndex,
@@ -84,6 +83,7 @@ impl GroupState {
             ..revision
         };
         batch.put(revision_key, revision.encode_to_vec());
+        self.unpurged.lock().classes.insert(class);
         let before = self.indexes(class)?;
         let items: Vec<StoredIndex> = (position << INCARNATION_POSITION_BITS..)
             .zip(&define.indexes)
@@ -105,9 +105,7 @@ impl GroupState {
             .filter(|index| !items.iter().any(|kept| kept.number == index.number))
         {
             let rows = space.index_rows_prefix(class, dropped.number);
-            if let Some(end) = prefix_end(rows.clone()) {
-                batch.delete_range(rows, end);
-            }
+            self.db.delete_all(batch, rows);
         }
         batch.put(
             space.class_indexes(class),

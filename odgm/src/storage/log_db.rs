@@ -17,7 +17,7 @@ use crate::error::{OdgmError, RECOVERY};
 
 /// The open log database.
 pub(crate) struct LogDb {
-    db: DB,
+    pub(super) db: DB,
     synced: WriteOptions,
     buffered: WriteOptions,
     lock: DirLock,
@@ -77,7 +77,7 @@ impl LogDb {
         shared: &SharedOptions,
         lock: DirLock,
     ) -> Result<Self, OdgmError> {
-        let options = shared.log();
+        let options = shared.log()?;
         let db = DB::open(&options, path).map_err(|error| match error.kind() {
             ErrorKind::Corruption => {
                 OdgmError::corrupt("the log database", format!("{error}; {RECOVERY}"))

@@ -52,6 +52,9 @@ mod partition_states;
 mod query;
 mod query_rows;
 mod queue_depths;
+mod range_deletion;
+#[cfg(test)]
+mod range_deletion_tests;
 mod read_meter;
 pub(crate) mod records;
 mod rocksdb_options;
@@ -66,6 +69,7 @@ mod stored_outcomes;
 pub(crate) mod team_quota;
 pub(crate) mod team_usage;
 mod timers;
+mod unpurged_classes;
 mod verification_state;
 
 pub use self::async_invocations::PendingInvocation;

@@ -10,6 +10,7 @@ use rocksdb::{
 
 use super::key_layout::STATE_PREFIX_BYTES;
 use crate::config::OdgmConfig;
+use crate::error::OdgmError;
 
 /// More than the log between two checkpoints, so that purged entries are usually dropped before they reach a
 /// table file.
@@ -19,6 +20,9 @@ const STATE_BLOCK_BYTES: usize = 8 * 1024;
 /// The beginning of a key, up to the byte that names the kind of a partition's record.
 const RECORD_KIND_BYTES: usize = STATE_PREFIX_BYTES + 1;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
+/// A write buffer with this many range tombstones is flushed. They hardly fill it, but each one slows down reads: see
+/// `range_deletion.rs`.
+const RANGE_TOMBSTONES_MAX: usize = 256;
 
 /// Table options with which no record shares its block with a large value. Otherwise a lookup of a few bytes can
 /// decompress 1 MiB.
@@ -79,7 +83,7 @@ impl SharedOptions {
 
     /// For log entries, which are short-lived: written once with a synced WAL, read from memory, and purged
     /// soon.
-    pub(super) fn log(&self) -> Options {
+    pub(super) fn log(&self) -> Result<Options, OdgmError> {
         let mut options = self.base();
         options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
         options.set_compression_type(DBCompressionType::None);
@@ -95,11 +99,11 @@ impl SharedOptions {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache);
         options.set_block_based_table_factory(&table);
-        options
+        finish(options, &[])
     }
 
     /// For many small keys with long common prefixes, read by point and by range.
-    pub(super) fn state(&self) -> Options {
+    pub(super) fn state(&self) -> Result<Options, OdgmError> {
         let mut options = self.base();
         options.set_write_buffer_size(STATE_WRITE_BUFFER_BYTES);
         options.set_max_write_buffer_number(3);
@@ -122,7 +126,6 @@ impl SharedOptions {
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_pin_top_level_index_and_filter(true);
         options.set_block_based_table_factory(&table);
-        // The binding has no methods for these options; a test in `team_usage.rs` fails if they are rejected.
         let more = [
             // A shortened key in the index can lie behind the class of its block. Estimates for storage quotas would then
             // miss the last value of each class.
@@ -132,10 +135,17 @@ impl SharedOptions {
                 "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.{RECORD_KIND_BYTES}"
             ),
         ];
-        options
-            .get_options_from_string(more.join(";"))
-            .unwrap_or(options)
+        finish(options, &more)
     }
+}
+
+/// Adds the options that the binding has no methods for: those of both databases, and `more`.
+fn finish(mut options: Options, more: &[&str]) -> Result<Options, OdgmError> {
+    let more = more.join(";");
+    let text = format!("memtable_max_range_deletions={RANGE_TOMBSTONES_MAX};{more}");
+    options
+        .get_options_from_string(text)
+        .map_err(OdgmError::database("set the options of a database"))
 }
 
 /// Reads of blocks by a database.

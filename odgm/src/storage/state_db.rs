@@ -59,7 +59,7 @@ impl StateDb {
         poison: Poison,
         disk: DiskSpace,
     ) -> Result<Self, OdgmError> {
-        let options = shared.state();
+        let options = shared.state()?;
         let db =
             DB::open(&options, path).map_err(OdgmError::database("open the state database"))?;
         let mut without_wal = WriteOptions::default();
@@ -194,8 +194,8 @@ impl StateDb {
         Ok(())
     }
 
-    /// Deletes all keys that begin with `prefix`. Only for ranges that are no longer read: a purged class, an
-    /// old replica generation, a destroyed replica.
+    /// Deletes all keys that begin with `prefix`. Only for ranges that are no longer read: an old replica
+    /// generation, a destroyed replica.
     pub(crate) fn delete_prefix(&self, prefix: Vec<u8>) -> Result<(), OdgmError> {
         let Some(end) = prefix_end(prefix.clone()) else {
             return Ok(());

@@ -98,6 +98,7 @@ impl GroupState {
                     ));
                 }
                 StateWrite::SetClassRevision { class, revision } => {
+                    self.unpurged.lock().classes.insert(class);
                     batch.put(
                         space.class_revision(class),
                         NumberRecord { value: revision }.encode_to_vec(),

@@ -95,7 +95,8 @@ impl TrustedProxies {
             return peer.ip();
         }
         let lists = headers.get_all(FORWARDED_FOR).iter().rev();
-        let mut named = lists.flat_map(|list| list.to_str().unwrap_or_default().rsplit(','));
+        // the client writes the start of a list, and must not invalidate its end with a byte that is not text
+        let mut named = lists.flat_map(|list| list.as_bytes().rsplit(|&byte| byte == b','));
         let mut address = peer.ip();
         // Each proxy appends the address that it has received the request from.
         while self.0.iter().any(|network| network.contains(address)) {
@@ -109,8 +110,8 @@ impl TrustedProxies {
 }
 
 /// Parses an address with or without a port.
-fn parse_address(text: &str) -> Option<IpAddr> {
-    let text = text.trim();
+fn parse_address(entry: &[u8]) -> Option<IpAddr> {
+    let text = str::from_utf8(entry.trim_ascii()).ok()?;
     let address = text
         .parse()
         .or_else(|_| text.parse().map(|address: SocketAddr| address.ip()));
@@ -164,6 +165,15 @@ mod tests {
         ] {
             assert_eq!(address(&trusted, peer, lists), client, "{peer} {lists:?}");
         }
+    }
+
+    #[test]
+    fn bytes_of_the_client_do_not_hide_the_entry_of_the_proxy() {
+        let list = hyper::header::HeaderValue::from_bytes(b"\xff, 192.0.2.7").unwrap();
+        let headers = HeaderMap::from_iter([(FORWARDED_FOR, list)]);
+        let trusted = proxies(&["10.0.0.0/8"]).unwrap();
+        let address = trusted.client_address("10.0.0.1:5".parse().unwrap(), &headers);
+        assert_eq!(address, "192.0.2.7");
     }
 
     #[test]

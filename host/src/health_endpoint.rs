@@ -1,6 +1,7 @@
 //! The HTTP port of a host without a gateway: `/healthz` (the process runs), `/readyz` (it serves and does not drain) and
 //! `/metrics`.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +13,10 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use axum::serve::Listener;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use oprc_odgm::Odgm;
 use oprc_telemetry::metrics::{CONTENT_TYPE as OPENMETRICS, MetricsPage};
 use oprc_types::access::{Action, Scopes, Token, bearer_token};
@@ -19,7 +24,13 @@ use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::loopback::has_fixed_address;
 use tokio::net::TcpListener;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
+
+/// Open connections. One more closes the oldest, so that idle clients cannot keep probes out.
+const CONNECTIONS_MAX: usize = 256;
+/// Largest request head; a larger one gets 431.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// The address of the port, and the state that it reports.
 pub(crate) struct HealthServer {
@@ -44,14 +55,37 @@ pub(crate) async fn serve(
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
         .with_state(Arc::new(server));
-    Ok(async move {
-        let result = axum::serve(listener, routes)
-            .with_graceful_shutdown(stop.cancelled_owned())
-            .await;
-        if let Err(error) = result {
-            tracing::error!(%error, "the health port failed");
+    Ok(serve_connections(listener, routes, CONNECTIONS_MAX, stop))
+}
+
+/// Serves only HTTP/1.1. With HTTP/2, a client without a key could keep megabytes of trailers in each connection.
+async fn serve_connections(
+    mut listener: TcpListener,
+    routes: Router,
+    connections_max: usize,
+    stop: CancellationToken,
+) {
+    let mut tasks = JoinSet::new();
+    let mut open = VecDeque::<AbortHandle>::new();
+    // axum's `accept` retries after errors
+    while let Some((stream, _)) = stop
+        .run_until_cancelled(Listener::accept(&mut listener))
+        .await
+    {
+        while tasks.try_join_next().is_some() {}
+        open.retain(|task| !task.is_finished());
+        if open.len() == connections_max
+            && let Some(oldest) = open.pop_front()
+        {
+            oldest.abort();
         }
-    })
+        let service = TowerToHyperService::new(routes.clone());
+        let connection = http1::Builder::new()
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        open.push_back(tasks.spawn(connection));
+    }
+    tasks.shutdown().await;
 }
 
 async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) {
@@ -172,6 +206,44 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use oprc_types::access::{ApiKey, TokenHash};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    /// Opens a port for two connections.
+    async fn open_port() -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let routes = Router::new().route("/", get(async || "!"));
+        tokio::spawn(serve_connections(
+            listener,
+            routes,
+            2,
+            CancellationToken::new(),
+        ));
+        address
+    }
+
+    async fn is_answered(client: &mut TcpStream, request: &[u8]) -> bool {
+        client.write_all(request).await.is_ok() && client.read_u8().await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn http2_is_refused() {
+        let mut client = TcpStream::connect(open_port().await).await.unwrap();
+        assert!(!is_answered(&mut client, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await);
+    }
+
+    #[tokio::test]
+    async fn connection_past_the_limit_closes_the_oldest() {
+        let address = open_port().await;
+        let request = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
+        let mut first = TcpStream::connect(address).await.unwrap();
+        let mut second = TcpStream::connect(address).await.unwrap();
+        let mut third = TcpStream::connect(address).await.unwrap();
+        assert!(is_answered(&mut third, request).await);
+        assert!(is_answered(&mut second, request).await);
+        assert!(!is_answered(&mut first, request).await);
+    }
 
     fn token(id: u64) -> Token {
         Token::new(id, [id as u8; 32])

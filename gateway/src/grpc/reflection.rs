@@ -3,11 +3,14 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use futures::FutureExt as _;
+use futures::channel::mpsc;
 use futures::future::BoxFuture;
-use http_body_util::BodyExt as _;
+use futures::{FutureExt as _, StreamExt as _};
+use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::{Request, Response};
+use tokio::sync::Semaphore;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -19,6 +22,10 @@ use crate::shared_state::GatewayState;
 
 /// Maximum size of a request.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
+/// Maximum size of the requests of a stream that wait for their responses.
+const BACKLOG_BYTES_MAX: usize = 64 * 1024;
+/// What a waiting frame counts in addition to its data.
+const FRAME_OVERHEAD_BYTES: usize = 64;
 
 type ReflectionServer =
     Box<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
@@ -75,6 +82,7 @@ pub(super) async fn handle_request(
         let _permit = &permit;
         frame
     };
+    let request = request.map(|body| read_ahead(body, &state.background_tasks));
     // a task of tonic reads the request, and can outlive an aborted response
     let request = request.map(|body| Body::new(body.map_frame(keep_permit.clone())));
     match server {
@@ -87,6 +95,32 @@ pub(super) async fn handle_request(
     }
 }
 
+/// Copies the frames of `body` as they arrive, and ends it beyond [`BACKLOG_BYTES_MAX`]. tonic stops reading while the client reads no
+/// responses, and each unread frame would keep a read buffer of h2 allocated.
+fn read_ahead(mut body: Body, tasks: &TaskTracker) -> Body {
+    let (sender, backlog) = mpsc::unbounded();
+    let reader = AbortOnDropHandle::new(tasks.spawn(async move {
+        let free_bytes = Arc::new(Semaphore::new(BACKLOG_BYTES_MAX));
+        while let Some(Ok(frame)) = body.frame().await {
+            let data = frame.into_data().unwrap_or_default();
+            let bytes = u32::try_from(data.len() + FRAME_OVERHEAD_BYTES).unwrap_or(u32::MAX);
+            let Ok(permit) = free_bytes.clone().try_acquire_many_owned(bytes) else {
+                return;
+            };
+            if sender
+                .unbounded_send((Bytes::copy_from_slice(&data), permit))
+                .is_err()
+            {
+                return;
+            }
+        }
+    }));
+    Body::new(StreamBody::new(backlog.map(move |(data, _permit)| {
+        let _reader = &reader;
+        Ok::<_, Status>(Frame::data(data))
+    })))
+}
+
 /// The status for an unknown symbol or file repeats its name.
 fn with_short_status(mut frame: Frame<Bytes>) -> Frame<Bytes> {
     if let Some(trailers) = frame.trailers_mut() {
@@ -97,7 +131,18 @@ fn with_short_status(mut frame: Frame<Bytes>) -> Frame<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[tokio::test]
+    async fn request_ends_beyond_the_backlog() {
+        let fitting = BACKLOG_BYTES_MAX - FRAME_OVERHEAD_BYTES;
+        for (sent, received) in [(fitting, fitting), (fitting + 1, 0)] {
+            let body = Body::new(http_body_util::Full::new(Bytes::from(vec![0; sent])));
+            let body = read_ahead(body, &TaskTracker::new());
+            assert_eq!(body.collect().await.unwrap().to_bytes().len(), received);
+        }
+    }
 
     #[test]
     fn descriptors_are_valid() {

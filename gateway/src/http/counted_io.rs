@@ -1,4 +1,4 @@
-//! Counts the bytes of a connection as they pass, and detects HTTP/2.
+//! Counts the bytes of a connection as they pass, detects HTTP/2, and applies the [`TrailerFilter`] to it.
 
 use std::io;
 use std::pin::Pin;
@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::trailer_filter::TrailerFilter;
 
 /// The client connection preface of HTTP/2 (RFC 9113, section 3.4). No HTTP/1 request starts with it.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -44,7 +46,8 @@ impl ByteCounts {
         self.was_write_blocked.swap(is_blocked, Ordering::Relaxed) || is_blocked
     }
 
-    fn record_read(&self, bytes: &[u8]) {
+    /// Returns where the HTTP/2 frames begin in `bytes`, or `None` unless the connection uses HTTP/2.
+    fn record_read(&self, bytes: &[u8]) -> Option<usize> {
         let read_before = self.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let matched = self.preface.load(Ordering::Relaxed);
         if matched as u64 == read_before && matched < PREFACE.len() {
@@ -55,6 +58,7 @@ impl ByteCounts {
             self.preface
                 .store(matched + equal.count(), Ordering::Relaxed);
         }
+        self.is_http2().then(|| PREFACE.len() - matched)
     }
 
     fn record_write(&self, polled: &Poll<io::Result<usize>>) {
@@ -76,11 +80,16 @@ impl ByteCounts {
 pub(crate) struct CountedIo<S> {
     stream: S,
     counts: Arc<ByteCounts>,
+    trailers: TrailerFilter,
 }
 
 impl<S> CountedIo<S> {
     pub(crate) fn new(stream: S, counts: Arc<ByteCounts>) -> Self {
-        Self { stream, counts }
+        Self {
+            stream,
+            counts,
+            trailers: TrailerFilter::default(),
+        }
     }
 }
 
@@ -92,12 +101,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        if let Some(bytes) = buffer
-            .filled()
-            .get(before..)
-            .filter(|bytes| !bytes.is_empty())
+        let bytes = &mut buffer.filled_mut()[before..];
+        if !bytes.is_empty()
+            && let Some(start) = self.counts.record_read(bytes)
+            && let Err(error) = self.trailers.filter(&mut bytes[start..])
         {
-            self.counts.record_read(bytes);
+            buffer.set_filled(before);
+            return Poll::Ready(Err(error));
         }
         polled
     }
@@ -168,6 +178,14 @@ mod tests {
             !counts.was_write_blocked(),
             "nothing was blocked since the last call"
         );
+    }
+
+    #[test]
+    fn frames_begin_after_the_preface() {
+        let counts = ByteCounts::default();
+        assert_eq!(counts.record_read(&PREFACE[..20]), None);
+        assert_eq!(counts.record_read(b"\r\n\r\nframe"), Some(4));
+        assert_eq!(counts.record_read(b"frame"), Some(0));
     }
 
     #[test]

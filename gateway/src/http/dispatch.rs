@@ -156,11 +156,14 @@ async fn admit(
     state: &Arc<GatewayState>,
     ends: &ConnectionEnds,
     parts: &Parts,
-    body: RequestBody,
+    mut body: RequestBody,
     resource: &Resource,
     verb: Verb,
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<ApiResponse, ApiError> {
+    if matches!(verb, Verb::Get | Verb::Delete) && !matches!(resource, Resource::Http(..)) {
+        body.discard(); // otherwise it would stay in memory while the request waits
+    }
     let permission = required_permission(resource, verb);
     let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
     let caller = if permission == Permission::Public {
@@ -188,7 +191,6 @@ async fn admit(
         .admission
         .admit_request(kind, caller.name(), caller.rate_limits())?;
     if let Resource::Invocation(id) = resource {
-        drop(body); // its unread trailers would stay in memory during the wait
         return Box::pin(async_invocations::read(state, parts, &caller, id)).await;
     }
     // the handler of a class gets the body as it is, with its headers

@@ -30,3 +30,4 @@ mod retries;
 mod shutdown;
 mod test_gateway;
 mod throughput;
+mod unread_requests;

@@ -1,4 +1,7 @@
 //! Request bodies: read completely within limits of size, time and memory, or chunk by chunk.
+//!
+//! No request should wait with an unread body. Each unread HTTP/2 frame keeps a whole read buffer of h2 allocated, so the 1 MiB that
+//! flow control allows can occupy 32 MiB or more.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -72,6 +75,16 @@ impl RequestBody {
             has_end_of_stream: false,
             discarder: discarder.clone(),
             data_rate: DataRateCheck::new(bytes_per_s_min, Instant::now()),
+        }
+    }
+
+    /// Hands the unread rest to the discarder. The body is then empty.
+    pub(crate) fn discard(&mut self) {
+        if let Some(body) = self.body.take()
+            && !body.is_end_stream()
+            && !self.expects_continue
+        {
+            self.discarder.start(body);
         }
     }
 
@@ -155,12 +168,7 @@ impl Body for RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let Some(body) = self.body.take()
-            && !body.is_end_stream()
-            && !self.expects_continue
-        {
-            self.discarder.start(body);
-        }
+        self.discard();
     }
 }
 

@@ -1,0 +1,106 @@
+//! h2 keeps no parts of a request that the gateway does not read.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use http_body_util::StreamBody;
+use hyper::body::{Frame, Incoming};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper::header::{ETAG, HeaderValue};
+use hyper::http::request;
+use hyper::{HeaderMap, Request, Response};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use oprc_types::catalog::ClassSettings;
+use oprc_types::id::Digest;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::fake_host::settings;
+use crate::test_gateway::{TestGateway, start, until};
+
+type Piece = Result<Frame<Bytes>, Infallible>;
+type Client = SendRequest<StreamBody<UnboundedReceiver<Piece>>>;
+
+const OBJECT: &str = "/api/v1/classes/Counter/objects/alice";
+
+/// Connects a client that accepts only the heads of responses.
+async fn connect(server: &TestGateway) -> Client {
+    let stream = TcpStream::connect(server.address).await.unwrap();
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.initial_stream_window_size(0);
+    let (client, connection) = builder.handshake(TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+    client
+}
+
+/// Starts a request. Returns the writer of its body, and its response.
+fn send(
+    client: &mut Client,
+    head: request::Builder,
+) -> (
+    UnboundedSender<Piece>,
+    impl Future<Output = hyper::Result<Response<Incoming>>> + use<>,
+) {
+    let (writer, pieces) = mpsc::unbounded();
+    let request = head.body(StreamBody::new(pieces)).unwrap();
+    (writer, client.send_request(request))
+}
+
+/// Sends 3 MiB of `pattern`, which is more than flow control and the client's buffer hold. Waits until the client has taken all.
+async fn exceed_window(writer: &UnboundedSender<Piece>, pattern: &[u8]) {
+    let piece = Bytes::from(pattern.repeat(16 * 1024 / pattern.len()));
+    for _ in 0..192 {
+        let frame = Frame::data(piece.clone());
+        writer.unbounded_send(Ok(frame)).unwrap();
+    }
+    until("the gateway reads the body", || writer.is_empty()).await;
+}
+
+#[tokio::test]
+async fn trailers_reset_only_their_stream() {
+    let server = start().await;
+    let mut client = connect(&server).await;
+    let url = format!("http://{}{OBJECT}/invoke/echo", server.address);
+    let field = HeaderMap::from_iter([(ETAG, HeaderValue::from_static("a"))]);
+    for trailers in [field, HeaderMap::new()] {
+        let is_accepted = trailers.is_empty();
+        let (writer, response) = send(&mut client, Request::post(&url));
+        let frame = Frame::trailers(trailers);
+        writer.unbounded_send(Ok(frame)).unwrap();
+        let response = timeout(Duration::from_mins(1), response).await.unwrap();
+        assert_eq!(response.is_ok(), is_accepted, "{response:?}");
+    }
+}
+
+#[tokio::test]
+async fn stalled_reflection_stream_leaves_no_body_unread() {
+    let server = start().await;
+    let mut client = connect(&server).await;
+    let method = "grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    let head = Request::post(format!("http://{}/{method}", server.address))
+        .header("content-type", "application/grpc");
+    let (writer, response) = send(&mut client, head);
+    let _unread = response.await.unwrap();
+    let list_services = [0, 0, 0, 0, 2, 7 << 3 | 2, 0];
+    exceed_window(&writer, &list_services).await;
+}
+
+#[tokio::test]
+async fn waiting_get_leaves_no_body_unread() {
+    let server = start().await;
+    let settings = ClassSettings {
+        readonly: vec!["hang".into()],
+        ..settings()
+    };
+    server.host.put_class("Slow", Digest::of(b"slow"), settings);
+    let mut client = connect(&server).await;
+    let path = "api/v1/classes/Slow/objects/alice/invoke/hang";
+    let head = Request::get(format!("http://{}/{path}", server.address))
+        .header("x-request-timeout-ms", 60_000);
+    let (writer, response) = send(&mut client, head);
+    exceed_window(&writer, b"x").await;
+    server.host.hang_permits.add_permits(1);
+    assert_eq!(response.await.unwrap().status(), 200);
+}

@@ -3,7 +3,7 @@
 use oprc_odgm::{CommitOutcome, Message, ReadyMessage, SettleMessage, StoredResult};
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassSettings};
+use oprc_types::catalog::{CatalogView, Class, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, PayloadForm};
@@ -253,7 +253,7 @@ fn new_group(
 
 /// The id of the call that a message is run as. It changes when a dead letter is retried: then the nested calls of earlier
 /// attempts do not answer those of the new ones.
-fn invocation(message: &Message) -> String {
+pub(super) fn invocation(message: &Message) -> String {
     match (&message.async_invocation, message.dead_letter_retries) {
         (Some(asked), _) => asked.invocation.clone(),
         (None, 0) => message.id.clone(),
@@ -275,6 +275,24 @@ pub(super) fn retry_decision(
         settings.unwrap_or(&ClassSettings::default()),
         now_ms,
     )
+}
+
+/// Whether a message that waits for another owner may become a dead letter. Its class may want to wait. A held turn may be the
+/// message's own, and settles it when it ends.
+pub(super) fn may_give_up(turns: &TurnExecutor, message: &Message) -> bool {
+    let catalog = turns.locator.catalog();
+    let wants_to_wait = receiver_settings(&catalog, message)
+        .is_none_or(|settings| settings.on_stuck() == StuckTurnPolicy::Hold);
+    let is_free = || -> Result<bool, Problem> {
+        let Some(object) = receiver(message)? else {
+            return Ok(true);
+        };
+        let location = turns
+            .locator
+            .locate(&ClassName::parse(&message.class)?, &object)?;
+        Ok(!location.partition.has_hold_on(location.class, &object))
+    };
+    !wants_to_wait && is_free().unwrap_or(false)
 }
 
 /// The settings of the receiver's class. `None` if it is not deployed.

@@ -14,13 +14,15 @@ use oprc_odgm::{
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::delivery::{DeliveryOutcome, deliver, retry_decision};
+use super::delivery::{DeliveryOutcome, deliver, may_give_up, retry_decision};
 use super::delivery_window::DeliveryWindow;
+use super::stalled_messages::StalledMessages;
 use crate::fairness::{FairPool, PayloadMemory, Shareholder};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
@@ -58,6 +60,7 @@ pub(crate) async fn run(
             places: places.clone(),
             memory: memory.clone(),
             views: views.clone(),
+            stalled: Mutex::default(),
         };
         async move { delivery.run().await }
     };
@@ -75,6 +78,7 @@ struct DeliveryLoop {
     memory: PayloadMemory,
     /// Says which classes are read-only, and their teams.
     views: watch::Receiver<Arc<CatalogView>>,
+    stalled: Mutex<StalledMessages>,
 }
 
 impl DeliveryLoop {
@@ -156,13 +160,23 @@ impl DeliveryLoop {
             return Ok(());
         };
         failpoint("before-turn");
-        let outcome = deliver(
-            &self.turns,
-            &self.invocations,
-            self.partition.group(),
-            &ready,
-        )
-        .await;
+        let begun = Instant::now();
+        let overdue = self.stalled.lock().overdue(&ready, begun);
+        let outcome = match overdue.filter(|_| may_give_up(&self.turns, &ready.message)) {
+            Some(problem) => Ok(DeliveryOutcome::Rejected(problem)),
+            None => {
+                deliver(
+                    &self.turns,
+                    &self.invocations,
+                    self.partition.group(),
+                    &ready,
+                )
+                .await
+            }
+        };
+        self.stalled
+            .lock()
+            .record(&ready, outcome.as_ref().err(), begun, Instant::now());
         failpoint("after-turn");
         let settled = self.settle(&ready, outcome).await;
         notify(&self.invocations, &ready.message);

@@ -8,3 +8,4 @@ mod delivery;
 pub(crate) mod delivery_loop;
 mod delivery_window;
 mod object_expiry;
+mod stalled_messages;

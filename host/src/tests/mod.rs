@@ -1,6 +1,7 @@
 //! Tests of the host's parts together, without a gateway.
 
 mod commit_memory;
+mod foreign_waits;
 mod held_turn_recovery;
 mod held_turns;
 mod instance_reuse;

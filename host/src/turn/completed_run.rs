@@ -13,6 +13,7 @@ use oprc_types::wire::{FieldWrite, WriteObject, Written};
 
 use super::atomic::transaction_scope::TransactionScope;
 use super::external_write;
+use super::foreign_waits::{foreign_cause, waited_too_long};
 use super::guest_run;
 use super::hold::dead_letter::add_dead_letter;
 use super::hold::turn_hold::TurnHold;
@@ -72,7 +73,9 @@ impl CompletedRun {
         let hold_id = hold.as_ref().and_then(|hold| hold.id());
         let has_effects = hold.as_ref().is_some_and(|hold| hold.has_effects());
         let result = match &hold {
-            Some(hold) => hold.check_repeated(result),
+            Some(hold) => hold
+                .check_repeated(result)
+                .map_err(|problem| limit_foreign_wait(hold, problem)),
             None => result,
         };
         let is_final = hold.as_ref().is_some_and(|hold| hold.is_last_run(&result));
@@ -239,6 +242,14 @@ fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
         Ok(TurnReply::Invoked(invoked)) => invoked.payload.as_ref().map_or(0, Bytes::len),
         Ok(TurnReply::Written(_)) => 0,
         Err(problem) => problem.error.len(),
+    }
+}
+
+/// Gives up a held turn that classes of other owners have kept from finishing for too long.
+fn limit_foreign_wait(hold: &TurnHold, problem: Problem) -> Problem {
+    match foreign_cause(&problem) {
+        Some(class) if hold.has_waited_enough() => waited_too_long(class),
+        _ => problem,
     }
 }
 

@@ -281,7 +281,7 @@ impl TurnExecutor {
                         deadline: request.deadline(),
                     };
                     // boxed, so that the future of other turns stays small
-                    Box::pin(turn.wait(&self.guests.objects, &problem)).await;
+                    Box::pin(turn.wait(&self.guests.objects, request.class, &problem)).await?;
                 }
             }
         }

@@ -1,11 +1,13 @@
 //! Runs a class's code with the context of its call, and attaches the run's logs and trace.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Header, Invoke, Invoked};
 
+use super::foreign_waits::caused_by;
 use super::request::MethodCall;
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
@@ -43,6 +45,7 @@ impl GuestRunner {
         } else {
             span.within(run).await
         };
+        let result = result.map_err(|problem| with_cause(problem, class, &access));
         end_span(&span, &result);
         (result, access)
     }
@@ -72,6 +75,18 @@ impl GuestRunner {
             context.log.span = span.clone();
         }
         span
+    }
+}
+
+/// Names the class of another owner that has made a run late, or has left it without an outcome.
+fn with_cause(problem: Problem, class: &LoadedClass, access: &impl ObjectAccess) -> Problem {
+    let is_timeout = matches!(
+        problem.kind(),
+        Code::CallTimeout | Code::WallLimit | Code::Deadline
+    );
+    match access.awaited_class(Duration::from_millis(class.class.settings.limits.wall_ms)) {
+        Some(awaited) if is_timeout => caused_by(problem, awaited.as_str()),
+        _ => problem,
     }
 }
 

@@ -89,6 +89,7 @@ fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
             let detail = format!("{}; it had called others, or sent requests", problem.detail);
             Problem {
                 counts_as_attempt: effects.calls == 0,
+                busy: problem.busy,
                 ..Problem::new(Code::CallTimeout, detail)
             }
         }
@@ -120,7 +121,10 @@ pub(super) fn after_external_effects(problem: Problem) -> Problem {
                 "the turn is not committed, but calls that it made may have taken effect: {}",
                 problem.detail
             );
-            Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
+            Problem {
+                busy: problem.busy,
+                ..Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
+            }
         }
         _ => problem,
     }

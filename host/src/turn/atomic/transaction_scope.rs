@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use oprc_types::catalog::{CatalogView, LINKED_COMMITS_VERSION};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::problems::{lost_branch, too_many_objects};
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
+use crate::turn::foreign_waits::caused_by;
 use crate::turn::mailbox::Mailboxes;
 
 /// A run of the atomic method itself, or of a call that it made.
@@ -31,6 +32,8 @@ struct UsedBranches {
     by_group: BTreeMap<u64, Branch>,
     has_written: bool,
     must_roll_back: bool,
+    /// A called class of another owner.
+    foreign: Option<ClassName>,
 }
 
 impl UsedBranches {
@@ -135,6 +138,24 @@ impl TransactionScope {
         let added = used.add(&called.branches);
         used.must_roll_back |= added.is_err();
         added
+    }
+
+    /// Notes a call of a class that has another owner.
+    pub(crate) fn add_foreign_call(&self, class: &ClassName) {
+        self.used.lock().foreign = Some(class.clone());
+    }
+
+    /// Names a called class of another owner as the cause of a lack of resources. The transaction needs the shares and the quota
+    /// of that owner too, and the problem does not say whose are used up.
+    pub(crate) fn with_cause(&self, problem: Problem) -> Problem {
+        let lacks_resources = matches!(
+            problem.kind(),
+            Code::Overloaded | Code::DiskFull | Code::Deadline
+        );
+        match &self.used.lock().foreign {
+            Some(class) if lacks_resources => caused_by(problem, class.as_str()),
+            _ => problem,
+        }
     }
 
     /// Whether a call has changed something.

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-use oprc_types::error::{BusyObject, Problem};
+use oprc_types::error::{BusyObject, Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Answer, AwaitObject, Op, TurnAge};
 use tokio::time::{Instant, sleep};
 
+use crate::turn::foreign_waits::{caused_by, wait_deadline};
 use crate::turn::transaction::remote_objects::ObjectClient;
 
 /// The longest pause before a turn begins anew if no host can tell when the object is free.
@@ -27,18 +28,40 @@ pub(in crate::turn) struct YieldedTurn {
 }
 
 impl YieldedTurn {
-    /// Waits until the turn may begin anew. `problem` is the `yield` that ended its run.
-    pub(in crate::turn) async fn wait(&self, objects: &ObjectClient, problem: &Problem) {
-        let is_free = match &problem.busy {
-            Some(busy) => self.wait_for(objects, busy).await.is_ok(),
+    /// Waits until the turn, which is one of `class`, may begin anew. `problem` is the `yield` that ended its run.
+    ///
+    /// # Errors
+    /// `deadline` if an object of another owner is busy for all of the turn's time.
+    pub(in crate::turn) async fn wait(
+        &self,
+        objects: &ObjectClient,
+        class: &ClassName,
+        problem: &Problem,
+    ) -> Result<(), Problem> {
+        let busy = problem.busy.as_deref();
+        let foreign = busy.filter(|busy| is_foreign(objects, class, busy));
+        let until = foreign.map_or(self.deadline, |_| wait_deadline(self.deadline));
+        let is_free = match busy {
+            Some(busy) => self.wait_for(objects, busy, until).await.is_ok(),
             None => false,
         };
         if !is_free {
             sleep(pause(self.yields, self.age.number)).await;
         }
+        let Some(busy) = foreign.filter(|_| Instant::now() >= until) else {
+            return Ok(());
+        };
+        let detail = format!("{}/{} was busy until the deadline", busy.class, busy.object);
+        let late = Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun);
+        Err(caused_by(late, &busy.class))
     }
 
-    async fn wait_for(&self, objects: &ObjectClient, busy: &BusyObject) -> Result<Answer, Problem> {
+    async fn wait_for(
+        &self,
+        objects: &ObjectClient,
+        busy: &BusyObject,
+        until: Instant,
+    ) -> Result<Answer, Problem> {
         let class = ClassName::parse(&busy.class)?;
         let object = ObjectId::parse(&busy.object)?;
         let BusyObject {
@@ -52,10 +75,17 @@ impl YieldedTurn {
             yields: self.yields,
             share: self.share,
         });
-        objects
-            .send_to_leader(&class, &object, op, self.deadline)
-            .await
+        objects.send_to_leader(&class, &object, op, until).await
     }
+}
+
+/// Whether the busy object has another owner than `class`.
+fn is_foreign(objects: &ObjectClient, class: &ClassName, busy: &BusyObject) -> bool {
+    objects
+        .catalog()
+        .class(class.as_str())
+        .and_then(|own| own.settings.access.as_ref())
+        .is_some_and(|access| !access.has_same_owner(class.as_str(), &busy.class))
 }
 
 /// The pause of a turn that gave way for the `nth` time. `seed` makes two turns wait differently.

@@ -12,7 +12,7 @@ use oprc_odgm::{HeldTurn, Odgm, Partition};
 use oprc_types::catalog::StuckTurnPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::limits::{NESTED_CALL_RETENTION_MS, WALL_MS};
+use oprc_types::limits::NESTED_CALL_RETENTION_MS;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -29,6 +29,7 @@ use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
 use crate::turn::completed_run::CompletedRun;
 use crate::turn::executor::TurnExecutor;
+use crate::turn::foreign_waits::FOREIGN_WAIT_MAX;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
 use crate::turn::transaction::turn_transaction::TurnTransaction;
@@ -45,11 +46,6 @@ const SEARCH_ITEMS: usize = 256;
 /// The callees' outcomes answer the calls of a turn that runs again. They are stored for [`NESTED_CALL_RETENTION_MS`], and a
 /// run must begin this much earlier: it can take a minute, and the clock of its partition can lose two in this time.
 const MARGIN_MS: u64 = 3 * 60_000;
-/// How long a turn runs again because classes that others own have not finished its calls. The first run and the last pause are
-/// not included. With them, a turn that only waits ends within two minutes.
-const FOREIGN_CALLS_MAX: Duration = Duration::from_mins(1);
-// A called method can use all of its time.
-const _: () = assert!(FOREIGN_CALLS_MAX.as_secs() * 1_000 >= WALL_MS.cap);
 
 /// Finishes held turns until `stop` is cancelled.
 pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: CancellationToken) {
@@ -296,7 +292,7 @@ async fn run_again(
     }
     unfinished.begin_run();
     let since = runs.since.unwrap_or_else(Instant::now);
-    let foreign_calls_until = (!needs_operator).then(|| since + FOREIGN_CALLS_MAX);
+    let foreign_calls_until = (!needs_operator).then(|| since + FOREIGN_WAIT_MAX);
     let secret_ids = call.secrets.as_ref().map(|secrets| &secrets.ids[..]);
     let class = turns
         .classes
@@ -335,7 +331,7 @@ struct HeldRun {
     effects: Arc<EffectList>,
     /// Earlier runs that used all of their time by themselves.
     slow_runs: u32,
-    /// See [`TurnHold::foreign_calls_until`].
+    /// When the turn stops waiting for classes that others own. `None` for never.
     foreign_calls_until: Option<Instant>,
 }
 

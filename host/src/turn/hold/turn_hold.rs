@@ -206,9 +206,10 @@ impl TurnHold {
         self.seeds_calls.then(|| self.journal.seed())
     }
 
-    /// When the turn stops waiting for calls of classes that others own, and fails. `None` for never.
-    pub(in crate::turn) fn foreign_calls_until(&self) -> Option<Instant> {
+    /// Whether the turn no longer runs again because of classes that others own.
+    pub(in crate::turn) fn has_waited_enough(&self) -> bool {
         self.foreign_calls_until
+            .is_some_and(|until| Instant::now() >= until)
     }
 
     /// Whether the cluster has hosts that cannot read holds. Then the turn has its effects without one.

@@ -155,6 +155,12 @@ impl UnfinishedTurn {
         self.waits_for_memory.send_replace(false);
     }
 
+    /// Makes the runs of the turn begin at `since`.
+    #[cfg(test)]
+    pub(crate) fn set_since(&self, since: Instant) {
+        self.runs.send_modify(|runs| runs.since = Some(since));
+    }
+
     pub(super) fn begin_run(&self) {
         self.runs.send_modify(|runs| {
             runs.since.get_or_insert_with(Instant::now);

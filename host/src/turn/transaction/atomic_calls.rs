@@ -26,6 +26,9 @@ pub(super) async fn call(
     scope: &TransactionScope,
 ) -> Result<CallOutcome, Problem> {
     scope.before_call(&client.catalog())?;
+    if !outgoing.has_same_owner {
+        scope.add_foreign_call(&outgoing.callee.class);
+    }
     let OutgoingCall { callee, invoke, .. } = outgoing;
     let invoke = Invoke {
         age: Some(scope.transaction.age),
@@ -73,7 +76,7 @@ pub(super) async fn call(
             ));
         };
         if scope.must_roll_back() {
-            return Err(rolled_back(&subject, problem));
+            return Err(scope.with_cause(rolled_back(&subject, problem)));
         }
         if is_overloaded(&problem) && Instant::now() + OVERLOADED_PAUSE < until {
             sleep(OVERLOADED_PAUSE).await;

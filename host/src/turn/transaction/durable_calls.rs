@@ -5,7 +5,7 @@
 //! journal.
 //!
 //! A call that has effects of its own cannot be withdrawn. The turn runs again until the call has ended, but it does not wait
-//! forever for the code of another owner.
+//! forever for the code of another owner: see [`crate::turn::foreign_waits`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,6 @@ use crate::journal::{Answer, Asked, Question};
 use crate::turn::hold::deadlock_prevention::{must_yield, name_busy_object};
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::idempotency::IdempotencyKey;
-use crate::turn::problems::given_up;
 use crate::turn::run_result::is_outcome;
 use crate::wasm::{CallOutcome, Callee};
 
@@ -83,7 +82,18 @@ pub(super) async fn call(
     };
     if outgoing.reads_only() {
         hold.before_read(until).await?;
-        let outcome = send(client, outgoing, until).await?;
+        let is_foreign = !outgoing.has_same_owner;
+        let outcome = match send(client, outgoing, until).await {
+            // The call changes nothing, so its failure is certain. Until the limit, another run may get past a failover.
+            Err(problem)
+                if problem.kind() == Code::CallTimeout
+                    && is_foreign
+                    && hold.has_waited_enough() =>
+            {
+                CallOutcome::Failed(withdrawn(subject))
+            }
+            outcome => outcome?,
+        };
         return record(hold, question, outcome);
     }
     let effect = hold
@@ -93,10 +103,7 @@ pub(super) async fn call(
     let outcome = if outgoing.callee.object.is_none() {
         hold.before_effect(false, until).await?;
         hold.add_effect();
-        let waits_until = waits_until(&outgoing, hold);
-        let outcome = send(client, with_age(outgoing, hold, false), until).await;
-        let outcome =
-            outcome.map_err(|problem| unfinished(subject, waits_until, Instant::now(), problem))?;
+        let outcome = send(client, with_age(outgoing, hold, false), until).await?;
         record(hold, question, outcome)?
     } else {
         let outcome = call_method(client, outgoing, until, hold).await?;
@@ -141,9 +148,7 @@ async fn withdraw_replaced(
         replaced.callee
     );
     let unanswered = Problem::new(Code::CallTimeout, detail);
-    withdrawal
-        .run(client, unanswered, waits_until(replaced, hold))
-        .await
+    withdrawal.run(client, unanswered).await
 }
 
 /// Calls a method that may write.
@@ -160,7 +165,6 @@ async fn call_method(
     hold.before_effect(can_yield, until).await?;
     let outgoing = with_age(outgoing, hold, can_yield);
     let withdrawal = Withdrawal::of(&outgoing);
-    let waits_until = waits_until(&outgoing, hold);
     hold.add_effect(); // before the call leaves: the run may be dropped while it waits
     let outcome = send(client.clone(), outgoing, until).await;
     let has_yielded = |problem: &Problem| {
@@ -173,7 +177,12 @@ async fn call_method(
     match (outcome, withdrawal) {
         (Err(problem), Some(withdrawal)) if problem.kind() == Code::CallTimeout => {
             let subject = withdrawal.callee.to_string();
-            let outcome = withdrawal.run(&client, problem, waits_until).await?;
+            // A callee that cannot be withdrawn has a hold, and its own limit for other owners.
+            let unanswered = Problem {
+                busy: None,
+                ..problem
+            };
+            let outcome = withdrawal.run(&client, unanswered).await?;
             Ok(outcome.unwrap_or_else(|| CallOutcome::Failed(withdrawn(&subject))))
         }
         // An earlier attempt may still be on its way, and find space later.
@@ -182,7 +191,7 @@ async fn call_method(
         {
             let detail = format!("{} could not be withdrawn: {refusal}", withdrawal.callee);
             let unanswered = Problem::new(Code::CallTimeout, detail);
-            let outcome = withdrawal.run(&client, unanswered, waits_until).await?;
+            let outcome = withdrawal.run(&client, unanswered).await?;
             Ok(outcome.unwrap_or(CallOutcome::Failed(refusal)))
         }
         (outcome, _) => outcome,
@@ -209,32 +218,6 @@ fn with_age(mut outgoing: OutgoingCall, hold: &TurnHold, may_yield: bool) -> Out
     outgoing.invoke.age = Some(hold.age());
     outgoing.invoke.may_yield = may_yield;
     outgoing
-}
-
-/// When the turn stops waiting for a call to end. `None` for never.
-fn waits_until(outgoing: &OutgoingCall, hold: &TurnHold) -> Option<Instant> {
-    hold.foreign_calls_until()
-        .filter(|_| !outgoing.has_same_owner)
-}
-
-/// Why a run ends if a call has not ended, and cannot be withdrawn. While the turn waits for the call, this is `unanswered`, and
-/// the turn runs again. Then it is the turn's failure. It is not a result for the guest, which takes every failed call as one that
-/// has written nothing.
-fn unfinished(
-    subject: &str,
-    waits_until: Option<Instant>,
-    now: Instant,
-    unanswered: Problem,
-) -> Problem {
-    if unanswered.kind() != Code::CallTimeout || waits_until.is_none_or(|until| now < until) {
-        return unanswered;
-    }
-    given_up(&format!(
-        "{subject} belongs to another owner and has not ended in time; it may still take effect"
-    ))
-    .hint(
-        "check the called object; to wait for such calls, set on_stuck = \"hold\" in the manifest",
-    )
 }
 
 /// Withdraws a call that gave no answer.
@@ -266,12 +249,11 @@ impl Withdrawal {
     /// The certain outcome of the call. `None` if it never takes effect.
     ///
     /// # Errors
-    /// `unanswered` if the outcome is still not known; [`unfinished`].
+    /// `unanswered` if the outcome is still not known.
     async fn run(
         self,
         client: &ObjectClient,
         unanswered: Problem,
-        waits_until: Option<Instant>,
     ) -> Result<Option<CallOutcome>, Problem> {
         let Self { callee, request } = self;
         let group = callee
@@ -286,7 +268,7 @@ impl Withdrawal {
             .send_to_group(group, Op::WithdrawCall(request), until)
             .await;
         let subject = callee.to_string();
-        withdrawal_outcome(&subject, reply, waits_until, Instant::now(), unanswered)
+        withdrawal_outcome(&subject, reply, unanswered)
     }
 }
 
@@ -294,12 +276,10 @@ impl Withdrawal {
 fn withdrawal_outcome(
     subject: &str,
     reply: Result<Reply, Problem>,
-    waits_until: Option<Instant>,
-    now: Instant,
     unanswered: Problem,
 ) -> Result<Option<CallOutcome>, Problem> {
     let Ok(Reply::CallWithdrawn(call)) = reply else {
-        return Err(unfinished(subject, waits_until, now, unanswered));
+        return Err(unanswered);
     };
     let state = call.state();
     let WithdrawnCall {
@@ -311,8 +291,7 @@ fn withdrawal_outcome(
             Ok(Some(CallOutcome::Returned(payload.unwrap_or_default())))
         }
         (WithdrawnState::Done, None, Some(problem)) => failure(subject, problem).map(Some),
-        (WithdrawnState::Done, None, None) => Err(unanswered),
-        (WithdrawnState::Unfinished, ..) => Err(unfinished(subject, waits_until, now, unanswered)),
+        (WithdrawnState::Done, None, None) | (WithdrawnState::Unfinished, ..) => Err(unanswered),
     }
 }
 
@@ -344,48 +323,13 @@ fn recorded_outcome(answer: Answer) -> Result<CallOutcome, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::turn::run_result::is_unfinished;
 
+    /// The limit on waits for other owners applies to this problem.
     #[test]
-    fn turn_fails_if_another_owner_refuses_the_withdrawal() {
-        let now = Instant::now();
-        let runs_again = |waits_until| {
-            let refusal = Err(Problem::new(Code::DiskFull, "no space"));
-            let unanswered = Problem::new(Code::CallTimeout, "no answer");
-            withdrawal_outcome("Pay/x.charge", refusal, waits_until, now, unanswered)
-                .err()
-                .map(|problem| is_unfinished(&problem))
-        };
-        let limits = [None, Some(now + Duration::from_nanos(1)), Some(now)];
-        assert_eq!(limits.map(runs_again), [true, true, false].map(Some));
-    }
-
-    #[test]
-    fn turn_fails_if_a_call_of_another_owner_does_not_end() {
-        let now = Instant::now();
-        let unanswered = || Problem::new(Code::CallTimeout, "no answer");
-        for waits_until in [None, Some(now + Duration::from_nanos(1))] {
-            let problem = unfinished("Pay/x.charge", waits_until, now, unanswered());
-            assert!(
-                problem == unanswered() && is_unfinished(&problem),
-                "the turn runs again"
-            );
-        }
-        let problem = unfinished("Pay/x.charge", Some(now), now, unanswered());
-        assert!(
-            is_outcome(&problem) && !is_unfinished(&problem),
-            "the turn ends"
-        );
-        assert!(
-            problem
-                .detail
-                .starts_with("Pay/x.charge belongs to another owner"),
-            "{problem}"
-        );
-        let other = Problem::new(Code::NondeterministicRerun, "another call");
-        assert_eq!(
-            unfinished("Pay/x.charge", Some(now), now, other.clone()),
-            other
-        );
+    fn call_stays_unanswered_if_its_withdrawal_is_refused() {
+        let refusal = Err(Problem::new(Code::DiskFull, "no space"));
+        let unanswered = Problem::new(Code::CallTimeout, "no answer");
+        let outcome = withdrawal_outcome("Pay/x.charge", refusal, unanswered.clone());
+        assert_eq!(outcome.err(), Some(unanswered));
     }
 }

@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -22,6 +23,7 @@ use super::remote_objects::ObjectClient;
 use super::{atomic_calls, durable_calls};
 use crate::journal::Journal;
 use crate::turn::atomic::transaction_scope::TransactionScope;
+use crate::turn::foreign_waits::ForeignWaits;
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
 use crate::wasm::{
@@ -36,6 +38,8 @@ pub(crate) struct ExternalAccess {
     calls: u64,
     /// Created at its first use, because few runs send HTTP requests.
     requests: OnceLock<Arc<AtomicU64>>,
+    /// Created at its first use, too.
+    foreign_waits: OnceLock<Arc<ForeignWaits>>,
 }
 
 impl ExternalAccess {
@@ -45,6 +49,7 @@ impl ExternalAccess {
             permission,
             calls: 0,
             requests: OnceLock::new(),
+            foreign_waits: OnceLock::new(),
         }
     }
 
@@ -59,6 +64,28 @@ impl ExternalAccess {
         }
     }
 
+    /// See [`ForeignWaits::awaited_class`].
+    pub(super) fn awaited_class(&self, wall: Duration) -> Option<ClassName> {
+        self.foreign_waits.get()?.awaited_class(wall)
+    }
+
+    fn foreign_waits(&self) -> Arc<ForeignWaits> {
+        self.foreign_waits.get_or_init(Arc::default).clone()
+    }
+
+    /// Counts a call of the class `foreign` as a wait for another owner.
+    fn watched(
+        &self,
+        foreign: Option<ClassName>,
+        outcome: BoxFuture<'static, Result<CallOutcome, Problem>>,
+    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        let Some(class) = foreign else {
+            return outcome;
+        };
+        let waits = self.foreign_waits();
+        async move { waits.wait(&class, outcome).await }.boxed()
+    }
+
     /// Makes the next nested call of the run. `object` is the run's own object, which `hold` can hold.
     pub(super) fn call(
         &mut self,
@@ -69,6 +96,7 @@ impl ExternalAccess {
         hold: Option<Arc<TurnHold>>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
+        let foreign = foreign_class(call, &callee);
         let question = hold.is_some().then(|| CallQuestion::of(&callee));
         let replaced = hold
             .as_ref()
@@ -88,7 +116,7 @@ impl ExternalAccess {
             failpoint("after-call");
             outcome
         };
-        outcome.boxed()
+        self.watched(foreign, outcome.boxed())
     }
 
     /// Makes the next call of a run that belongs to the transaction of an atomic method.
@@ -101,6 +129,7 @@ impl ExternalAccess {
         scope: Arc<TransactionScope>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
+        let foreign = foreign_class(call, &callee);
         let plan = self.plan(call, object, callee, true, None);
         let outcome = async move {
             let outcome = match plan? {
@@ -112,7 +141,7 @@ impl ExternalAccess {
             failpoint("after-call");
             outcome
         };
-        outcome.boxed()
+        self.watched(foreign, outcome.boxed())
     }
 
     /// The next call of a turn that runs again, as its earlier run may have made it, if a deployment has changed that since: the
@@ -214,11 +243,24 @@ impl ExternalAccess {
         call: &CallContext,
         journal: Option<Arc<Journal>>,
     ) -> Arc<dyn RemoteObjects> {
-        Arc::new(GuestReads::new(self.client.clone(), call, journal))
+        Arc::new(GuestReads::new(
+            self.client.clone(),
+            call,
+            journal,
+            self.foreign_waits(),
+        ))
     }
 
     /// Records the peak memory of the run.
     pub(super) fn record_memory(&self, class: &ClassName, bytes: usize) {
         self.client.record_memory(class, bytes);
     }
+}
+
+/// The class of `callee`, if it has another owner than the calling class.
+fn foreign_class(call: &CallContext, callee: &Callee) -> Option<ClassName> {
+    let is_own = call
+        .access
+        .has_same_owner(call.class.as_str(), callee.class.as_str());
+    (!is_own).then(|| callee.class.clone())
 }

@@ -7,14 +7,15 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::catalog::{ClassAccess, ClassUse};
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Journal, OptionalBytes};
+use crate::turn::foreign_waits::{ForeignWaits, wait_deadline};
 use crate::wasm::{CallContext, RemoteObjects};
 
 /// Reads other objects for the guest of one run.
@@ -24,6 +25,7 @@ pub(super) struct GuestReads {
     access: Arc<ClassAccess>,
     /// Records what the turn was told. `None` if it never runs again.
     journal: Option<Arc<Journal>>,
+    foreign_waits: Arc<ForeignWaits>,
 }
 
 impl GuestReads {
@@ -32,12 +34,14 @@ impl GuestReads {
         client: Arc<ObjectClient>,
         call: &CallContext,
         journal: Option<Arc<Journal>>,
+        foreign_waits: Arc<ForeignWaits>,
     ) -> Self {
         Self {
             client,
             class: call.class.clone(),
             access: call.access.clone(),
             journal,
+            foreign_waits,
         }
     }
 
@@ -48,8 +52,8 @@ impl GuestReads {
         key: &FieldKey,
         until: Instant,
     ) -> Result<Option<Bytes>, Problem> {
-        self.check(class)?;
-        self.client.read_field(class, object, key, until).await
+        let read = || self.client.read_field(class, object, key, until);
+        self.read_in(class, until, read).await
     }
 
     async fn list_objects(
@@ -60,10 +64,8 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
-        self.check(class)?;
-        self.client
-            .list_objects(class, prefix, after, limit, until)
-            .await
+        let read = || self.client.list_objects(class, prefix, after, limit, until);
+        self.read_in(class, until, read).await
     }
 
     async fn find_objects(
@@ -73,14 +75,33 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
-        self.check(class)?;
-        self.client.find_objects(class, query, limit, until).await
+        let read = || self.client.find_objects(class, query, limit, until);
+        self.read_in(class, until, read).await
     }
 
-    fn check(&self, class: &ClassName) -> Result<(), Problem> {
+    /// Runs a read in `class`, if it is allowed. `read` is a function, so that this future has only one copy of the read's.
+    async fn read_in<T, F: Future<Output = Result<T, Problem>>>(
+        &self,
+        class: &ClassName,
+        until: Instant,
+        read: impl FnOnce() -> F,
+    ) -> Result<T, Problem> {
         self.client
             .catalog()
-            .check_use(&self.class, &self.access, class, ClassUse::Read)
+            .check_use(&self.class, &self.access, class, ClassUse::Read)?;
+        if self
+            .access
+            .has_same_owner(self.class.as_str(), class.as_str())
+        {
+            return read().await;
+        }
+        let read = timeout_at(wait_deadline(until), Box::pin(read())).map(|read| {
+            read.unwrap_or_else(|_| {
+                let detail = format!("{class} could not be read in time");
+                Err(Problem::new(Code::CallTimeout, detail))
+            })
+        });
+        self.foreign_waits.wait(class, read).await
     }
 }
 

@@ -371,14 +371,16 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
             let detail = format!("{subject} was run again for this call: {}", problem.detail);
             Err(Problem::new(Code::NondeterministicRerun, detail))
         }
-        Code::CallTimeout => Err(Problem::new(
-            Code::CallTimeout,
-            format!("{subject}: {}", problem.detail),
-        )),
-        _ => Err(Problem::new(
-            Code::CallTimeout,
-            format!("{subject} gave no answer: {problem}"),
-        )),
+        code => {
+            let detail = match code {
+                Code::CallTimeout => format!("{subject}: {}", problem.detail),
+                _ => format!("{subject} gave no answer: {problem}"),
+            };
+            Err(Problem {
+                busy: problem.busy, // the callee may wait for a class of another owner
+                ..Problem::new(Code::CallTimeout, detail)
+            })
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! A method's run on its object: it reads the snapshot below its own writes, and its changes are buffered until the commit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -403,6 +404,10 @@ impl ObjectAccess for TurnTransaction {
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {
         self.external.record_memory(class, bytes);
+    }
+
+    fn awaited_class(&self, wall: Duration) -> Option<ClassName> {
+        self.external.awaited_class(wall)
     }
 
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {

@@ -27,6 +27,10 @@ impl Guest for Handler {
                 call("other", "echo", &[])?;
                 Self::invoke("put".into(), payload)
             }
+            "call-and-read" => {
+                call("other", "echo", &[])?;
+                call("other", "value", &[])
+            }
             // The payload is `METHOD ID,ID,... ARGUMENT`.
             "call-all" => {
                 let text = String::from_utf8_lossy(&payload);

@@ -1,0 +1,120 @@
+//! Finds out whether a run has no outcome because of a class of another owner.
+//!
+//! Such a run is repeated, but the other owner must not keep the object or its delivery queue in this way. So the run's problem
+//! names that class in [`Problem::busy`], also for the callers of the run. After [`FOREIGN_WAIT_MAX`], such a problem ends a held
+//! turn or a message.
+
+use std::time::Duration;
+
+use oprc_types::error::{BusyObject, Code, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::limits::WALL_MS;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::problems::given_up;
+
+/// How long a turn or message runs again because of classes that others own. The first run and the last pause are not included.
+/// With them, one that only waits ends within two minutes.
+pub(crate) const FOREIGN_WAIT_MAX: Duration = Duration::from_mins(1);
+// A called method can use all of its time.
+const _: () = assert!(FOREIGN_WAIT_MAX.as_secs() * 1_000 >= WALL_MS.cap);
+
+/// The calls and reads of one run in classes of other owners.
+#[derive(Default)]
+pub(super) struct ForeignWaits(Mutex<Waits>);
+
+#[derive(Default)]
+struct Waits {
+    last: Option<ClassName>,
+    unanswered: u32,
+    total: Duration,
+}
+
+impl ForeignWaits {
+    /// Waits for a call or read in `class`. Its error must end the run.
+    pub(super) async fn wait<T>(
+        &self,
+        class: &ClassName,
+        answer: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        {
+            let mut waits = self.0.lock();
+            waits.last = Some(class.clone());
+            waits.unanswered += 1; // before the wait: the run may be dropped in it
+        }
+        let begun = Instant::now();
+        let answer = answer.await;
+        let mut waits = self.0.lock();
+        waits.total += begun.elapsed();
+        waits.unanswered -= u32::from(answer.is_ok());
+        answer
+    }
+
+    /// The class that has not answered, or whose answers took half of the run's time, `wall`.
+    pub(super) fn awaited_class(&self, wall: Duration) -> Option<ClassName> {
+        let waits = self.0.lock();
+        let is_cause = waits.unanswered > 0 || waits.total >= wall / 2;
+        waits.last.clone().filter(|_| is_cause)
+    }
+}
+
+/// Names a class of another owner as the cause of `problem`.
+pub(crate) fn caused_by(problem: Problem, class: &str) -> Problem {
+    let busy = BusyObject {
+        class: class.to_owned(),
+        object: String::new(),
+    };
+    Problem {
+        busy: Some(Box::new(busy)),
+        ..problem
+    }
+}
+
+/// The class of another owner that has caused `problem`, if there is one.
+pub(crate) fn foreign_cause(problem: &Problem) -> Option<&str> {
+    let busy = problem.busy.as_ref()?;
+    (problem.kind() != Code::Yield).then_some(busy.class.as_str())
+}
+
+/// When a wait for another owner ends in a run that ends at `deadline`. The run keeps some time to tell its caller the cause.
+pub(super) fn wait_deadline(deadline: Instant) -> Instant {
+    deadline - deadline.saturating_duration_since(Instant::now()) / 8
+}
+
+/// The failure of a turn or message that waits no longer for `class`. It is not a result for the guest, which takes every failed
+/// call as one that has written nothing.
+pub(crate) fn waited_too_long(class: &str) -> Problem {
+    given_up(&format!(
+        "{class} belongs to another owner and has not answered in time; a call of it may still take effect"
+    ))
+    .hint("check the called object; to wait for such calls, set on_stuck = \"hold\" in the manifest")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn class_is_the_cause_if_it_fails_or_is_awaited_or_uses_the_time() {
+        let class = ClassName::parse("Pay").unwrap();
+        let after = |answer: Option<Result<(), Problem>>, wall| {
+            let waits = ForeignWaits::default();
+            match answer {
+                Some(answer) => waits.wait(&class, ready(answer)).now_or_never(),
+                None => waits.wait(&class, pending()).now_or_never(),
+            };
+            waits.awaited_class(wall).is_some()
+        };
+        let failed = Err(Problem::new(Code::CallTimeout, "x"));
+        assert!(after(Some(failed), Duration::MAX));
+        assert!(after(None, Duration::MAX));
+        assert!(after(Some(Ok(())), Duration::ZERO));
+        assert!(!after(Some(Ok(())), Duration::MAX));
+    }
+}

@@ -65,7 +65,7 @@ impl ObjectFields<'_> {
     /// A field's value.
     pub(super) fn get(&mut self, name: &str) -> Result<Option<Bytes>, Problem> {
         let value = self.access.get(&field_key(name, self.operation)?)?;
-        self.count_result(value.as_ref().map_or(0, Bytes::len))?;
+        self.count_bytes(value.as_ref().map_or(0, Bytes::len))?;
         Ok(value)
     }
 
@@ -80,7 +80,7 @@ impl ObjectFields<'_> {
             check_values_bytes(bytes, self.operation)?;
             values.push(value.map(Vec::from));
         }
-        self.count_result(bytes)?;
+        self.count_bytes(bytes)?;
         Ok(values)
     }
 
@@ -118,13 +118,14 @@ impl ObjectFields<'_> {
             .expire(field_key(name, self.operation)?, after_ms)
     }
 
-    /// Deletes up to 1,000 fields.
+    /// Deletes up to 1,000 fields, or none if a name is invalid.
     pub(super) async fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
-        check_count(names, self.operation)?;
+        let keys = field_keys(names, self.operation)?;
+        self.count_bytes(2 * strings_bytes(names))?; // the turn waits with the names and the keys
         let mut slice = ReadSlice::begin();
-        for name in names {
+        for key in &keys {
             slice.yield_if_large().await; // the database reads a value even to find its key
-            self.delete(name)?;
+            self.access.delete(key)?;
         }
         Ok(())
     }
@@ -138,7 +139,7 @@ impl ObjectFields<'_> {
     ) -> Result<(Vec<Field>, bool), Problem> {
         check_range(prefix, after, FIELD_KEY_BYTES_MAX, self.operation)?;
         let (fields, more) = self.access.list(prefix, after, limit).await?;
-        self.count_result(fields_bytes(&fields))?;
+        self.count_bytes(fields_bytes(&fields))?;
         Ok((fields, more))
     }
 
@@ -151,8 +152,8 @@ impl ObjectFields<'_> {
         Ok(sum)
     }
 
-    /// Counts a result for the guest; see [`StoreData::count_buffers`].
-    fn count_result(&mut self, bytes: usize) -> Result<(), Problem> {
+    /// Counts the arguments or the result of an import; see [`StoreData::count_buffers`].
+    fn count_bytes(&mut self, bytes: usize) -> Result<(), Problem> {
         self.buffers.reserve(self.access.buffered_bytes() + bytes)
     }
 }
@@ -202,6 +203,22 @@ pub(super) fn add(
 /// Parses the key of a field that the guest gave to `operation`.
 pub(super) fn field_key(text: &str, operation: &str) -> Result<FieldKey, Problem> {
     FieldKey::parse(text).map_err(|error| misuse(operation, &error.to_string()))
+}
+
+/// Parses up to 1,000 keys. An import does this before it first waits, because names in the guest's memory can overlap, and the
+/// host's copies can be far larger than that memory.
+pub(super) fn field_keys(names: &[String], operation: &str) -> Result<Vec<FieldKey>, Problem> {
+    check_count(names, operation)?;
+    let keys = names.iter().map(|name| field_key(name, operation));
+    keys.collect()
+}
+
+/// Returns the memory of a guest's strings. Those decoded from UTF-16 or Latin-1 can take twice their length.
+pub(super) fn strings_bytes<'a>(strings: impl IntoIterator<Item = &'a String>) -> usize {
+    let strings = strings.into_iter();
+    strings
+        .map(|text| size_of::<String>() + text.capacity())
+        .sum()
 }
 
 /// Returns the problem of an import that the guest called in a wrong way.

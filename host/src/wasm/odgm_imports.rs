@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::bindings::oprc::odgm::types::ObjectRef;
 use super::bindings::oprc::odgm::{context, events, fields, objects, triggers, types};
 use super::call_imports::NestedCallResult;
-use super::object_fields::{check_range, field_key, fields_bytes, misuse};
+use super::object_fields::{check_range, field_key, fields_bytes, misuse, strings_bytes};
 use super::store_data::StoreData;
 use crate::journal::Clock;
 
@@ -211,8 +211,7 @@ impl objects::Host for StoreData {
             after,
         } = query;
         // the turn can wait with the query before it is checked
-        let texts = conditions.iter().chain(&fields).chain([&order]);
-        let texts_bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+        let texts_bytes = strings_bytes(conditions.iter().chain(&fields).chain([&order]));
         self.count_buffers(texts_bytes + after.as_ref().map_or(0, Vec::len))?;
         let query = ObjectQuery {
             conditions,

@@ -12,7 +12,8 @@ use wasmtime::component::Resource;
 use crate::wasm::bindings::keyvalue::Bucket;
 use crate::wasm::grid_access::{BucketRead, BucketWrite};
 use crate::wasm::object_fields::{
-    add, check_count, check_range, check_values_bytes, field_key, fields_bytes,
+    add, check_count, check_range, check_values_bytes, field_key, field_keys, fields_bytes,
+    strings_bytes,
 };
 use crate::wasm::store_data::StoreData;
 
@@ -96,11 +97,9 @@ impl OpenBucket<'_> {
         &mut self,
         names: &[String],
     ) -> Result<Vec<Option<Vec<u8>>>, Problem> {
-        check_count(names, self.operation)?;
-        for name in names {
-            field_key(name, self.operation)?; // bounds the memory that the run waits with
-        }
-        let names_bytes: usize = names.iter().map(String::len).sum();
+        field_keys(names, self.operation)?;
+        let names_bytes = strings_bytes(names);
+        self.data.count_buffers(names_bytes)?;
         let mut bytes = 0;
         let mut values = Vec::with_capacity(names.len());
         for name in names {
@@ -275,7 +274,7 @@ impl OpenBucket<'_> {
             .collect();
         let sizes = fields
             .iter()
-            .map(|field| field.key.len() + field.value.as_ref().map_or(0, Bytes::len));
+            .map(|field| field.key.capacity() + field.value.as_ref().map_or(0, Bytes::len));
         let data = &mut *self.data;
         data.count_buffers(sizes.sum::<usize>() + fields.len() * FIELD_OVERHEAD_BYTES)?;
         let write = BucketWrite {

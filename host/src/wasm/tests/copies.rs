@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::FutureExt as _;
 use oprc_types::error::{Code, Execution};
-use oprc_types::limits::{KIB, MIB};
+use oprc_types::limits::{FIELD_KEY_BYTES_MAX, KIB, MIB};
 use oprc_types::manifest::Manifest;
 
 use super::hostile::unlimited;
@@ -213,4 +213,77 @@ async fn result_of_an_import_counts_while_the_guest_allocates_for_it() {
     object.map.insert("k".into(), Bytes::from(vec![0; MIB]));
     let used = memory_of_spinning(&fixture, &component, unlimited(""), object).await;
     assert!(used - GUEST_BYTES > 15 * MIB, "{used}");
+}
+
+/// A component whose method passes 1,000 keys in UTF-16 to a function of `wasi:keyvalue/batch`, and then runs `then`.
+/// The first key is `count`. The others have `key_chars` characters, and share their memory.
+fn batch_caller(function: &str, key_chars: usize, then: &str) -> String {
+    let key = r"k\00".repeat(key_chars);
+    format!(
+        r#"(component
+            (import "wasi:keyvalue/store@0.2.0-draft2" (instance $store
+                (export "bucket" (type $bucket (sub resource)))
+                (type $cases (variant (case "no-such-store") (case "access-denied") (case "other" string)))
+                (export "error" (type $error (eq $cases)))
+                (export "open" (func (param "identifier" string) (result (result (own $bucket) (error $error)))))))
+            (alias export $store "bucket" (type $bucket))
+            (alias export $store "error" (type $error))
+            (import "wasi:keyvalue/batch@0.2.0-draft2" (instance $batch
+                (export "bucket" (type $b (eq $bucket)))
+                (export "error" (type $e (eq $error)))
+                (export "get-many" (func (param "bucket" (borrow $b)) (param "keys" (list string))
+                    (result (result (list (tuple string (option (list u8)))) (error $e)))))
+                (export "delete-many" (func (param "bucket" (borrow $b)) (param "keys" (list string)) (result (result (error $e)))))))
+            (core module $memory
+                (memory (export "memory") 32)
+                (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 65536)))
+            (core instance $memory (instantiate $memory))
+            (alias core export $memory "memory" (core memory $bytes))
+            (alias core export $memory "realloc" (core func $realloc))
+            (core func $open (canon lower (func $store "open") (memory $bytes) (realloc $realloc)))
+            (core func $call (canon lower (func $batch "{function}") string-encoding=utf16 (memory $bytes) (realloc $realloc)))
+            (core module $m
+                (import "host" "memory" (memory 1))
+                (import "host" "open" (func $open (param i32 i32 i32)))
+                (import "host" "call" (func $call (param i32 i32 i32 i32)))
+                (data (i32.const 0) "c\00o\00u\00n\00t\00")
+                (data (i32.const 16384) "{key}")
+                (func (export "run") (local $at i32)
+                    (i32.store (i32.const 1028) (i32.const 5))
+                    (loop $next
+                        (i32.store offset=1032 (local.get $at) (i32.const 16384))
+                        (i32.store offset=1036 (local.get $at) (i32.const {key_chars}))
+                        (br_if $next (i32.lt_u (local.tee $at (i32.add (local.get $at) (i32.const 8))) (i32.const 7992))))
+                    (call $open (i32.const 0) (i32.const 0) (i32.const 128))
+                    (call $call (i32.load (i32.const 132)) (i32.const 1024) (i32.const 1000) (i32.const 128))
+                    {then}))
+            (core instance $i (instantiate $m (with "host" (instance
+                (export "memory" (memory $bytes)) (export "open" (func $open)) (export "call" (func $call))))))
+            (func (export "run") (canon lift (core func $i "run"))))"#
+    )
+}
+
+#[tokio::test]
+async fn deletion_begins_only_if_all_keys_are_valid() {
+    let fixture = Fixture::new();
+    for (key_chars, remaining) in [(FIELD_KEY_BYTES_MAX, 0), (FIELD_KEY_BYTES_MAX + 1, 1)] {
+        let text = batch_caller("delete-many", key_chars, "");
+        let component = fixture.load_text(&text).await.unwrap();
+        let (result, object) = component.call(unlimited(""), MapObject::default()).await;
+        result.unwrap();
+        assert_eq!(object.map.len(), remaining, "{key_chars}");
+    }
+}
+
+#[tokio::test]
+async fn keys_of_a_batch_count_with_their_spare_capacity() {
+    let fixture = Fixture::new();
+    for function in ["get-many", "delete-many"] {
+        // the decoder doubles its buffer, so each key takes 256 bytes
+        let text = batch_caller(function, 129, SPIN);
+        let component = fixture.load_text(&text).await.unwrap();
+        let used =
+            memory_of_spinning(&fixture, &component, unlimited(""), MapObject::default()).await;
+        assert!(used - GUEST_BYTES >= 192 * KIB, "{function}: {used}");
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use comfy_table::{ContentArrangement, Table, presets};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use oprc_types::limits::KIB;
 use oprc_types::printable::printable;
 use serde::Serialize;
 
@@ -17,6 +18,12 @@ use crate::message;
 
 /// Spaces between two columns of a table.
 const GAP: u16 = 2;
+/// Bytes of a line in a padded table. The time to wrap a word grows with the square of its length.
+const PADDED_WIDTH_MAX: usize = 2 * KIB;
+/// Bytes of a padded table, with its padding.
+const PADDED_BYTES_MAX: usize = 256 * KIB;
+/// In a larger table, only lines of up to this many characters widen their column.
+const ALIGNED_CHARS_MAX: usize = 40;
 /// Deeper levels of JSON are not indented further. Otherwise the output would grow with the square of the depth.
 const INDENT_LEVELS_MAX: usize = 32;
 
@@ -130,31 +137,38 @@ pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A table without borders. On a terminal, long cells are wrapped to its width.
+/// A table without borders. On a terminal, long cells are wrapped to its width. No text is left out.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
-    let mut table = Table::new();
-    table.set_header(header);
-    render(table, rows)
+    table_without_header(std::iter::once(header.map(str::to_owned)).chain(rows))
 }
 
 /// A table without a header, for the properties of one thing.
 pub(crate) fn table_without_header<const N: usize>(
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
-    render(Table::new(), rows)
+    // here too, because the widths of columns depend on it
+    let printable_row = |row: [String; N]| row.map(|cell| printable(&cell).into_owned());
+    let rows: Vec<_> = rows.into_iter().map(printable_row).collect();
+    let widths = column_widths(&rows, |line| Some(line.len() + usize::from(GAP)));
+    let width: usize = widths.iter().sum();
+    let height: usize = rows.iter().map(row_height).sum();
+    if width <= PADDED_WIDTH_MAX && width * height <= PADDED_BYTES_MAX {
+        padded_table(rows)
+    } else {
+        large_table(&rows)
+    }
 }
 
-fn render<const N: usize>(mut table: Table, rows: impl IntoIterator<Item = [String; N]>) -> String {
+/// Pads every line to the widest one of its column, so it needs memory for the width times the height.
+fn padded_table<const N: usize>(rows: Vec<[String; N]>) -> String {
+    let mut table = Table::new();
     table
         .load_preset(presets::NOTHING)
-        .set_content_arrangement(ContentArrangement::Dynamic);
-    for row in rows {
-        // here too, because the widths of columns depend on it
-        table.add_row(row.map(|cell| printable(&cell).into_owned()));
-    }
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .add_rows(rows);
     for column in table.column_iter_mut() {
         column.set_padding((0, GAP));
     }
@@ -163,6 +177,47 @@ fn render<const N: usize>(mut table: Table, rows: impl IntoIterator<Item = [Stri
         .map(|line| line.trim_end().to_owned())
         .collect();
     lines.join("\n")
+}
+
+/// Takes time and memory linear in the size of `rows`. It wraps nothing, and a wide cell shifts only the rest of its own line.
+fn large_table<const N: usize>(rows: &[[String; N]]) -> String {
+    let widths = column_widths(rows, |line| {
+        Some(line.chars().count()).filter(|chars| *chars <= ALIGNED_CHARS_MAX)
+    });
+    let mut out = String::new();
+    for row in rows {
+        let mut cells = row.each_ref().map(|cell| cell.split('\n'));
+        for _ in 0..row_height(row) {
+            let mut spaces = 0;
+            for (cell, width) in cells.iter_mut().zip(widths) {
+                let line = cell.next().unwrap_or_default();
+                if !line.is_empty() {
+                    out.extend(std::iter::repeat_n(' ', std::mem::take(&mut spaces)));
+                    out.push_str(line);
+                }
+                spaces += width.saturating_sub(line.chars().count()) + usize::from(GAP);
+            }
+            out.push('\n');
+        }
+    }
+    out.pop();
+    out
+}
+
+/// Returns the largest width of a line in each column. Lines without a width do not count.
+fn column_widths<const N: usize>(
+    rows: &[[String; N]],
+    width: impl Fn(&str) -> Option<usize>,
+) -> [usize; N] {
+    std::array::from_fn(|column| {
+        let lines = rows.iter().flat_map(|row| row[column].split('\n'));
+        lines.filter_map(&width).max().unwrap_or(0)
+    })
+}
+
+fn row_height<const N: usize>(row: &[String; N]) -> usize {
+    let heights = row.iter().map(|cell| cell.split('\n').count());
+    heights.max().unwrap_or(0)
 }
 
 /// A progress bar of bytes; hidden unless standard error is a terminal.
@@ -244,6 +299,33 @@ mod tests {
         };
         assert_eq!(widest(INDENT_LEVELS_MAX), Some(INDENT_LEVELS_MAX));
         assert_eq!(widest(INDENT_LEVELS_MAX + 1), Some(INDENT_LEVELS_MAX));
+    }
+
+    #[test]
+    fn long_line_is_neither_wrapped_nor_cut() {
+        let long = "x".repeat(100_000);
+        let rows = [
+            ["a".to_owned(), format!("{long}\n\nend")],
+            [long.clone(), "\u{1b}".to_owned()],
+            ["é".to_owned(), "1".to_owned()],
+        ];
+        assert_eq!(
+            table(["field", "value"], rows).replace(&long, "LONG"),
+            "field  value\na      LONG\n\n       end\nLONG  \u{fffd}\né      1"
+        );
+    }
+
+    #[test]
+    fn wide_cell_does_not_widen_many_other_lines() {
+        let wide = "x".repeat(1_000);
+        let first = [wide.clone(), "1".to_owned()];
+        let short = ["a".to_owned(), "2".to_owned()];
+        let rows = std::iter::once(first).chain(std::iter::repeat_n(short, 1_000));
+        let expected = format!("{wide}  1{}", "\na  2".repeat(1_000));
+        assert_eq!(table_without_header(rows), expected);
+        let row = [wide.clone(), ["1"; 1_001].join("\n")];
+        let expected = format!("{wide}  1{}", "\n  1".repeat(1_000));
+        assert_eq!(table_without_header([row]), expected);
     }
 
     #[test]

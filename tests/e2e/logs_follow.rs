@@ -13,6 +13,7 @@ both!(
     newest_lines_survive_a_flood,
     invalid_requests_are_rejected,
     from_the_command_line,
+    lines_end_with_a_purge,
 );
 
 async fn deploy(server: &Server) -> Class {
@@ -44,6 +45,17 @@ fn texts(lines: &[Value]) -> Vec<&str> {
         .iter()
         .map(|line| line["line"].as_str().unwrap())
         .collect()
+}
+
+async fn lines_end_with_a_purge(server: Server) {
+    let class = deploy(&server).await;
+    say(&class.object("alice"), "old", "").await;
+    assert_eq!(texts(&lines(&class, "").await), ["old"]);
+    server.cli(&["rm", &class.name, "--purge"]).await.ok();
+    class.redeploy(guests::prober(), "").await.expect(201);
+    assert!(lines(&class, "").await.is_empty());
+    say(&class.object("alice"), "new", "").await;
+    assert_eq!(texts(&lines(&class, "").await), ["new"]);
 }
 
 async fn the_newest_lines_are_read(server: Server) {

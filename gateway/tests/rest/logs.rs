@@ -38,6 +38,7 @@ async fn lines_are_read_from_hosts() {
         class,
         object,
         tail: 7,
+        class_id: 1,
         ..ReadLogs::default()
     });
     assert!(server.host.received.lock().unwrap().contains(&expected));

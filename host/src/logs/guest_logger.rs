@@ -15,6 +15,8 @@ use super::log_line::{GuestLogLine, LogSource};
 pub(crate) struct GuestLogContext {
     /// The host's memory. `None` in tests and benchmarks.
     pub(crate) logs: Option<Arc<GuestLogs>>,
+    /// The number of the class.
+    pub(crate) class_id: u64,
     /// The span of the run.
     pub(crate) span: Span,
 }

@@ -44,6 +44,8 @@ struct LoggedClasses {
 }
 
 struct ClassLogs {
+    /// The number of the class that wrote all these lines.
+    class_id: u64,
     ring: Mutex<LogRing>,
     /// Wakes the readers that wait for the next line.
     appended: Notify,
@@ -64,20 +66,37 @@ impl Default for GuestLogs {
 }
 
 impl LoggedClasses {
+    /// Returns the logs with this name. Removes those of a class before `class_id`: it was purged, and may have had another owner.
+    fn find(&mut self, class: &str, class_id: u64) -> Option<Arc<ClassLogs>> {
+        let log = self.by_name.get(class)?;
+        if log.class_id >= class_id {
+            return Some(log.clone());
+        }
+        self.remove(class);
+        None
+    }
+
+    fn remove(&mut self, class: &str) {
+        if let Some(log) = self.by_name.remove(class) {
+            self.first_number = self.first_number.max(log.ring.lock().next_number());
+        }
+    }
+
     /// Adds the class of `line`, which is its first one. At [`LOG_CLASSES_MAX`], it replaces another class.
     fn add(&mut self, line: GuestLogLine) {
         if self.by_name.len() >= LOG_CLASSES_MAX
             && let Some(class) = self.replaced_class(&line.source)
-            && let Some(log) = self.by_name.remove(&class)
         {
-            self.first_number = self.first_number.max(log.ring.lock().next_number());
+            self.remove(&class);
         }
         let class = line.source.class.clone();
+        let class_id = line.source.class_id;
         let mut ring = LogRing::new(self.first_number);
         ring.push(line);
         self.by_name.insert(
             class,
             Arc::new(ClassLogs {
+                class_id,
                 ring: Mutex::new(ring),
                 appended: Notify::new(),
             }),
@@ -111,28 +130,36 @@ impl GuestLogs {
     /// Appends a line to the logs of its class, and wakes their readers.
     pub(super) fn append(&self, line: GuestLogLine) {
         let mut classes = self.classes.lock();
-        let Some(log) = classes.by_name.get(&line.source.class).cloned() else {
+        let Some(log) = classes.find(&line.source.class, line.source.class_id) else {
             classes.add(line);
             drop(classes);
             self.class_added.notify_waiters();
             return;
         };
         drop(classes);
+        if line.source.class_id < log.class_id {
+            return; // a turn can outlive the purge of its class
+        }
         log.ring.lock().push(line);
         log.appended.notify_waiters();
     }
 
     /// Returns the newest lines of a class.
-    fn newest(&self, class: &str, count: usize, object: Option<&str>) -> LogPage {
-        let classes = self.classes.lock();
-        let Some(log) = classes.by_name.get(class).cloned() else {
+    fn newest(&self, read: &ReadLogs) -> LogPage {
+        let mut classes = self.classes.lock();
+        let Some(log) = classes.find(&read.class, read.class_id) else {
             return LogPage {
                 read_up_to: classes.first_number - 1,
                 ..LogPage::default()
             };
         };
         drop(classes);
-        log.ring.lock().newest(count, object, LOG_PAGE_BYTES_MAX)
+        let ring = log.ring.lock();
+        ring.newest(
+            read.tail as usize,
+            read.object.as_deref(),
+            LOG_PAGE_BYTES_MAX,
+        )
     }
 
     /// Returns a page of a class's lines: the newest, or those after `read.after`. If there are none after it, waits up to
@@ -154,7 +181,7 @@ impl GuestLogs {
         }
         let object = read.object.as_deref();
         let Some(mut after) = read.after else {
-            return Ok(self.newest(class.as_str(), tail, object));
+            return Ok(self.newest(read));
         };
         let wait = Duration::from_millis(read.wait_ms.min(LOG_WAIT_MS_MAX));
         let until = deadline.min(Instant::now() + wait);
@@ -163,7 +190,7 @@ impl GuestLogs {
             let class_added = self.class_added.notified();
             tokio::pin!(class_added);
             class_added.as_mut().enable();
-            let log = self.classes.lock().by_name.get(class.as_str()).cloned();
+            let log = self.classes.lock().find(class.as_str(), read.class_id);
             let appended = log
                 .as_ref()
                 .map_or(&self.class_added, |log| &log.appended)
@@ -240,14 +267,18 @@ mod tests {
     }
 
     fn append_with_access(logs: &GuestLogs, access: ClassAccess, class: &str, text: &str) {
-        let source = Arc::new(LogSource {
+        let source = LogSource {
             class: class.into(),
             access: access.into(),
             ..LogSource::default()
-        });
+        };
+        append_from(logs, source, text);
+    }
+
+    fn append_from(logs: &GuestLogs, source: LogSource, text: &str) {
         logs.append(GuestLogLine {
             time_us: now_us(),
-            source,
+            source: Arc::new(source),
             stream: LogStream::Stdout,
             text: text.to_owned(),
         });
@@ -327,6 +358,34 @@ mod tests {
         append(&logs, "A", "one");
         let page = waiting.await.unwrap();
         assert_eq!((texts(&page), page.gap), (vec!["one"], false));
+    }
+
+    #[tokio::test]
+    async fn lines_of_a_purged_class_are_not_read_for_the_next_one() {
+        let logs = GuestLogs::default();
+        let append = |class_id, text| {
+            let source = LogSource {
+                class: "A".into(),
+                class_id,
+                ..LogSource::default()
+            };
+            append_from(&logs, source, text);
+        };
+        for after in [None, Some(0)] {
+            let read = ReadLogs {
+                class_id: 2,
+                ..request("A", after, 0)
+            };
+            let draining = CancellationToken::new();
+            let page = async || logs.read(&read, Instant::now(), &draining).await.unwrap();
+            append(1, "old");
+            assert!(page().await.items.is_empty());
+            append(1, "late");
+            append(2, "new");
+            append(1, "later");
+            assert_eq!(texts(&page().await), ["new"]);
+            logs.classes.lock().remove("A");
+        }
     }
 
     #[test]

@@ -13,6 +13,8 @@ pub(super) const OVERHEAD_BYTES: usize = 256;
 pub(crate) struct LogSource {
     /// The class.
     pub(crate) class: String,
+    /// Its number. A class that is deployed after a purge has the same name and a higher number.
+    pub(crate) class_id: u64,
     /// The access rules of the class, which tell its owner.
     pub(crate) access: Arc<ClassAccess>,
     /// The object; empty for a function.

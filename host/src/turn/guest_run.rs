@@ -37,7 +37,7 @@ impl GuestRunner {
         mut context: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
-        let span = self.attach(&mut context);
+        let span = self.attach(class, &mut context);
         // boxed: it is large, and each future around it would be moved with it
         let run = Box::pin(class.component.call(context, access));
         let (result, access) = if span.is_none() {
@@ -58,7 +58,7 @@ impl GuestRunner {
         access: A,
         request: HttpRequest,
     ) -> (Result<(), Problem>, A) {
-        let span = self.attach(&mut context);
+        let span = self.attach(class, &mut context);
         let (result, access) = span
             .within(Box::pin(class.component.serve(context, access, request)))
             .await;
@@ -67,7 +67,8 @@ impl GuestRunner {
     }
 
     /// Begins the run's span, and attaches it and the host's logs to the context.
-    fn attach(&self, context: &mut CallContext) -> Span {
+    fn attach(&self, class: &LoadedClass, context: &mut CallContext) -> Span {
+        context.log.class_id = class.class.id;
         context.log.logs = Some(self.logs.clone());
         let span = Span::current().child(SpanKind::Internal, || "guest".into());
         if !span.is_none() {

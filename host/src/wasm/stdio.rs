@@ -34,6 +34,7 @@ const WRITE_BYTES_MAX: usize = 64 * 1024;
 pub(super) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> GuestLogger {
     let source = LogSource {
         class: call.class.to_string(),
+        class_id: call.log.class_id,
         access: call.access.clone(),
         object: access
             .object()

@@ -18,6 +18,9 @@ pub struct ReadLogs {
     /// How long to wait for a line if there is none after the number.
     #[prost(uint64, tag = "5")]
     pub wait_ms: u64,
+    /// The number of the class, or 0 if it is unknown. Lines of earlier classes with this name are not returned.
+    #[prost(uint64, tag = "6")]
+    pub class_id: u64,
 }
 
 /// The result of [`ReadLogs`].

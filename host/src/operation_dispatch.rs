@@ -13,8 +13,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
     Answer, AuditedRequest, CallPage, CatalogRead, ClassAddress, ClassStatistics, ClassVersions,
-    Deployed, Empty, HaltedGroup, Initiator, Invocation, ListCalls, NodeStatus, Op,
-    PreviewDeployment, ReadCatalog, ReadInvocation, TransactionRequest, TransactionStep,
+    Deployed, Empty, HaltedGroup, Initiator, Invocation, ListCalls, LogPage, NodeStatus, Op,
+    PreviewDeployment, ReadCatalog, ReadInvocation, ReadLogs, TransactionRequest, TransactionStep,
 };
 use tokio::time::Instant;
 
@@ -173,11 +173,11 @@ impl Server {
             Op::ReadStatus(_) => Answer::Status(self.status()),
             Op::ReadEvents(read) => Answer::Events(self.events.read(&read, deadline).await?),
             Op::ListDeadLetters(list) => {
-                Answer::DeadLetters(dead_letters::list(&self.turns, &list).await?)
+                Answer::DeadLetters(dead_letters::list(&self.turns, &list, deadline).await?)
             }
-            Op::ChangeDeadLetters(change) => {
-                Answer::DeadLettersChanged(dead_letters::change(&self.turns, &change).await?)
-            }
+            Op::ChangeDeadLetters(change) => Answer::DeadLettersChanged(
+                dead_letters::change(&self.turns, &change, deadline).await?,
+            ),
             Op::Submit(request) => {
                 Answer::Submitted(submit(&self.turns, &self.invocations, request, deadline).await?)
             }
@@ -203,18 +203,12 @@ impl Server {
             Op::ReadResponse(read) => {
                 Answer::ResponseRead(self.response_streams.read(read.stream).await?)
             }
-            Op::ReadLogs(read) => Answer::Logs(
-                self.turns
-                    .guests
-                    .logs
-                    .read(&read, deadline, &self.events.drain_token)
-                    .await?,
-            ),
+            Op::ReadLogs(read) => Answer::Logs(self.read_logs(read, deadline).await?),
             Op::WithdrawCall(request) => {
                 Answer::CallWithdrawn(withdraw_call(&self.turns, request, deadline).await?)
             }
             Op::ListHeldTurns(list) => {
-                Answer::HeldTurns(held_turns::list(&self.turns, &list).await?)
+                Answer::HeldTurns(held_turns::list(&self.turns, &list, deadline).await?)
             }
             Op::ChangeHeldTurn(change) => Answer::HeldTurnChanged(Box::new(
                 held_turns::change(&self.turns, &change, deadline).await?,
@@ -281,6 +275,15 @@ impl Server {
         deadline: Instant,
     ) -> Result<Deployed, Problem> {
         deploy::preview(&self.deployer, request, deadline).await
+    }
+
+    async fn read_logs(&self, mut read: ReadLogs, deadline: Instant) -> Result<LogPage, Problem> {
+        // older gateways send no number
+        if let Some(class) = self.odgm.catalog().view().class(&read.class) {
+            read.class_id = read.class_id.max(class.id);
+        }
+        let logs = &self.turns.guests.logs;
+        logs.read(&read, deadline, &self.events.drain_token).await
     }
 
     fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {

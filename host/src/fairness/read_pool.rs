@@ -36,7 +36,7 @@ pub(crate) struct ReadPool {
     scans: StepPermits,
     /// A class or team has one scan at a time, so that its long scans leave a thread for others.
     scanners: ShareholderQueues,
-    /// The number of reads that turned out large.
+    /// The number of reads on spare threads.
     #[cfg(test)]
     pub(crate) repeated: std::sync::atomic::AtomicUsize,
 }
@@ -69,7 +69,21 @@ impl ReadPool {
             return result;
         }
         // boxed, so that the futures of small reads stay small
-        let repeated = Box::pin(timeout_at(deadline, self.repeat(class, read)));
+        Box::pin(self.read_large(class, deadline, read)).await
+    }
+
+    /// Runs `read` on a spare thread from its beginning. For messages, timers, dead letters and held turns: already the first
+    /// record can have 16 MiB.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`].
+    pub(crate) async fn read_large<T>(
+        &self,
+        class: &str,
+        deadline: Instant,
+        read: impl FnOnce() -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        let repeated = timeout_at(deadline, self.repeat(class, read));
         repeated.await.map_err(|_| {
             Problem::new(Code::Overloaded, format!("too many large reads of {class}"))
                 .with_execution(Execution::NotRun)

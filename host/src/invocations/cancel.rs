@@ -3,6 +3,7 @@
 use oprc_odgm::{CommitOutcome, StoredResult};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Consistency;
+use tokio::time::Instant;
 
 use super::lookup::InvocationLocation;
 use super::running_invocations::{InvocationKey, RunningInvocations};
@@ -14,12 +15,13 @@ use crate::turn::idempotency::client_retention_ms;
 /// An invocation that is decided, or a dead letter, does not change. `fingerprint` is the beginning of its fingerprint.
 ///
 /// # Errors
-/// `not-leader`, `no-quorum`; `unavailable` if its turn has called others and must be finished first.
+/// `not-leader`, `no-quorum`, `overloaded`; `unavailable` if its turn has called others and must be finished first.
 pub(super) async fn cancel(
     turns: &TurnExecutor,
     running: &RunningInvocations,
     location: &InvocationLocation,
     fingerprint: &[u8],
+    deadline: Instant,
 ) -> Result<(), Problem> {
     let InvocationLocation {
         partition,
@@ -32,7 +34,9 @@ pub(super) async fn cancel(
         invocation,
     } = key;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let pending = partition.pending_invocation(*class, object, invocation)?;
+    let read = || partition.pending_invocation(*class, object, invocation);
+    let reads = &turns.guests.objects.reads;
+    let pending = reads.read(name.as_str(), deadline, read).await?;
     let is_same = |stored: &[u8]| !fingerprint.is_empty() && stored.starts_with(fingerprint);
     let Some(pending) =
         pending.filter(|pending| pending.dead.is_none() && is_same(&pending.fingerprint))

@@ -7,6 +7,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{FINGERPRINT_BYTES, Invocation, InvocationState};
+use tokio::time::Instant;
 
 use super::running_invocations::{InvocationKey, RunningInvocations};
 use crate::components::class_registry::find_class;
@@ -60,8 +61,20 @@ impl InvocationLocation {
     /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its beginning.
     ///
     /// # Errors
-    /// The database cannot be read.
-    pub(super) fn read(
+    /// The database cannot be read; `overloaded` if a large read gets no thread in time.
+    pub(super) async fn read(
+        &self,
+        turns: &TurnExecutor,
+        running: &RunningInvocations,
+        fingerprint: &[u8],
+        deadline: Instant,
+    ) -> Result<StoredInvocation, Problem> {
+        let read = || self.read_any_key(running, fingerprint);
+        let reads = &turns.guests.objects.reads;
+        reads.read(self.class.as_str(), deadline, read).await
+    }
+
+    fn read_any_key(
         &self,
         running: &RunningInvocations,
         fingerprint: &[u8],

@@ -51,7 +51,7 @@ pub(crate) async fn submit(
         .partition
         .confirm_leadership(Consistency::Lease)
         .await?;
-    if let Some(earlier) = earlier(&location, running, &key)? {
+    if let Some(earlier) = earlier(turns, &location, running, &key, deadline).await? {
         return Ok(earlier);
     }
     let retention_ms = key.retention_ms(&loaded.class.settings.limits);
@@ -68,18 +68,25 @@ pub(crate) async fn submit(
         EnqueueResult::Accepted => Ok(accepted()),
         EnqueueResult::Full => Err(overloaded(&location)),
         // a concurrent request was first, and its invocation may be decided already
-        EnqueueResult::Duplicate => Ok(earlier(&location, running, &key)?.unwrap_or_else(accepted)),
+        EnqueueResult::Duplicate => Ok(earlier(turns, &location, running, &key, deadline)
+            .await?
+            .unwrap_or_else(accepted)),
         EnqueueResult::Conflict => Err(key_mismatch(&invoke.invocation)),
     }
 }
 
 /// The same invocation, if it was accepted before.
-fn earlier(
+async fn earlier(
+    turns: &TurnExecutor,
     location: &InvocationLocation,
     running: &RunningInvocations,
     key: &IdempotencyKey<'_>,
+    deadline: Instant,
 ) -> Result<Option<Invocation>, Problem> {
-    match location.read(running, key.fingerprint())? {
+    match location
+        .read(turns, running, key.fingerprint(), deadline)
+        .await?
+    {
         StoredInvocation::Absent => Ok(None),
         StoredInvocation::Found(invocation) => Ok(Some(Invocation {
             replayed: true,

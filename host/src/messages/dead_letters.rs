@@ -10,6 +10,7 @@ use oprc_types::wire::{
     ChangeDeadLetters, Consistency, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
     ListDeadLetters,
 };
+use tokio::time::Instant;
 
 use crate::requests::read_object::page_limit;
 use crate::turn::TurnExecutor;
@@ -20,17 +21,20 @@ const LETTERS_PER_ENTRY: usize = 100;
 /// Lists a page of a class's dead letters in one partition.
 ///
 /// # Errors
-/// `invalid` for a name or page size; `not-leader`, `no-quorum`.
+/// `invalid` for a name or page size; `not-leader`, `no-quorum`; `overloaded` if the read gets no thread in time.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     list: &ListDeadLetters,
+    deadline: Instant,
 ) -> Result<DeadLetterPage, Problem> {
     let class = ClassName::parse(&list.class)?;
     let limit = page_limit(list.limit)?;
     let partition = turns.locator.partition(list.group)?;
     partition.confirm_leadership(Consistency::Lease).await?;
     let after = list.after.map(key);
-    let (letters, more) = partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?;
+    let read = || Ok(partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?);
+    let reads = &turns.guests.objects.reads;
+    let (letters, more) = reads.read_large(&list.class, deadline, read).await?;
     let items = letters
         .into_iter()
         .map(|(key, record)| letter(key, record))
@@ -46,6 +50,7 @@ pub(crate) async fn list(
 pub(crate) async fn change(
     turns: &TurnExecutor,
     change: &ChangeDeadLetters,
+    deadline: Instant,
 ) -> Result<DeadLettersChanged, Problem> {
     let class = ClassName::parse(&change.class)?;
     let partition = turns.locator.partition(change.group)?;
@@ -72,9 +77,12 @@ pub(crate) async fn change(
     // retried messages that fail again become dead letters of a later entry, and are not retried twice
     let last = partition.last_dead_letter_index();
     let mut after = None;
+    let reads = &turns.guests.objects.reads;
     loop {
-        let (mut page, more) =
-            partition.dead_letters(class.as_str(), after, LETTERS_PER_ENTRY, PAGE_BYTES_MAX)?;
+        let read = || {
+            Ok(partition.dead_letters(class.as_str(), after, LETTERS_PER_ENTRY, PAGE_BYTES_MAX)?)
+        };
+        let (mut page, more) = reads.read_large(&change.class, deadline, read).await?;
         page.retain(|(key, _)| key.index <= last);
         after = page.last().map(|(key, _)| *key);
         page.retain(|(_, letter)| change.purge || letter.effects.is_none());

@@ -20,7 +20,8 @@ use crate::turn::mailbox::Mailboxes;
 /// Lists a page of calls.
 ///
 /// # Errors
-/// `invalid` for a name, page size or position; `not-found` for the class of an object; `not-leader`, `no-quorum`.
+/// `invalid` for a name, page size or position; `not-found` for the class of an object; `not-leader`, `no-quorum`; `overloaded`
+/// if the read gets no thread in time.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -35,16 +36,21 @@ pub(crate) async fn list(
         items: page_limit(list.limit)?,
         bytes: PAGE_BYTES_MAX,
     };
+    let reads = &turns.guests.objects.reads;
+    let read_inbox = |partition: &Partition, object: Option<&ObjectId>| -> Result<_, Problem> {
+        let page = partition.inbox_page(&class, object, range)?;
+        inbox(page, |call, key| {
+            set_progress(call, partition, running, key)
+        })
+    };
     let Some(object) = list.object.as_deref().map(ObjectId::parse).transpose()? else {
         if listing != CallListing::Inbox {
             return Err(invalid("only the inbox can be listed without an object"));
         }
         let partition = turns.locator.partition(list.group)?;
         partition.confirm_leadership(Consistency::Lease).await?;
-        let page = partition.inbox_page(&class, None, range)?;
-        return inbox(page, |call, key| {
-            set_progress(call, &partition, running, key)
-        });
+        let read = || read_inbox(&partition, None);
+        return reads.read_large(&list.class, deadline, read).await;
     };
     turns
         .classes
@@ -55,15 +61,13 @@ pub(crate) async fn list(
     partition.confirm_leadership(Consistency::Lease).await?;
     match listing {
         CallListing::Inbox => {
-            let page = partition.inbox_page(&class, Some(&object), range)?;
-            inbox(page, |call, key| {
-                set_progress(call, partition, running, key)
-            })
+            let read = || read_inbox(partition, Some(&object));
+            reads.read_large(&list.class, deadline, read).await
         }
         CallListing::Mailbox => mailbox(&turns.mailboxes, location.class, &object, range),
         CallListing::Outcomes => {
-            let RecordPage { items, more } =
-                partition.outcome_page(location.class, &object, range)?;
+            let read = || Ok(partition.outcome_page(location.class, &object, range)?);
+            let RecordPage { items, more } = reads.read_large(&list.class, deadline, read).await?;
             let items = items
                 .into_iter()
                 .map(|(position, listed)| outcome(&object, position, &listed));

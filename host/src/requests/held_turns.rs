@@ -19,19 +19,18 @@ use crate::turn::hold::unfinished_turns::HeldObjectKey;
 /// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
 ///
 /// # Errors
-/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`.
+/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`; `overloaded`
+/// if the read gets no thread in time.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     list: &ListHeldTurns,
+    deadline: Instant,
 ) -> Result<HeldTurnPage, Problem> {
     let name = ClassName::parse(&list.class)?;
     if let Some(object) = &list.object {
-        let found = HeldObjectRef::find(turns, name, ObjectId::parse(object)?).await?;
-        let status =
-            |held| operator_actions::status_with_effects(turns, &found.partition, &found.key, held);
-        let status = found.held.as_ref().map(status).transpose()?;
+        let found = HeldObjectRef::find(turns, name, ObjectId::parse(object)?, deadline).await?;
         return Ok(HeldTurnPage {
-            items: status.into_iter().collect(),
+            items: found.held.map(|(_, status)| status).into_iter().collect(),
             more: false,
         });
     }
@@ -39,7 +38,6 @@ pub(crate) async fn list(
     let limit = page_limit(list.limit)?;
     let partition = turns.locator.partition(list.group)?;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let (found, more) = partition.class_held_turns(class, &list.after, limit)?;
     let status = |HeldObject { object, held, .. }| {
         let object = ObjectId::parse(&object)?;
         operator_actions::status(
@@ -53,34 +51,37 @@ pub(crate) async fn list(
             &held,
         )
     };
-    Ok(HeldTurnPage {
-        items: found
+    let read = || {
+        let (found, more) = partition.class_held_turns(class, &list.after, limit)?;
+        let items = found
             .into_iter()
             .map(status)
-            .collect::<Result<_, Problem>>()?,
-        more,
-    })
+            .collect::<Result<_, Problem>>()?;
+        Ok(HeldTurnPage { items, more })
+    };
+    let reads = &turns.guests.objects.reads;
+    reads.read_large(&list.class, deadline, read).await
 }
 
 /// Retries or releases the turn that holds an object. Returns the turn as it was before.
 ///
 /// # Errors
 /// `not-found` if the object is not held; `conflict` if the turn cannot be changed in this way; `not-leader`, `no-quorum`,
-/// `unavailable`.
+/// `unavailable`, `overloaded`.
 pub(crate) async fn change(
     turns: &TurnExecutor,
     request: &ChangeHeldTurn,
     deadline: Instant,
 ) -> Result<HeldTurnStatus, Problem> {
     let object = ObjectId::parse(&request.object)?;
-    let found = HeldObjectRef::find(turns, ClassName::parse(&request.class)?, object).await?;
+    let found =
+        HeldObjectRef::find(turns, ClassName::parse(&request.class)?, object, deadline).await?;
     let HeldObjectRef {
         partition,
         key,
         held,
     } = found;
-    let held = held.ok_or_else(|| not_held(&key))?;
-    let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
+    let (held, status) = held.ok_or_else(|| not_held(&key))?;
     let repeats_calls = request.repeats_calls;
     match request.action() {
         HeldTurnAction::Retry => {
@@ -101,7 +102,8 @@ pub(crate) async fn change(
 struct HeldObjectRef {
     partition: Arc<Partition>,
     key: HeldObjectKey,
-    held: Option<HeldTurn>,
+    /// The status includes the effects.
+    held: Option<(HeldTurn, HeldTurnStatus)>,
 }
 
 impl HeldObjectRef {
@@ -109,17 +111,26 @@ impl HeldObjectRef {
         turns: &TurnExecutor,
         name: ClassName,
         object: ObjectId,
+        deadline: Instant,
     ) -> Result<Self, Problem> {
         let location = turns.locator.locate(&name, &object)?;
         let partition = location.partition;
         partition.confirm_leadership(Consistency::Lease).await?;
-        let held = partition.held_turn(location.class, &object)?;
         let key = HeldObjectKey {
             group: partition.group(),
             class: location.class,
             name,
             object,
         };
+        let read = || {
+            let Some(held) = partition.held_turn(key.class, &key.object)? else {
+                return Ok(None);
+            };
+            let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
+            Ok(Some((held, status)))
+        };
+        let reads = &turns.guests.objects.reads;
+        let held = reads.read_large(key.name.as_str(), deadline, read).await?;
         Ok(Self {
             partition,
             key,

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
+use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::read_consistency::{confirm_object_read, confirm_read};
 
 /// How a read is to be done.
@@ -57,14 +58,14 @@ pub(crate) async fn object_snapshot(
         deadline,
         ..
     } = options;
-    let permission = confirm_object_read(
-        &location.partition,
-        location.class,
-        &object,
-        consistency,
-        deadline,
-    )
-    .await?;
+    let stored = StoredObject {
+        partition: &location.partition,
+        class: location.class,
+        class_name: class.as_str(),
+        id: &object,
+    };
+    let reads = &turns.guests.objects.reads;
+    let permission = confirm_object_read(reads, stored, consistency, deadline).await?;
     let reader = location
         .partition
         .object_snapshot(location.class, &object)?;

@@ -14,7 +14,8 @@ use crate::turn::TurnExecutor;
 /// Lists a page of an object's timers, and of the schedules that call it.
 ///
 /// # Errors
-/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`.
+/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`; `overloaded`
+/// if the read gets no thread in time.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     list: &ListTimers,
@@ -32,9 +33,10 @@ pub(crate) async fn list(
         .partition
         .confirm_leadership(Consistency::Lease)
         .await?;
-    let (timers, more) = location
-        .partition
-        .timers(location.class, &object, &list.after, limit)?;
+    let partition = &location.partition;
+    let read = || Ok(partition.timers(location.class, &object, &list.after, limit)?);
+    let reads = &turns.guests.objects.reads;
+    let (timers, more) = reads.read_large(&list.class, deadline, read).await?;
     let catalog = turns.locator.catalog();
     let mut scheduled = catalog
         .class(class.as_str())

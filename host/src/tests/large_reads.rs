@@ -7,24 +7,31 @@ use std::pin::pin;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use oprc_odgm::bytes_read;
+use oprc_odgm::{AsyncInvocation, Message, ReadyKey, SettleAction, SettleMessage, bytes_read};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::MIB_U64;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
-    Condition, EventPage, Invoke, ListFields, ListObjects, ObjectAddress, PayloadForm,
-    QueryObjects, ReadEvents, WriteMode,
+    CallListing, ChangeDeadLetters, Condition, EventPage, InvocationState, Invoke, ListCalls,
+    ListDeadLetters, ListFields, ListObjects, ListTimers, ObjectAddress, PayloadForm, QueryObjects,
+    ReadEvents, ReadInvocation, WriteMode,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::held_turns::{deployed, partition_of};
 use super::old_values::{fill, write};
 use super::test_host::{TestHost, deploy_with, soon};
 use crate::events::EventReader;
+use crate::invocations::running_invocations::RunningInvocations;
+use crate::invocations::status::read_invocation;
+use crate::messages::dead_letters;
 use crate::requests::invoke::invoke;
 use crate::requests::query_objects::query_objects;
 use crate::requests::read_object::{list_fields, list_objects, read_object};
+use crate::requests::{call_listings, timers};
 
 /// `prune` deletes the fields `k0` to `k5` with `delete-many`, and lists the remaining ones. `wipe` deletes the object.
 const COMPONENT: &str = r#"(component
@@ -99,7 +106,7 @@ fn group(host: &TestHost) -> u64 {
 }
 
 /// The number of reads that have turned out large since the last call.
-fn large_reads(host: &TestHost) -> usize {
+pub(super) fn large_reads(host: &TestHost) -> usize {
     let reads = &host.turns.guests.objects.reads;
     reads.repeated.swap(0, Ordering::Relaxed)
 }
@@ -280,5 +287,109 @@ async fn guest_deletes_and_lists_past_large_fields_in_several_steps() {
     assert!(steps_mib.iter().sum::<u64>() >= 2 * FIELDS, "{steps_mib:?}");
     assert!(steps_mib.iter().all(|mib| *mib <= 3), "{steps_mib:?}");
     assert!(large_reads(&host) > 0, "the listing uses the pool");
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listings_of_calls_timers_and_dead_letters_begin_in_the_pool() {
+    let host = TestHost::new().await;
+    let running = RunningInvocations::default();
+    for (listing, object) in [
+        (CallListing::Inbox, None),
+        (CallListing::Inbox, Some("o".into())),
+        (CallListing::Outcomes, Some("o".into())),
+    ] {
+        let list = ListCalls {
+            listing: listing as i32,
+            class: "C".into(),
+            object,
+            group: group(&host),
+            limit: 10,
+            ..ListCalls::default()
+        };
+        call_listings::list(&host.turns, &running, &list, soon())
+            .await
+            .unwrap();
+        assert_eq!(large_reads(&host), 1);
+    }
+    let list = ListTimers {
+        class: "C".into(),
+        object: "o".into(),
+        limit: 10,
+        ..ListTimers::default()
+    };
+    timers::list(&host.turns, &list, soon()).await.unwrap();
+    assert_eq!(large_reads(&host), 1);
+    let list = ListDeadLetters {
+        class: "C".into(),
+        group: group(&host),
+        after: None,
+        limit: 10,
+    };
+    dead_letters::list(&host.turns, &list, soon())
+        .await
+        .unwrap();
+    assert_eq!(large_reads(&host), 1);
+    let retry = ChangeDeadLetters {
+        class: "C".into(),
+        group: group(&host),
+        ..ChangeDeadLetters::default()
+    };
+    dead_letters::change(&host.turns, &retry, soon())
+        .await
+        .unwrap();
+    assert_eq!(large_reads(&host), 1);
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_of_a_call_uses_the_pool_only_for_its_dead_letter() {
+    let host = TestHost::new().await;
+    let partition = partition_of(&host, &ObjectId::parse("o").unwrap());
+    let call = AsyncInvocation {
+        class: deployed(&host).id,
+        invocation: "k".into(),
+        fingerprint: "f".into(),
+        ..AsyncInvocation::default()
+    };
+    let message = Message {
+        class: "C".into(),
+        object: "o".into(),
+        async_invocation: Some(call),
+        ..Message::default()
+    };
+    partition
+        .enqueue_invocation(message, 1, MIB_U64)
+        .await
+        .unwrap();
+    let state = async |cancel| {
+        let read = ReadInvocation {
+            class: "C".into(),
+            object: Some("o".into()),
+            invocation: "k".into(),
+            fingerprint: "f".into(),
+            cancel,
+            ..ReadInvocation::default()
+        };
+        let running = RunningInvocations::default();
+        let ending = CancellationToken::new();
+        let found = read_invocation(&host.turns, &running, &read, soon(), &ending).await;
+        (found.unwrap().state(), large_reads(&host))
+    };
+    assert_eq!(state(false).await, (InvocationState::Pending, 0));
+    let ready = partition.ready_entries(ReadyKey::default(), 1).unwrap();
+    let settle = SettleMessage {
+        key: ready[0].key,
+        action: SettleAction::Dead as i32,
+        problem: Some(Problem::new(Code::Trap, "failed")),
+        ..SettleMessage::default()
+    };
+    let term = partition.leader_term().unwrap();
+    partition.settle(term, settle).await.unwrap();
+    assert_eq!(state(false).await, (InvocationState::Failed, 1));
+    assert_eq!(state(true).await, (InvocationState::Failed, 2));
+    let same_key = invoke(&host.turns, super::held_turns::call(), soon()).await;
+    assert_eq!(same_key.unwrap_err().kind(), Code::IdempotencyMismatch);
+    assert_eq!(large_reads(&host), 1);
     host.odgm.shutdown().await;
 }

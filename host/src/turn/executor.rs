@@ -212,7 +212,8 @@ impl TurnExecutor {
             let LoadedTurn { body, location } = loaded?;
             check_deadline(request.deadline())?;
             let snapshot = take_snapshot(request, location, speculative)?;
-            match check_duplicate(&snapshot, &mut ticket, request.key.as_ref()).await? {
+            let reads = &self.guests.objects.reads;
+            match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
                 DuplicateCheck::New => request.check_suspended(&snapshot.location.catalog)?,
                 DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
@@ -296,9 +297,9 @@ impl TurnExecutor {
         location: &ObjectLocation,
     ) -> Result<bool, Problem> {
         let partition = &location.partition;
-        let held = partition.held_turn(location.class, request.object)?;
-        // Many calls can wait here. They must not keep the record, which can have 16 MiB.
-        let Some(invocation) = held.map(|held| held.invocation) else {
+        let reads = &self.guests.objects.reads;
+        let read = || Ok(partition.held_invocation(location.class, request.object)?);
+        let Some(invocation) = reads.read_for_turn(request.class, read).await? else {
             return Ok(false);
         };
         let unfinished = self.holds.unfinished.finish(HeldObjectKey {

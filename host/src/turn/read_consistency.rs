@@ -2,11 +2,11 @@
 
 use oprc_odgm::Partition;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::ObjectId;
 use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
-use super::atomic::undecided_reads::wait_for_decision;
+use super::atomic::undecided_reads::{StoredObject, wait_for_decision};
+use crate::fairness::ReadPool;
 
 /// A replica that may be read. A snapshot that is taken now has the requested consistency.
 #[derive(Debug, Clone, Copy)]
@@ -52,19 +52,18 @@ pub(crate) async fn confirm_read(
 /// waits for the decision of its transaction.
 ///
 /// # Errors
-/// Those of [`confirm_read`]; `deadline`.
+/// Those of [`confirm_read`] and [`wait_for_decision`].
 pub(crate) async fn confirm_object_read(
-    partition: &Partition,
-    class: u64,
-    object: &ObjectId,
+    reads: &ReadPool,
+    object: StoredObject<'_>,
     consistency: Consistency,
     deadline: Instant,
 ) -> Result<ReadPermission, Problem> {
     loop {
-        let permission = confirm_read(partition, consistency).await?;
+        let permission = confirm_read(object.partition, consistency).await?;
         // After a wait, another host may lead.
         let is_decided = consistency == Consistency::Stale
-            || !wait_for_decision(partition, class, object, deadline).await?;
+            || !wait_for_decision(reads, object, deadline).await?;
         if is_decided {
             return Ok(permission);
         }

@@ -4,6 +4,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
 use oprc_types::wire::Invoked;
 
+use super::atomic::undecided_reads::StoredObject;
 use super::executor::TurnExecutor;
 use super::guest_run::{call_context, reply};
 use super::read_consistency::confirm_object_read;
@@ -26,14 +27,15 @@ pub(crate) async fn run_read_only(
         .locator
         .locate_for(&class.class, &class.name, object)?;
     location.catalog.check_method(&class.name, call.method)?;
-    let permission = confirm_object_read(
-        &location.partition,
-        location.class,
-        object,
-        call.invoke.consistency(),
-        call.deadline,
-    )
-    .await?;
+    let stored = StoredObject {
+        partition: &location.partition,
+        class: location.class,
+        class_name: class.name.as_str(),
+        id: object,
+    };
+    let reads = &turns.guests.objects.reads;
+    let permission =
+        confirm_object_read(reads, stored, call.invoke.consistency(), call.deadline).await?;
     let snapshot = TurnSnapshot::committed(&class.name, object, location, permission.term)?;
     let version = Some(snapshot.base().version);
     let transaction = TurnTransaction::read_only(turns.guests.objects.clone(), snapshot);

@@ -4,6 +4,8 @@
 //!
 //! If a partition has more items but its page is used up, the merge stops until the next page is there. So it
 //! skips no item, however unevenly the items are distributed. Partitions that one host reads together count as one.
+//!
+//! One slow partition can delay the merge. [`ListingMerge::trim`] limits what it keeps meanwhile to the items of one page.
 
 use std::collections::VecDeque;
 
@@ -22,6 +24,9 @@ pub trait ListingItem {
     fn value_bytes(&self) -> usize {
         0
     }
+
+    /// Copies the parts that share the buffer of a host's answer. Otherwise one small item would keep the whole answer in memory.
+    fn detach(&mut self) {}
 }
 
 impl ListingItem for ObjectEntry {
@@ -43,13 +48,20 @@ impl ListingItem for QueryMatch {
         let returned: usize = self.fields.iter().map(|field| field.value.len()).sum();
         returned + self.omitted_bytes as usize
     }
+
+    fn detach(&mut self) {
+        self.position = Bytes::copy_from_slice(&self.position);
+        for field in &mut self.fields {
+            field.value = Bytes::copy_from_slice(&field.value);
+        }
+    }
 }
 
 /// The position in the list of one partition.
 struct PartitionCursor<T: ListingItem> {
     /// Items of the current page that are not merged yet.
     items: VecDeque<T>,
-    /// The partition has further pages.
+    /// The partition has further pages that the merge may need.
     more: bool,
     /// The position of the last item of the current page.
     last: T::Position,
@@ -58,6 +70,8 @@ struct PartitionCursor<T: ListingItem> {
 /// The state of a merge.
 pub(super) struct ListingMerge<T: ListingItem> {
     cursors: Vec<PartitionCursor<T>>,
+    /// [`Self::trim`] has dropped items.
+    is_trimmed: bool,
 }
 
 /// The result of [`ListingMerge::step`].
@@ -80,6 +94,7 @@ impl<T: ListingItem> ListingMerge<T> {
     pub(super) fn new(partitions: usize, after: &T::Position) -> Self {
         let mut merge = Self {
             cursors: Vec::with_capacity(partitions),
+            is_trimmed: false,
         };
         for _ in 0..partitions {
             merge.add_partition(after.clone());
@@ -109,9 +124,12 @@ impl<T: ListingItem> ListingMerge<T> {
     pub(super) fn add_page(
         &mut self,
         partition: usize,
-        items: Vec<T>,
+        mut items: Vec<T>,
         more: bool,
     ) -> Result<(), NoProgress> {
+        if self.cursors.len() > 1 {
+            items.iter_mut().for_each(T::detach);
+        }
         let cursor = &mut self.cursors[partition];
         match items.last() {
             Some(last) if *last.position() > cursor.last || !more => {
@@ -123,6 +141,32 @@ impl<T: ListingItem> ListingMerge<T> {
         cursor.more = more;
         cursor.items.extend(items);
         Ok(())
+    }
+
+    /// Drops the waiting items that follow the first `items_max`, or that follow values of `bytes_max`. The caller must end the
+    /// merge at these limits: later steps would skip the dropped items.
+    pub(super) fn trim(&mut self, items_max: usize, bytes_max: usize) {
+        let waiting = || self.cursors.iter().flat_map(|cursor| &cursor.items);
+        let mut items = waiting().count();
+        let mut bytes: usize = waiting().map(T::value_bytes).sum();
+        while items > items_max || bytes >= bytes_max {
+            let cursors = self.cursors.iter().enumerate();
+            let last = cursors
+                .filter_map(|(partition, cursor)| Some((partition, cursor.items.back()?)))
+                .max_by_key(|&(_, item)| item.position());
+            let Some((partition, item)) = last else {
+                return;
+            };
+            items -= 1;
+            bytes -= item.value_bytes();
+            if items < items_max && bytes < bytes_max {
+                return; // This item ends the page.
+            }
+            let cursor = &mut self.cursors[partition];
+            cursor.items.pop_back();
+            cursor.more = false;
+            self.is_trimmed = true;
+        }
     }
 
     /// Returns the next item, if all partitions that could contain it have a page.
@@ -156,9 +200,8 @@ impl<T: ListingItem> ListingMerge<T> {
 
     /// Whether there are items after the returned ones.
     pub(super) fn more(&self) -> bool {
-        self.cursors
-            .iter()
-            .any(|cursor| cursor.more || !cursor.items.is_empty())
+        let has_more = |cursor: &PartitionCursor<T>| cursor.more || !cursor.items.is_empty();
+        self.is_trimmed || self.cursors.iter().any(has_more)
     }
 }
 
@@ -200,6 +243,7 @@ mod tests {
                         let items = rest.by_ref().take(page_items).map(|id| entry(id)).collect();
                         let more = rest.next().is_some();
                         merge.add_page(partition, items, more).unwrap();
+                        merge.trim(limit - merged.len(), usize::MAX);
                     }
                 }
             }

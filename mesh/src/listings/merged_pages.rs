@@ -35,7 +35,7 @@ pub struct PartialAnswer<A> {
 }
 
 /// Merges the next `limit` items after a position. The page ends early if hosts have read values of [`PAGE_BYTES_MAX`] for its
-/// items, or have ended many of their pages early.
+/// items, or have ended many of their pages early. While it waits for a host, it keeps only the items that can be in the page.
 ///
 /// `sets` has each partition once. `fetch` gets a set, the position to begin after, and the maximum of items. It returns a
 /// page of the set, or one for each part of a set that could not be read together.
@@ -90,6 +90,7 @@ where
                 staleness.add(part.answer.stale_ms);
             }
             add_pages(&mut merge, &mut sets, set, parts)?;
+            merge.trim(wanted, PAGE_BYTES_MAX - value_bytes);
         }
     }
     Ok(ItemPage {
@@ -152,7 +153,56 @@ impl Staleness {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::future::pending;
+    use std::rc::Rc;
+
+    use futures::FutureExt as _;
+
     use super::*;
+
+    /// Its position, and the size of its values. All items share the size, so its references count them.
+    struct Item(u64, Rc<usize>);
+
+    impl ListingItem for Item {
+        type Position = u64;
+
+        fn position(&self) -> &u64 {
+            &self.0
+        }
+
+        fn value_bytes(&self) -> usize {
+            *self.1
+        }
+    }
+
+    #[test]
+    fn merge_keeps_one_page_while_it_waits_for_a_slow_partition() {
+        for (bytes, kept) in [
+            (0, 10),
+            (PAGE_BYTES_MAX / 4, 4),
+            (PAGE_BYTES_MAX / 4 - 1, 5),
+        ] {
+            let size = &Rc::new(bytes);
+            let fetch = |groups: Vec<u64>, _, _| async move {
+                if groups == [1] {
+                    pending::<()>().await;
+                }
+                let answer = ItemPage {
+                    items: vec![Item(groups[0], size.clone())],
+                    more: true,
+                    stale_ms: None,
+                };
+                Ok::<_, Problem>(vec![PartialAnswer { groups, answer }])
+            };
+            let sets = (1..=256).map(|group| vec![group]).collect();
+            let mut page = Box::pin(merge_pages(sets, &0, 10, fetch));
+            for _ in 0..256 {
+                assert!(page.as_mut().now_or_never().is_none());
+            }
+            assert_eq!(Rc::strong_count(size) - 1, kept);
+        }
+    }
 
     #[test]
     fn listing_is_as_stale_as_its_oldest_part() {

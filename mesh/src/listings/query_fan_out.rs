@@ -263,6 +263,59 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn answers_are_freed_while_a_slow_log_is_awaited() {
+        const LOGS: u8 = 100;
+        let buffers: Vec<Bytes> = (0..LOGS)
+            .map(|log| {
+                [vec![0, log, 1, log], vec![0; PAGE_BYTES_MAX / 8]]
+                    .concat()
+                    .into()
+            })
+            .collect();
+        // As after decoding, both objects of a log share one buffer. The first one is small, and belongs to the page.
+        let answer = |log: u64| {
+            let buffer = &buffers[log as usize];
+            let found = |position, value| QueryMatch {
+                position,
+                fields: vec![Field {
+                    key: "k".into(),
+                    value,
+                }],
+                ..QueryMatch::default()
+            };
+            let small = found(buffer.slice(..2), buffer.slice(4..5));
+            let large = found(buffer.slice(2..4), buffer.slice(4..));
+            QueryPage {
+                items: vec![small, large],
+                ..QueryPage::default()
+            }
+        };
+        let (finish, slow) = tokio::sync::watch::channel(false);
+        let send = |log, _| {
+            let mut slow = slow.clone();
+            async move {
+                slow.wait_for(|is_done| *is_done || log != 0).await.unwrap();
+                Ok::<_, Problem>(answer(log))
+            }
+        };
+        let sets = (0..LOGS).map(|log| vec![log.into()]).collect();
+        let plan = QueryObjects::default();
+        let start = Bytes::new();
+        let mut page = Box::pin(find_page(&plan, sets, &start, 1_000, send));
+        for _ in 0..LOGS {
+            assert!(futures::FutureExt::now_or_never(page.as_mut()).is_none());
+        }
+        assert!(buffers.iter().all(Bytes::is_unique));
+        finish.send_replace(true);
+        let page = page.await.unwrap();
+        let positions: Vec<_> = page.items.iter().map(|found| &found.position[..]).collect();
+        let small = (0..LOGS).map(|log| [0, log]);
+        let expected: Vec<_> = small.chain((0..8).map(|log| [1, log])).collect();
+        assert_eq!(positions, expected);
+        assert!(page.more);
+    }
+
+    #[tokio::test]
     async fn host_that_skips_all_partitions_is_an_error() {
         let query = QueryObjects {
             groups: vec![1, 2],

@@ -33,7 +33,20 @@ impl Partition {
     /// # Errors
     /// The database cannot be read.
     pub fn held_turn(&self, class: u64, object: &ObjectId) -> Result<Option<HeldTurn>, OdgmError> {
-        self.state().held_turn(class, object.as_str())
+        self.state().metered_held_turn(class, object.as_str())
+    }
+
+    /// The invocation id of the turn that holds an object. Calls that wait for the turn must not keep its record, which can have
+    /// 16 MiB.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn held_invocation(
+        &self,
+        class: u64,
+        object: &ObjectId,
+    ) -> Result<Option<String>, OdgmError> {
+        Ok(self.held_turn(class, object)?.map(|held| held.invocation))
     }
 
     /// The stored inputs of a held turn, in order.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::group_state::GroupState;
+use super::read_meter;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
     DeadLetterRecord, InvocationFailure, InvocationRecord, message_keys,
@@ -39,6 +40,9 @@ impl GroupState {
                     failure: record.failure,
                 }));
             };
+            // The letter contains the arguments, whose size is unknown here. So a read with a limit stops before it.
+            read_meter::stop();
+            read_meter::check()?;
             if let Some(letter) = self.message_record(
                 &message_keys::dead_letter(&record.class, letter),
                 "a dead letter",

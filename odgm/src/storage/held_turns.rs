@@ -7,6 +7,7 @@ use rocksdb::WriteBatch;
 use super::call_pages::PageRange;
 use super::group_state::{GroupState, decode, get};
 use super::hold_index::HoldIndex;
+use super::read_meter;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
 use crate::state_machine::StateWrite;
@@ -66,6 +67,17 @@ impl GroupState {
         }
         self.holds.reset(index);
         Ok(())
+    }
+
+    /// Like [`HeldTurns::held_turn`], but a read with a limit stops before a turn that exceeds it.
+    pub(crate) fn metered_held_turn(
+        &self,
+        class: u64,
+        object: &str,
+    ) -> Result<Option<HeldTurn>, OdgmError> {
+        read_meter::count(self.holds.turn_bytes(class, object));
+        read_meter::check()?;
+        self.held_turn(class, object)
     }
 
     /// When the oldest held turn began, by the partition's clock. `None` if there is none.

@@ -32,8 +32,9 @@ struct HeldRecords {
     totals: HoldTotals,
     /// The same for each team or class that has held turns.
     by_share: HashMap<u64, HoldTotals>,
-    /// The held objects, by class and id. The database reads a turn of up to 16 MiB even to find its key.
-    objects: BTreeSet<(u64, String)>,
+    /// The held objects, by class and id, with the size of their turns. The database reads a turn of up to 16 MiB even to
+    /// find its key.
+    objects: BTreeMap<(u64, String), usize>,
     /// The messages that held turns were run for.
     messages: HashSet<ReadyKey>,
     /// The same as `objects`, each after the invocation id of its turn. The objects of a transaction all have its id.
@@ -83,11 +84,11 @@ impl HoldIndex {
     ) {
         let mut held = self.held.write();
         held.replace(class, before, after);
-        if after.is_none() {
-            held.objects.remove(&(class, object.to_owned()));
-        } else if before.is_none() {
-            held.objects.insert((class, object.to_owned()));
-        }
+        let id = (class, object.to_owned());
+        match after {
+            Some(after) => held.objects.insert(id, after.turn.len()),
+            None => held.objects.remove(&id),
+        };
         let key = |turn: &HeldTurn| (turn.invocation.clone(), class, object.to_owned());
         if let Some(before) = before {
             held.invocations.remove(&key(before));
@@ -113,7 +114,16 @@ impl HoldIndex {
 
     pub(super) fn has_object(&self, class: u64, object: &str) -> bool {
         let key = (class, object.to_owned());
-        self.held.read().objects.contains(&key)
+        self.held.read().objects.contains_key(&key)
+    }
+
+    /// The size of the turn that holds an object; 0 if there is none.
+    pub(super) fn turn_bytes(&self, class: u64, object: &str) -> usize {
+        if !self.has_any() {
+            return 0;
+        }
+        let key = (class, object.to_owned());
+        self.held.read().objects.get(&key).copied().unwrap_or(0)
     }
 
     pub(super) fn objects(
@@ -124,7 +134,7 @@ impl HoldIndex {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let held = self.held.read();
         let following = held.objects.range((start, Bound::Unbounded));
-        following.take(limit).cloned().collect()
+        following.take(limit).map(|(id, _)| id.clone()).collect()
     }
 
     pub(super) fn objects_of(&self, invocation: &str) -> Vec<(u64, String)> {

@@ -8,34 +8,38 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use tokio::time::{Instant, sleep};
 
+use crate::fairness::ReadPool;
 use crate::turn::hold::held_call::{HeldCall, TransactionRecord};
 
 /// Interval at which a read looks again. A decision usually takes a few milliseconds. It doubles each time.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(32);
 
+/// An object in the replica of this host.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredObject<'a> {
+    pub(crate) partition: &'a Partition,
+    /// The number of its class.
+    pub(crate) class: u64,
+    pub(crate) class_name: &'a str,
+    pub(crate) id: &'a ObjectId,
+}
+
 /// Waits until no change of the object waits for a decision. Returns whether it had to wait. This is cheap if no object
 /// of the partition is held.
 ///
 /// # Errors
-/// `deadline` if the decision takes longer than the caller waits.
+/// `deadline` if the decision takes longer than the caller waits; `overloaded` if a large held turn gets no thread in time.
 pub(crate) async fn wait_for_decision(
-    partition: &Partition,
-    class: u64,
-    object: &ObjectId,
+    reads: &ReadPool,
+    object: StoredObject<'_>,
     deadline: Instant,
 ) -> Result<bool, Problem> {
     let mut interval = CHECK_INTERVAL_MIN;
-    let mut undecided = 0;
-    while let Some(held) = partition.held_turn(class, object)? {
-        if held.id != undecided {
-            let call = HeldCall::read(&held.turn)?;
-            if !matches!(call.transaction, Some(TransactionRecord::Prepared(_))) {
-                break;
-            }
-            undecided = held.id;
-        }
-        drop(held); // it can have 16 MiB, and many reads can wait
+    let mut has_waited = false;
+    let read = move || is_undecided(object);
+    while reads.read(object.class_name, deadline, read).await? {
+        has_waited = true;
         if Instant::now() >= deadline {
             let detail = "the object is part of an atomic method whose commit is not decided yet";
             return Err(Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun));
@@ -43,5 +47,16 @@ pub(crate) async fn wait_for_decision(
         sleep(interval).await;
         interval = (interval * 2).min(CHECK_INTERVAL_MAX);
     }
-    Ok(undecided != 0)
+    Ok(has_waited)
+}
+
+fn is_undecided(object: StoredObject<'_>) -> Result<bool, Problem> {
+    let Some(held) = object.partition.held_turn(object.class, object.id)? else {
+        return Ok(false);
+    };
+    let call = HeldCall::read(&held.turn)?;
+    Ok(matches!(
+        call.transaction,
+        Some(TransactionRecord::Prepared(_))
+    ))
 }

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use futures::stream;
-use futures::{StreamExt as _, TryStreamExt as _};
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
+use oprc_mesh::listings::{ItemPage, PartialAnswer, merge_pages};
 use oprc_odgm::{Odgm, Reader};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, PartitionInfo};
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
 use oprc_types::limits::PAGE_ITEMS_MAX;
@@ -23,10 +22,8 @@ use tokio::time::Instant;
 
 use crate::fairness::ReadPool;
 use crate::metrics::Metrics;
+use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::read_consistency::confirm_object_read;
-
-/// Partitions that one listing reads at the same time.
-const CONCURRENT_PARTITIONS: usize = 16;
 
 /// Reads and calls objects on any host.
 pub(crate) struct ObjectClient {
@@ -151,19 +148,25 @@ impl ObjectClient {
     }
 
     /// A reader of the partition if this host leads it. The reader is taken after leadership was confirmed, so it sees
-    /// everything that was acknowledged before. `object` is the one to be read, with the number of its class.
+    /// everything that was acknowledged before. `object` is the one to be read, with its class.
     async fn local_reader(
         &self,
-        info: &PartitionInfo,
-        object: Option<(u64, &ObjectId)>,
+        group: u64,
+        object: Option<(&Class, &ObjectId)>,
         until: Instant,
     ) -> Result<Option<Reader>, Problem> {
-        let Some(partition) = self.odgm.partition(info.group) else {
+        let Some(partition) = self.odgm.partition(group) else {
             return Ok(None);
         };
         let confirmed = match object {
             Some((class, object)) => {
-                confirm_object_read(&partition, class, object, Consistency::Lease, until)
+                let stored = StoredObject {
+                    partition: &partition,
+                    class: class.id,
+                    class_name: &class.name,
+                    id: object,
+                };
+                confirm_object_read(&self.reads, stored, Consistency::Lease, until)
                     .await
                     .map(drop)
             }
@@ -174,10 +177,11 @@ impl ObjectClient {
         };
         match confirmed {
             Ok(()) => match object {
-                Some((class, object)) => Ok(Some(partition.object_snapshot(class, object)?)),
+                Some((class, object)) => Ok(Some(partition.object_snapshot(class.id, object)?)),
                 None => Ok(Some(partition.snapshot())),
             },
             Err(problem) if matches!(problem.kind(), Code::NotLeader | Code::NoQuorum) => Ok(None),
+            Err(problem) if problem.kind() == Code::Overloaded => Err(read_failure(problem)),
             Err(problem) => Err(problem),
         }
     }
@@ -201,7 +205,7 @@ impl ObjectClient {
             .locate(known, class, object)
             .ok_or_else(|| no_partition(class))?;
         if let Some(reader) = self
-            .local_reader(info, Some((known.id, object)), until)
+            .local_reader(info.group, Some((known, object)), until)
             .await?
         {
             return match reader.head(known.id, object)? {
@@ -247,28 +251,39 @@ impl ObjectClient {
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
-        let reads: Vec<_> = grid
+        let fetch = |groups: Vec<u64>, after: String, limit: u32| async move {
+            let page = self.list_partition(groups[0], known, prefix, &after, limit as usize, until);
+            let ObjectPage {
+                items,
+                more,
+                stale_ms,
+            } = page.await?;
+            let answer = ItemPage {
+                items,
+                more,
+                stale_ms,
+            };
+            Ok::<_, Problem>(vec![PartialAnswer { groups, answer }])
+        };
+        let sets = grid
             .partitions
             .iter()
-            .map(|info| self.list_partition(info, known, prefix, after, limit, until))
+            .map(|info| vec![info.group])
             .collect();
-        let pages: Vec<_> = stream::iter(reads)
-            .buffer_unordered(CONCURRENT_PARTITIONS)
-            .try_collect()
-            .await?;
-        Ok(merge_objects(pages, limit))
+        let page = merge_pages(sets, &after.to_owned(), limit, fetch).await?;
+        Ok((page.items, page.more))
     }
 
     async fn list_partition(
         &self,
-        info: &PartitionInfo,
+        group: u64,
         class: &Class,
         prefix: &str,
         after: &str,
         limit: usize,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
-        if let Some(reader) = self.local_reader(info, None, until).await? {
+        if let Some(reader) = self.local_reader(group, None, until).await? {
             let page = || reader.objects(class.id, prefix, after, limit);
             let (items, more) = self
                 .reads
@@ -283,17 +298,14 @@ impl ObjectClient {
         }
         let list = Op::ListObjects(ListObjects {
             class: class.name.clone(),
-            group: info.group,
+            group,
             prefix: prefix.to_owned(),
             after: after.to_owned(),
             limit: limit as u32,
             consistency: Consistency::Lease as i32,
             revision: class.revision,
         });
-        match self
-            .remote_read(Target::Group(info.group), list, until)
-            .await?
-        {
+        match self.remote_read(Target::Group(group), list, until).await? {
             Answer::Objects(page) => Ok(page),
             _ => Err(unexpected_answer()),
         }
@@ -368,21 +380,6 @@ pub(super) fn unexpected_answer() -> Problem {
     )
 }
 
-/// Merges one page of each partition into at most `limit` objects. Also returns whether more follow.
-fn merge_objects(pages: Vec<ObjectPage>, limit: usize) -> (Vec<ObjectEntry>, bool) {
-    let unfinished = || pages.iter().filter(|page| page.more);
-    let mut more = unfinished().next().is_some();
-    // A page of large objects ends early. Its partition can have any id after its last one.
-    let last_ids = unfinished().filter_map(|page| Some(&page.items.last()?.id));
-    let end = last_ids.min().cloned();
-    let mut items: Vec<ObjectEntry> = pages.into_iter().flat_map(|page| page.items).collect();
-    items.retain(|item| end.as_ref().is_none_or(|end| item.id <= *end));
-    items.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-    more |= items.len() > limit;
-    items.truncate(limit);
-    (items, more)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -405,23 +402,5 @@ mod tests {
             read_failure(Problem::new(Code::Internal, "x")).kind(),
             Code::Internal
         );
-    }
-
-    #[test]
-    fn listing_ends_with_a_page_that_ended_early() {
-        let page = |ids: [&str; 2], more| {
-            let entry = |id: &str| ObjectEntry {
-                id: id.into(),
-                ..ObjectEntry::default()
-            };
-            ObjectPage {
-                items: ids.map(entry).into(),
-                more,
-                stale_ms: None,
-            }
-        };
-        let (items, more) = merge_objects(vec![page(["a", "c"], true), page(["b", "e"], false)], 9);
-        let ids: Vec<_> = items.iter().map(|item| item.id.as_str()).collect();
-        assert_eq!((ids, more), (vec!["a", "b", "c"], true));
     }
 }

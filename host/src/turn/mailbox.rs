@@ -117,11 +117,28 @@ impl Mailboxes {
         Ok(ticket)
     }
 
-    /// Queues up to finish a held turn, ahead of all others: they need the object free.
+    /// Queues up to finish a held turn, ahead of all calls: they need the object free.
     ///
     /// # Errors
     /// None in practice.
     pub(super) async fn enter_to_finish(
+        self: &Arc<Self>,
+        class: u64,
+        object: &ObjectId,
+    ) -> Result<MailboxTicket, Problem> {
+        let age = TurnAge {
+            begun_ms: 0,
+            number: 1,
+        };
+        self.enter_by_age(class, object, age).await
+    }
+
+    /// Queues up for an operator, also ahead of [`Self::enter_to_finish`]. Otherwise a run that waits already could repeat the
+    /// requests of a turn that the operator has just interrupted.
+    ///
+    /// # Errors
+    /// None in practice.
+    pub(super) async fn enter_to_take_over(
         self: &Arc<Self>,
         class: u64,
         object: &ObjectId,

@@ -191,9 +191,9 @@ async fn take_over(
     deadline: Instant,
 ) -> Result<HeldObject, Problem> {
     let guard = turns.mailboxes.guard(key.class, &key.object);
-    let mut entering = pin!(turns.mailboxes.enter_to_finish(key.class, &key.object));
+    let mut entering = pin!(turns.mailboxes.enter_to_take_over(key.class, &key.object));
     let ticket = loop {
-        // The place in the queue comes first, so that few other runs can begin before this one's turn.
+        // The place in the queue comes first, so that no other run can begin before this one's turn.
         if let Ok(ticket) = timeout(INTERRUPT_INTERVAL, &mut entering).await {
             break ticket?;
         }
@@ -247,4 +247,28 @@ fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Res
 
 fn changed_meanwhile() -> Problem {
     Problem::new(Code::Conflict, "the held turn ended meanwhile").with_execution(Execution::NotRun)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+    use oprc_types::id::ObjectId;
+
+    use crate::turn::mailbox::Mailboxes;
+
+    #[tokio::test]
+    async fn operator_gets_the_object_before_a_run_that_waits_already() {
+        let mailboxes = Mailboxes::new();
+        let object = ObjectId::parse("o").unwrap();
+        let running = mailboxes.enter_to_finish(1, &object).await.unwrap();
+        let mut next_run = Box::pin(mailboxes.enter_to_finish(1, &object));
+        let mut operator = Box::pin(mailboxes.enter_to_take_over(1, &object));
+        assert!(next_run.as_mut().now_or_never().is_none());
+        assert!(operator.as_mut().now_or_never().is_none());
+        drop(running);
+        assert!(next_run.as_mut().now_or_never().is_none());
+        drop(operator.await.unwrap());
+        next_run.await.unwrap();
+    }
 }

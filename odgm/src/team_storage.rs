@@ -18,9 +18,10 @@ use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
+use crate::storage::guard_records::GUARD_RECORDS_VERSION;
 use crate::storage::team_quota::{TeamUploads, TeamUsage};
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
-use crate::storage::{GroupState, StateDb, compaction};
+use crate::storage::{GroupState, StateDb, StoredLogVersion, compaction};
 
 /// The shortest pause between two measurements.
 const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -170,6 +171,18 @@ impl Odgm {
         }
     }
 
+    /// Keeps the large values of one team out of the searches of the others.
+    fn isolate_large_values(&self) -> Result<(), OdgmError> {
+        let db = self.state_db();
+        if db.guards_large_values() {
+            return Ok(());
+        }
+        match StoredLogVersion::read(self.context.store.dir().path())? {
+            Some(stored) if stored.version >= GUARD_RECORDS_VERSION => db.guard_large_values(),
+            _ => db.separate_large_values(), // The host may still go back to an older build.
+        }
+    }
+
     fn measure_teams(
         &self,
         component_bytes: &impl Fn(&Digest) -> u64,
@@ -190,7 +203,7 @@ impl Odgm {
             .map(|team| team.classes.components.iter().map(stored_bytes).sum())
             .collect();
         if !teams.is_empty() {
-            if let Err(error) = db.separate_large_values() {
+            if let Err(error) = self.isolate_large_values() {
                 tracing::warn!(%error, "large values still share blocks with other records");
             }
             if db.buffered_bytes() > quota_bytes / UNMEASURED_DIVISOR {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -18,7 +19,7 @@ use crate::commit::{Change, CommitReply};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::state_machine::apply_batch;
-use crate::state_machine::messaging::{MessageStore, MessageTransaction, Records};
+use crate::state_machine::messaging::{MessageStore, MessageTransaction, Record, Records};
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::records::{AppliedRecord, CommitBatch, CommitRecord, LogIdRecord};
@@ -132,6 +133,10 @@ impl MessageStore for NoMessages {
 
     fn scan(&self, _: &[u8], _: &[u8], _: usize) -> Result<Records, OdgmError> {
         Ok(Vec::new())
+    }
+
+    fn first(&self, _: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
+        Ok(None)
     }
 
     fn is_object_held(&self, _: u64, _: &str) -> Result<bool, OdgmError> {

@@ -205,7 +205,7 @@ impl StateView {
             options.set_iterate_upper_bound(end);
         }
         let applied = part.space.applied_state();
-        let mut stored = self.view.view().raw_iterator_opt(options);
+        let mut stored = self.view.records(options);
         match after {
             // the least key that is greater than `after`
             Some(after) => stored.seek([&prefix, after, &[0]].concat()),

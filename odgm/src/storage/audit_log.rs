@@ -8,11 +8,12 @@ use oprc_types::limits::{
 };
 use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
 use prost::Message as _;
-use rocksdb::{DB, DBRawIteratorWithThreadMode, WriteBatch};
+use rocksdb::WriteBatch;
 
 use super::audit_retention::AuditUsage;
 use super::audit_shares::RecordSize;
 use super::group_state::{GroupState, decode, get};
+use super::guard_records::Records;
 use super::records::{AuditEntry, AuditLogBounds, StoredAuditRecord};
 use super::state_db::total_order;
 use crate::error::OdgmError;
@@ -107,7 +108,7 @@ impl GroupState {
         let mut options = total_order();
         options.set_iterate_lower_bound(space.audit_record(first));
         options.set_iterate_upper_bound(space.audit_record(end));
-        let mut stored = self.db.db.raw_iterator_opt(options);
+        let mut stored = self.db.records(options);
         if newest_first {
             stored.seek_to_last();
         } else {
@@ -216,7 +217,7 @@ fn quota_is_full(initiator: &Initiator) -> Problem {
 
 /// Reads records of the audit log in the order of their numbers, or in reverse order.
 struct AuditRecords<'d> {
-    stored: DBRawIteratorWithThreadMode<'d, DB>,
+    stored: Records<'d>,
     newest_first: bool,
 }
 

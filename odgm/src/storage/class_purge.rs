@@ -106,7 +106,7 @@ impl GroupState {
 
     fn read_unpurged_classes(&self, space: KeySpace) -> Result<Vec<u64>, OdgmError> {
         let prefix = space.class_revisions_prefix();
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
+        let mut stored = self.db.records(scan_through(prefix.clone()));
         stored.seek(&prefix);
         let mut classes = Vec::new();
         while let Some((key, value)) = stored.item() {

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use rocksdb::ReadOptions;
 use self_cell::self_cell;
 
+use super::guard_records::Records;
 use super::state_db::StateDb;
 
 type Borrowed<'db> = rocksdb::Snapshot<'db>;
@@ -26,6 +28,11 @@ impl DatabaseSnapshot {
     /// The state database, for reads of its newest state.
     pub(crate) fn db(&self) -> &Arc<StateDb> {
         self.borrow_owner()
+    }
+
+    /// An iterator over the records of the snapshot.
+    pub(crate) fn records(&self, options: ReadOptions) -> Records<'_> {
+        Records::new(&self.db().db, Some(self.view()), options)
     }
 
     /// The database's own snapshot, for reads.

@@ -4,11 +4,12 @@
 use oprc_types::limits::EVENT_PAGE_BYTES_MAX;
 use oprc_types::wire::EventPage;
 use prost::Message as _;
-use rocksdb::{DB, DBRawIteratorWithThreadMode, WriteBatch};
+use rocksdb::WriteBatch;
 use tokio::sync::watch;
 
 use super::event_notify::EventWaiter;
 use super::group_state::{GroupState, get};
+use super::guard_records::Records;
 use super::read_meter;
 use super::state_db::scan_through;
 use super::state_key::StateKey;
@@ -171,9 +172,9 @@ impl GroupState {
     }
 
     /// The stored events from `first` to `last`. Newer ones belong to the next page.
-    fn scan_events(&self, first: u64, last: u64) -> DBRawIteratorWithThreadMode<'_, DB> {
+    fn scan_events(&self, first: u64, last: u64) -> Records<'_> {
         let space = self.space();
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(space.event(last)));
+        let mut stored = self.db.records(scan_through(space.event(last)));
         stored.seek(space.event(first));
         stored
     }

@@ -266,7 +266,7 @@ impl GroupState {
         let current = self.space().prefix();
         let mut options = total_order();
         options.set_iterate_upper_bound(current.clone());
-        let mut keys = self.db.db.raw_iterator_opt(options);
+        let mut keys = self.db.records(options);
         keys.seek(&first);
         if keys.valid() {
             let mut batch = WriteBatch::default();
@@ -282,7 +282,7 @@ impl GroupState {
         let current = self.space();
         let mut options = total_order();
         options.set_iterate_upper_bound(KeySpace::group_prefix(self.id + 1));
-        let mut keys = self.db.db.raw_iterator_opt(options);
+        let mut keys = self.db.records(options);
         let mut newest = current.generation;
         keys.seek(
             KeySpace {

@@ -27,7 +27,7 @@ impl GroupState {
     /// The classes that have indexes here.
     pub(crate) fn indexed_classes(&self) -> Result<BTreeMap<u64, ClassIndexes>, OdgmError> {
         let prefix = self.space().indexes_prefix();
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix.clone()));
+        let mut stored = self.db.records(scan_through(prefix.clone()));
         stored.seek(&prefix);
         let mut classes = BTreeMap::new();
         while let Some((key, value)) = stored.item() {

@@ -1,7 +1,7 @@
 //! A group's messages in the state database: reads and writes of the messaging state machine, and pages of
 //! messages for the tasks that deliver and run them.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use oprc_types::id::ClassName;
 use rocksdb::WriteBatch;
@@ -14,7 +14,7 @@ use crate::error::OdgmError;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
     DeadLetterKey, DeadLetterRecord, Message, MessageStore, MessageTransaction, OutboxRecord,
-    ReadyKey, ReadyRecord, Records, SettleMessage, Wakeups, message_keys, reads_message,
+    ReadyKey, ReadyRecord, Record, Records, SettleMessage, Wakeups, message_keys, reads_message,
 };
 
 /// A message that may be run.
@@ -47,6 +47,19 @@ impl MessageStore for GroupState {
 
     fn scan(&self, from: &[u8], within: &[u8], limit: usize) -> Result<Records, OdgmError> {
         self.scan_page(from, within, limit, usize::MAX)
+    }
+
+    fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
+        let space = self.space();
+        let skip = space.message_record(&[]).len();
+        let keys = space.message_record(keys.start)..space.message_record(keys.end);
+        let stored = self.db.newest().scan_between(keys);
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok(stored
+            .item()
+            .map(|(key, value)| (key[skip..].to_vec(), value.to_vec())))
     }
 
     fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
@@ -97,7 +110,7 @@ impl GroupState {
         let skip = start.len() - prefix.len();
         let mut options = scan_through(start.clone());
         options.fill_cache(false);
-        let mut stored = self.db.db.raw_iterator_opt(options);
+        let mut stored = self.db.records(options);
         stored.seek(start);
         while let Some((key, value)) = stored.item()
             && visit(&key[skip..], value)?.is_continue()

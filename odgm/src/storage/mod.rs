@@ -28,6 +28,7 @@ pub(crate) mod failure_latch;
 mod field_range;
 pub(crate) mod garbage_collector;
 mod group_state;
+pub(crate) mod guard_records;
 mod held_turns;
 mod hold_index;
 pub(crate) mod index_keys;

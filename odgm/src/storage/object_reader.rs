@@ -420,12 +420,12 @@ impl Reader {
         Ok(value)
     }
 
-    /// The records from `start` to the last one whose key begins with `prefix`, which must contain a class
-    /// number.
-    fn scan(&self, start: Vec<u8>, prefix: Vec<u8>) -> Result<Scan<'_>, OdgmError> {
+    /// The records from `start` to the last one whose key begins with `prefix`, which must end within an id or a field's name.
+    fn scan(&self, start: Vec<u8>, mut prefix: Vec<u8>) -> Result<Scan<'_>, OdgmError> {
         read_meter::check()?;
         read_meter::count(LOOKUP_BYTES);
-        Ok(self.scan_source().scan(start, prefix))
+        prefix.push(u8::MAX); // behind all text, and before the guard records of the next name
+        Ok(self.scan_source().scan_between(start..prefix))
     }
 
     pub(super) fn scan_source(&self) -> ScanSource<'_> {

@@ -119,6 +119,14 @@ impl<F: Fn() -> u64> BlockMeter<F> {
         }
     }
 
+    /// A meter that also counts the first lookup in full.
+    pub(super) fn started(decompressed_bytes: F) -> Self {
+        Self {
+            last: Some(decompressed_bytes()),
+            decompressed_bytes,
+        }
+    }
+
     /// Runs `lookup`, which returns the size of a value. Returns this size, or that of the blocks if they are much larger.
     pub(crate) fn measure(
         &mut self,

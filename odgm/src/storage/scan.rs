@@ -6,14 +6,13 @@
 use std::mem::take;
 use std::ops::{Deref, Range};
 
-use rocksdb::{DB, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions, Snapshot};
+use rocksdb::{ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
+use super::guard_records::Records;
 use super::key_encoding::prefix_end;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
 use super::state_db::{StateDb, scan_through};
-
-type Records<'db> = DBRawIteratorWithThreadMode<'db, DB>;
 
 /// A positioned iterator. It has no `DerefMut`, so each move is counted.
 pub(super) struct Scan<'db> {
@@ -49,6 +48,14 @@ impl<'db> ScanSource<'db> {
         self.scan_range(scan_through(prefix), start..end, false)
     }
 
+    /// The records of a range within one class number. Records behind it are not read.
+    pub(super) fn scan_between(self, range: Range<Vec<u8>>) -> Scan<'db> {
+        let mut options = ReadOptions::default();
+        options.set_prefix_same_as_start(true);
+        options.set_iterate_upper_bound(range.end.clone());
+        self.scan_range(options, range, false)
+    }
+
     /// The records of `range`, from the last one if `is_reversed`. `options` must end the iterator at the end of the range.
     pub(super) fn scan_range(
         self,
@@ -60,10 +67,7 @@ impl<'db> ScanSource<'db> {
             // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
             options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
         }
-        let records = match self.snapshot {
-            Some(snapshot) => snapshot.raw_iterator_opt(options),
-            None => self.db.db.raw_iterator_opt(options),
-        };
+        let records = Records::new(&self.db.db, self.snapshot, options);
         let mut scan = Scan {
             db: self.db,
             records,

@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
+use super::guard_records::{self, Records, UNGUARDED_BYTES_MAX, guard_keys};
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
 use super::object_cache::ObjectCache;
@@ -26,6 +27,9 @@ use super::rocksdb_options::{
 };
 use super::team_quota::TeamQuotas;
 use crate::error::OdgmError;
+
+/// A file in the database's directory. It exists after [`StateDb::guard_large_values`].
+const GUARD_RECORDS_FILE: &str = "GUARD_RECORDS";
 
 /// The open state database.
 pub(crate) struct StateDb {
@@ -38,6 +42,8 @@ pub(crate) struct StateDb {
     options: Options,
     /// Replace `options` after [`Self::separate_large_values`].
     separating_options: OnceLock<Options>,
+    /// Whether large values get [guard records](guard_records).
+    has_guard_records: AtomicBool,
     /// Directory for files that are written before they are ingested.
     incoming: PathBuf,
     /// Number of the next file in `incoming`.
@@ -67,13 +73,14 @@ impl StateDb {
         // on the same file system as the database, so that a file is ingested by renaming it
         let incoming = path.with_extension("incoming");
         recreate(&incoming)?;
-        Ok(Self {
+        let state = Self {
             flushed: Mutex::new(db.latest_sequence_number()),
             db,
             without_wal,
             poison,
             options,
             separating_options: OnceLock::new(),
+            has_guard_records: AtomicBool::new(false),
             incoming,
             next_file: AtomicU64::new(0),
             counters: StateCounters::default(),
@@ -81,7 +88,12 @@ impl StateDb {
             objects: Arc::new(ObjectCache::new()),
             disk,
             teams: TeamQuotas::default(),
-        })
+        };
+        // Before the log is replayed.
+        if path.join(GUARD_RECORDS_FILE).exists() {
+            state.guard_large_values()?;
+        }
+        Ok(state)
     }
 
     /// Whether [`Self::separate_large_values`] has succeeded.
@@ -105,6 +117,22 @@ impl StateDb {
         Ok(())
     }
 
+    /// Whether [`Self::guard_large_values`] has succeeded.
+    pub(crate) fn guards_large_values(&self) -> bool {
+        self.has_guard_records.load(Ordering::Relaxed)
+    }
+
+    /// Gives all further large values blocks of their own and [guard records](guard_records), also after a restart. The data directory
+    /// must already need [`guard_records::GUARD_RECORDS_VERSION`]. Blocks.
+    pub(crate) fn guard_large_values(&self) -> Result<(), OdgmError> {
+        self.separate_large_values()?;
+        // Not synced: if a crash loses the file, the host creates it again when it notices its teams.
+        let path = self.db.path().join(GUARD_RECORDS_FILE);
+        fs::write(&path, []).map_err(OdgmError::io("create", &path))?;
+        self.has_guard_records.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Adds records to a new replica generation as one table file. This bypasses the memtable, and the
     /// records are durable when this returns. Keys are relative to `to`, must ascend, and must not overlap
     /// with earlier files. Blocks.
@@ -121,8 +149,16 @@ impl StateDb {
         let mut writer = SstFileWriter::create(options);
         let write = || {
             writer.open(&path)?;
+            let mut previous = Vec::new();
             for (key, value) in records {
-                writer.put([&prefix, key].concat(), value)?;
+                let key = [&prefix, key].concat();
+                if value.len() > UNGUARDED_BYTES_MAX && self.guards_large_values() {
+                    for guard in guard_keys(&key).iter().filter(|guard| **guard > previous) {
+                        writer.put(guard, [])?;
+                    }
+                }
+                writer.put(&key, value)?;
+                previous = key;
             }
             writer.finish()?;
             let mut options = IngestExternalFileOptions::default();
@@ -137,10 +173,15 @@ impl StateDb {
     }
 
     /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the node.
-    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), OdgmError> {
+    pub(crate) fn write(&self, mut batch: WriteBatch) -> Result<(), OdgmError> {
         self.poison.check()?;
-        let written = self.db.write_opt(batch, &self.without_wal);
-        written.map_err(|error| {
+        let write = || {
+            if self.guards_large_values() {
+                guard_records::add_to_batch(&self.db, &mut batch)?;
+            }
+            self.db.write_opt(batch, &self.without_wal)
+        };
+        write().map_err(|error| {
             self.poison
                 .latch(&OdgmError::database("write the state")(error))
         })
@@ -151,6 +192,11 @@ impl StateDb {
         self.db
             .get_pinned(key)
             .map_err(OdgmError::database("read the state"))
+    }
+
+    /// An iterator over the newest state.
+    pub(super) fn records(&self, options: ReadOptions) -> Records<'_> {
+        Records::new(&self.db, None, options)
     }
 
     /// Reads of blocks since the database was opened.
@@ -207,7 +253,7 @@ impl StateDb {
 
     /// Whether the database has any record of a group.
     pub(crate) fn contains_group(&self, group: u64) -> Result<bool, OdgmError> {
-        let mut keys = self.db.raw_iterator_opt(total_order());
+        let mut keys = self.records(total_order());
         keys.seek(KeySpace::group_prefix(group));
         let found = keys.key().and_then(group_of_state_key) == Some(group);
         keys.status()
@@ -217,7 +263,7 @@ impl StateDb {
 
     /// All groups that the database has records of, in order.
     pub(crate) fn groups(&self) -> Result<Vec<u64>, OdgmError> {
-        let mut keys = self.db.raw_iterator_opt(total_order());
+        let mut keys = self.records(total_order());
         let mut groups = Vec::new();
         keys.seek_to_first();
         while let Some(key) = keys.key() {

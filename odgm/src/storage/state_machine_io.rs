@@ -137,10 +137,7 @@ impl StateView {
     pub(crate) fn catalog_records(&self) -> Result<Vec<CatalogRecord>, OdgmError> {
         let prefix = self.space.catalog_prefix();
         let mut records = Vec::new();
-        let mut stored = self
-            .view
-            .view()
-            .raw_iterator_opt(scan_through(prefix.clone()));
+        let mut stored = self.view.records(scan_through(prefix.clone()));
         stored.seek(&prefix);
         while let Some(value) = stored.value() {
             records.push(decode(value, "a catalog record")?);

@@ -176,8 +176,7 @@ impl RetainedOutcomes for GroupState {
         let space = self.space();
         let mut stored = self
             .db
-            .db
-            .raw_iterator_opt(scan_through(space.outcome_expiries_prefix()));
+            .records(scan_through(space.outcome_expiries_prefix()));
         // Not from the beginning: the search would step over everything that was deleted lately.
         stored.seek(space.outcome_expiry(self.earliest_expiry_ms(), 0));
         let mut expiring = Vec::new();
@@ -211,7 +210,7 @@ impl RetainedOutcomes for GroupState {
     ) -> Result<Option<SeparateResult>, OdgmError> {
         let space = self.space();
         let prefix = space.outcome_results_prefix(share.class, share.space as u8);
-        let mut stored = self.db.db.raw_iterator_opt(scan_through(prefix));
+        let mut stored = self.db.records(scan_through(prefix));
         stored.seek(result_key(space, share, after + 1));
         let Some((key, value)) = stored.item() else {
             stored

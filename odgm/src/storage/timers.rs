@@ -2,12 +2,19 @@
 
 use std::ops::Range;
 
+use oprc_types::limits::MIB;
+
 use super::group_state::{GroupState, decode};
-use super::read_meter::{self, bytes_read, read_within};
+use super::key_encoding::prefix_end;
+use super::read_meter::{self, BlockMeter, bytes_read, read_within, skipped_keys};
+use super::scan::Scan;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
     Message, MessageStore as _, ReadyKey, TimerRecord, message_keys,
 };
+
+/// If a search steps over more bytes of deleted timers, its range is compacted.
+const DELETED_BYTES_MAX: usize = 4 * MIB;
 
 /// A message with a name that is not due yet, or that waits because a turn holds its object.
 #[derive(Debug, Clone, PartialEq)]
@@ -47,61 +54,95 @@ impl GroupState {
     ) -> Result<Vec<TimerEntry>, OdgmError> {
         let space = self.space();
         let skip = space.message_record(&[]).len();
-        let prefix = space.message_record(&message_keys::timers_prefix());
-        let start = space.message_record(&message_keys::timer(keys.start));
-        let mut stored = self.db.newest().scan(start, prefix);
+        let key = |key| space.message_record(&message_keys::timer(key));
         let mut entries = Vec::new();
-        let mut total = 0;
-        while let Some((key, value)) = stored.item() {
-            let key = message_keys::parse_timer(&key[skip..])
-                .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
-            if key >= keys.end {
-                break;
+        self.measure_deleted(key(keys.start)..key(keys.end), |stored| {
+            let mut total = 0;
+            while let Some((key, value)) = stored.item() {
+                let key = message_keys::parse_timer(&key[skip..])
+                    .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
+                let TimerClass { class } = decode(value, "a timer")?;
+                entries.push(TimerEntry {
+                    key,
+                    class,
+                    bytes: value.len(),
+                });
+                total += value.len();
+                if entries.len() >= items || total >= bytes {
+                    break; // A step would read the next timer, which can be large.
+                }
+                stored.advance();
             }
-            let TimerClass { class } = decode(value, "a timer")?;
-            entries.push(TimerEntry {
-                key,
-                class,
-                bytes: value.len(),
-            });
-            total += value.len();
-            if entries.len() >= items || total >= bytes {
-                break; // A step would read the next timer, which can be large.
-            }
-            stored.advance();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
+            Ok(total)
+        })?;
         Ok(entries)
+    }
+
+    /// Passes a scan of `range` to `read`, which returns the size of the values that it has passed. Returns the size of the large
+    /// deleted values between these: the database reads them until a compaction, which begins if they are many.
+    fn measure_deleted(
+        &self,
+        mut range: Range<Vec<u8>>,
+        read: impl FnOnce(&mut Scan<'_>) -> Result<usize, OdgmError>,
+    ) -> Result<usize, OdgmError> {
+        let skipped_before = skipped_keys();
+        let mut live_bytes = 0;
+        let all_bytes = BlockMeter::started(|| self.db.decompressed_bytes()).measure(|| {
+            let mut stored = self.db.newest().scan_between(range.clone());
+            live_bytes = read(&mut stored)?;
+            stored
+                .status()
+                .map_err(OdgmError::database("read the state"))?;
+            if let Some(key) = stored.key() {
+                range.end = key.to_vec();
+            }
+            Ok(live_bytes)
+        })?;
+        if skipped_keys() == skipped_before {
+            return Ok(0);
+        }
+        let deleted_bytes = all_bytes - live_bytes;
+        if deleted_bytes > DELETED_BYTES_MAX {
+            self.db.dense_deletions.report(range);
+        }
+        Ok(deleted_bytes)
     }
 
     /// The due time of the first timer that is due at `from_ms` or later.
     pub(crate) fn first_timer(&self, from_ms: u64) -> Result<Option<u64>, OdgmError> {
-        let first =
-            self.timer_entries(ReadyKey::first_at(from_ms)..ReadyKey::END, 1, usize::MAX)?;
-        Ok(first.first().map(|timer| timer.key.at_ms))
+        let first = self.first_timer_in(ReadyKey::first_at(from_ms)..ReadyKey::END)?;
+        Ok(first.map(|timer| timer.key.at_ms))
     }
 
-    /// The cost of the deleted keys among the message records with this prefix, in bytes of the read meter. `None` if it exceeds
-    /// `bytes_max`.
+    /// The first timer in a range of keys.
+    pub(crate) fn first_timer_in(
+        &self,
+        keys: Range<ReadyKey>,
+    ) -> Result<Option<TimerEntry>, OdgmError> {
+        Ok(self.timer_entries(keys, 1, usize::MAX)?.pop())
+    }
+
+    /// The cost of the deleted records among the message records with this prefix, in bytes of the read meter. `None` if their
+    /// keys alone exceed `bytes_max`.
     pub(crate) fn deleted_records_bytes(
         &self,
         prefix: &[u8],
         bytes_max: u64,
     ) -> Result<Option<u64>, OdgmError> {
         let prefix = self.space().message_record(prefix);
+        let end = prefix_end(prefix.clone()).unwrap_or_default();
         let before = bytes_read();
         let scan = || -> Result<u64, OdgmError> {
-            let mut stored = self.db.newest().scan(prefix.clone(), prefix);
-            while stored.valid() {
-                read_meter::check()?;
-                stored.advance();
-            }
-            stored
-                .status()
-                .map_err(OdgmError::database("read the state"))?;
-            Ok(bytes_read() - before)
+            let value_bytes = self.measure_deleted(prefix..end, |stored| {
+                let mut live_bytes = 0;
+                while let Some(value) = stored.value() {
+                    live_bytes += value.len();
+                    read_meter::check()?;
+                    stored.advance();
+                }
+                Ok(live_bytes)
+            })?;
+            Ok(bytes_read() - before + value_bytes as u64)
         };
         read_within(bytes_max, scan).transpose()
     }

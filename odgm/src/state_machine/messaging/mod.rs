@@ -67,4 +67,4 @@ pub(crate) use self::timers::{
     cancel as cancel_timer, cancel_all as cancel_all_timers, has_timer, purge as purge_timers,
     send_parked as send_parked_timers,
 };
-pub(crate) use self::transaction::{MessageStore, MessageTransaction, Records, Wakeups};
+pub(crate) use self::transaction::{MessageStore, MessageTransaction, Record, Records, Wakeups};

@@ -4,6 +4,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use prost::Message as _;
 
@@ -39,6 +40,13 @@ impl MessageStore for TestPartition {
             .inspect(|_| self.scanned.set(self.scanned.get() + 1))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect())
+    }
+
+    fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
+        let mut rest = self.stored.range(keys.start.to_vec()..);
+        let first = rest.next().filter(|(key, _)| &key[..] < keys.end);
+        self.scanned.set(self.scanned.get() + first.iter().len());
+        Ok(first.map(|(key, value)| (key.clone(), value.clone())))
     }
 
     fn is_object_held(&self, _: u64, _: &str) -> Result<bool, OdgmError> {

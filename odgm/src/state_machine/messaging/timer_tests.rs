@@ -165,12 +165,12 @@ fn timers_of_a_held_object_wait_until_the_hold_ends() {
 }
 
 #[test]
-fn entry_reads_only_one_timer_that_it_does_not_fire() {
+fn entry_reads_no_timer_that_is_not_due() {
     let mut partition = TestPartition::new(1);
     for due in [10, 900, 900, 900] {
         partition.send(1, &at(due, outgoing("s", "r", 1, "x")));
     }
     partition.scanned.set(0);
     assert_eq!(partition.fire_timers(10, 99), MessageReply::Done(1));
-    assert_eq!(partition.scanned.get(), 2);
+    assert_eq!(partition.scanned.get(), 1);
 }

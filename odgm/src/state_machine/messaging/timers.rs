@@ -178,18 +178,18 @@ pub(super) fn fire(
     fire: FireTimers,
 ) -> Result<u64, OdgmError> {
     let now_ms = messages.now_ms()?;
-    let prefix = message_keys::timers_prefix();
+    let end = message_keys::timers_from(now_ms.saturating_add(1));
     let mut from = message_keys::timers_from(fire.from_ms);
     let mut fired = 0;
     let mut bytes = 0;
-    // One at a time: the following timers can be large, and not due for years.
+    // One at a time, because they can be large.
     while fired < fire.limit
-        && let Some((key, record)) = messages.scan_stored(&from, &prefix, 1)?.pop()
+        && let Some((key, record)) = messages.first_stored(&from[..]..&end[..])?
     {
         let at = message_keys::parse_timer(&key)
             .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
         bytes += record.len();
-        if at.at_ms > now_ms || (bytes > FIRED_BYTES_MAX && fired > 0) {
+        if bytes > FIRED_BYTES_MAX && fired > 0 {
             break;
         }
         let timer =
@@ -244,7 +244,7 @@ pub(crate) fn send_parked(
     object: &str,
 ) -> Result<(), OdgmError> {
     let prefix = message_keys::parked_timers_prefix(class, object);
-    for (key, record) in messages.scan_stored(&prefix, &prefix, usize::MAX)? {
+    for (key, record) in messages.scan_stored(&prefix)? {
         let timer =
             TimerRecord::decode(&*record).map_err(|error| OdgmError::corrupt("a timer", error))?;
         remove(messages, key)?;

@@ -2,13 +2,16 @@
 //! changes that the entry has made so far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::message::ReadyKey;
 use super::message_keys;
 use crate::error::OdgmError;
 
+/// A key and its value.
+pub(crate) type Record = (Vec<u8>, Vec<u8>);
 /// Records with their keys.
-pub(crate) type Records = Vec<(Vec<u8>, Vec<u8>)>;
+pub(crate) type Records = Vec<Record>;
 
 /// The stored records of a partition's messages. Keys are those of [`super::message_keys`].
 pub(crate) trait MessageStore {
@@ -16,6 +19,8 @@ pub(crate) trait MessageStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, OdgmError>;
     /// Reads up to `limit` records whose keys begin with `prefix`, in key order, from key `from` on.
     fn scan(&self, from: &[u8], prefix: &[u8], limit: usize) -> Result<Records, OdgmError>;
+    /// Reads the first record of a range, and none behind the range.
+    fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError>;
     /// Whether a turn holds the object, so that its timers must not fire.
     fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError>;
 }
@@ -144,10 +149,7 @@ impl<'s> MessageTransaction<'s> {
 
     /// The keys that begin with `prefix`, with the entry's changes.
     pub(super) fn keys(&self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, OdgmError> {
-        let stored = self
-            .scan_stored(prefix, prefix, usize::MAX)?
-            .into_iter()
-            .map(|(key, _)| key);
+        let stored = self.scan_stored(prefix)?.into_iter().map(|(key, _)| key);
         let changed = self
             .changes
             .range(prefix.to_vec()..)
@@ -162,17 +164,22 @@ impl<'s> MessageTransaction<'s> {
             .collect())
     }
 
-    /// Like [`MessageStore::scan`], without the records that the entry has deleted. Records that it has added
+    /// The stored records whose keys begin with `prefix`, without those that the entry has deleted. Records that it has added
     /// are missing, and changed ones have their old value.
-    pub(super) fn scan_stored(
-        &self,
-        from: &[u8],
-        prefix: &[u8],
-        limit: usize,
-    ) -> Result<Records, OdgmError> {
-        let mut found = self.store.scan(from, prefix, limit)?;
-        found.retain(|(key, _)| !matches!(self.changes.get(key), Some(None)));
+    pub(super) fn scan_stored(&self, prefix: &[u8]) -> Result<Records, OdgmError> {
+        let mut found = self.store.scan(prefix, prefix, usize::MAX)?;
+        found.retain(|(key, _)| !self.has_deleted(key));
         Ok(found)
+    }
+
+    /// The first stored record of a range, unless the entry has deleted it.
+    pub(super) fn first_stored(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
+        let first = self.store.first(keys)?;
+        Ok(first.filter(|(key, _)| !self.has_deleted(key)))
+    }
+
+    fn has_deleted(&self, key: &[u8]) -> bool {
+        matches!(self.changes.get(key), Some(None))
     }
 }
 

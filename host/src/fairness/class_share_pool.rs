@@ -54,14 +54,27 @@ pub(crate) struct PoolSize {
     pub(crate) nested: usize,
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 struct Usage {
     shared: usize,
     nested: usize,
-    /// The shared units that each class holds.
-    by_holder: HashMap<Shareholder, usize>,
-    /// The part of these that belongs to requests; see [`Share::for_request`].
-    by_requests: HashMap<Shareholder, usize>,
+    by_holder: HashMap<Shareholder, Held>,
+}
+
+/// The shared units that one class holds.
+#[derive(Debug, Clone, Copy, Default)]
+struct Held {
+    total: usize,
+    /// The part that belongs to requests; see [`Share::for_request`].
+    requests: usize,
+}
+
+/// The part of the [`Usage`] that decides whether one class gets more units.
+#[derive(Debug, Clone, Copy)]
+struct ClassUsage {
+    shared: usize,
+    nested: usize,
+    held: Held,
 }
 
 /// The units in use and their limit.
@@ -175,20 +188,47 @@ impl FairPool {
 
     /// Returns whether the class may take one unit now.
     pub(crate) fn has_room(&self, holder: &Shareholder) -> bool {
-        self.0.usage.lock().has_room(self.0.size, holder, 1)
+        self.0.usage.lock().of(holder).has_room(self.0.size, 1)
     }
 }
 
 impl Usage {
-    fn held(&self, holder: &Shareholder) -> usize {
-        self.by_holder.get(holder).copied().unwrap_or_default()
+    fn of(&self, holder: &Shareholder) -> ClassUsage {
+        ClassUsage {
+            shared: self.shared,
+            nested: self.nested,
+            held: self.by_holder.get(holder).copied().unwrap_or_default(),
+        }
     }
 
+    fn remove(&mut self, share: &Share) {
+        self.shared -= share.shared;
+        self.nested -= share.nested;
+        if let Some(held) = self.by_holder.get_mut(&share.holder) {
+            held.remove(share);
+            if held.total == 0 {
+                self.by_holder.remove(&share.holder);
+            }
+        }
+    }
+}
+
+impl Held {
+    /// Subtracts the units of a share. It saturates, because a copy can be older than the share.
+    fn remove(&mut self, share: &Share) {
+        self.total = self.total.saturating_sub(share.shared);
+        if share.is_request {
+            self.requests = self.requests.saturating_sub(share.shared);
+        }
+    }
+}
+
+impl ClassUsage {
     /// Whether the class may take this many units. Afterwards it may hold `factor` times what is free, plus one unit: otherwise
     /// no class could take the last one.
-    fn has_room(&self, size: PoolSize, holder: &Shareholder, units: usize) -> bool {
+    fn has_room(&self, size: PoolSize, units: usize) -> bool {
         let free = (size.shared - self.shared).checked_sub(units);
-        free.is_some_and(|free| self.held(holder) + units <= size.factor * (free + 1))
+        free.is_some_and(|free| self.held.total + units <= size.factor * (free + 1))
     }
 
     /// Whether a task with `depth` waiting callers may take this many of the units for nested calls.
@@ -196,30 +236,11 @@ impl Usage {
         self.nested + units <= size.nested / LEVELS * depth.min(LEVELS)
     }
 
-    /// Subtracts the units of a share. It saturates, because a copy of the usage can be older than the share.
-    fn remove(&mut self, share: &Share) {
-        self.shared = self.shared.saturating_sub(share.shared);
-        self.nested = self.nested.saturating_sub(share.nested);
-        subtract(&mut self.by_holder, share);
-        if share.is_request {
-            subtract(&mut self.by_requests, share);
-        }
-    }
-
     /// The most units for which [`Self::has_room`] is true, or 0.
-    fn room(&self, size: PoolSize, holder: &Shareholder) -> usize {
+    fn room(&self, size: PoolSize) -> usize {
         let free = size.shared - self.shared;
-        let allowed = (size.factor * (free + 1)).saturating_sub(self.held(holder));
+        let allowed = (size.factor * (free + 1)).saturating_sub(self.held.total);
         free.min(allowed / (size.factor + 1))
-    }
-}
-
-fn subtract(counts: &mut HashMap<Shareholder, usize>, share: &Share) {
-    if let Some(held) = counts.get_mut(&share.holder) {
-        *held = held.saturating_sub(share.shared);
-        if *held == 0 {
-            counts.remove(&share.holder);
-        }
     }
 }
 
@@ -256,44 +277,50 @@ impl Share {
     /// Whether the share could take this many units more if `cache` were empty.
     fn fits_without(&self, cache: &dyn Evictable, units: usize) -> bool {
         let Inner { size, usage, .. } = &*self.pool.0;
-        let mut usage = usage.lock().clone();
+        let mut usage = usage.lock().of(&self.holder);
         cache.for_each_share(&mut |share| {
             if Arc::ptr_eq(&share.pool.0, &self.pool.0) {
-                usage.remove(share);
+                usage.shared = usage.shared.saturating_sub(share.shared);
+                usage.nested = usage.nested.saturating_sub(share.nested);
+                if share.holder == self.holder {
+                    usage.held.remove(share);
+                }
             }
         });
-        usage.has_room(*size, &self.holder, units + self.spare(&usage, units))
+        usage.has_room(*size, units + self.spare(usage.held, units))
             || usage.has_nested_room(*size, self.depth, units)
     }
 
     /// The room that the class must still have after the share has taken this many units.
-    fn spare(&self, usage: &Usage, units: usize) -> usize {
+    fn spare(&self, held: Held, units: usize) -> usize {
         if !self.is_request {
             return 0;
         }
-        usage.by_requests.get(&self.holder).unwrap_or(&0) + units
+        held.requests + units
     }
 
     fn take_free(&mut self, units: usize) -> Result<(), ShareReached> {
         let Inner { size, usage, .. } = &*self.pool.0;
         let mut usage = usage.lock();
-        if usage.has_room(*size, &self.holder, units + self.spare(&usage, units)) {
+        let before = usage.of(&self.holder);
+        if before.has_room(*size, units + self.spare(before.held, units)) {
+            let held = usage.by_holder.entry(self.holder.clone()).or_default();
+            held.total += units;
             if self.is_request {
-                *usage.by_requests.entry(self.holder.clone()).or_default() += units;
+                held.requests += units;
             }
             usage.shared += units;
-            *usage.by_holder.entry(self.holder.clone()).or_default() += units;
             self.shared += units;
             return Ok(());
         }
-        if usage.has_nested_room(*size, self.depth, units) {
+        if before.has_nested_room(*size, self.depth, units) {
             usage.nested += units;
             self.nested += units;
             return Ok(());
         }
         Err(ShareReached {
             holder: self.holder.clone(),
-            held: usage.held(&self.holder),
+            held: before.held.total,
             max: size.shared,
         })
     }
@@ -312,7 +339,7 @@ impl Share {
     /// Takes up to this many units more, and at most half of what the class could take. Its other tasks need the rest.
     pub(crate) fn grow_up_to(&mut self, units: usize) {
         let Inner { size, usage, .. } = &*self.pool.0;
-        let room = usage.lock().room(*size, &self.holder);
+        let room = usage.lock().of(&self.holder).room(*size);
         let units = units.min(room / 2);
         if units > 0 {
             // fails only if others have just taken the room

@@ -139,6 +139,25 @@ mod tests {
         result.map(drop).map_err(|problem| problem.kind())
     }
 
+    fn with_class() -> TestCatalog {
+        let mut catalog = TestCatalog::with_nodes(1);
+        catalog.deploy("A", "one", None).unwrap();
+        catalog
+    }
+
+    fn with_canary() -> TestCatalog {
+        let mut catalog = with_class();
+        let deploy = DeployRecord {
+            class: "A".into(),
+            digest: "two".into(),
+            ..DeployRecord::default()
+        };
+        catalog
+            .run(&CatalogCommand::Canary(CanaryRecord { deploy, share: 10 }))
+            .unwrap();
+        catalog
+    }
+
     fn names(catalog: &TestCatalog) -> Vec<String> {
         catalog
             .state
@@ -187,8 +206,7 @@ mod tests {
 
     #[test]
     fn name_is_either_a_value_or_a_secret() {
-        let mut catalog = TestCatalog::with_nodes(1);
-        catalog.deploy("A", "one", None).unwrap();
+        let mut catalog = with_class();
         assert_eq!(run(&mut catalog, true, vec![secret("a")], &[]), Ok(()));
         assert_eq!(
             run(&mut catalog, false, vec![text("a", "1")], &[]),
@@ -208,16 +226,7 @@ mod tests {
 
     #[test]
     fn change_is_a_new_revision_of_the_class_and_its_canary() {
-        let mut catalog = TestCatalog::with_nodes(1);
-        catalog.deploy("A", "one", None).unwrap();
-        let deploy = DeployRecord {
-            class: "A".into(),
-            digest: "two".into(),
-            ..DeployRecord::default()
-        };
-        catalog
-            .run(&CatalogCommand::Canary(CanaryRecord { deploy, share: 10 }))
-            .unwrap();
+        let mut catalog = with_canary();
         for is_new in [true, false] {
             let before = catalog.view();
             assert_eq!(run(&mut catalog, false, vec![text("a", "1")], &[]), Ok(()));
@@ -238,16 +247,7 @@ mod tests {
 
     #[test]
     fn only_deployed_code_gets_the_configuration() {
-        let mut catalog = TestCatalog::with_nodes(1);
-        catalog.deploy("A", "one", None).unwrap();
-        let deploy = DeployRecord {
-            class: "A".into(),
-            digest: "two".into(),
-            ..DeployRecord::default()
-        };
-        catalog
-            .run(&CatalogCommand::Canary(CanaryRecord { deploy, share: 10 }))
-            .unwrap();
+        let mut catalog = with_canary();
         let view = catalog.view();
         let is_allowed = |catalog: &TestCatalog| -> Vec<bool> {
             let variants = view.class("A").unwrap().variants();
@@ -270,8 +270,7 @@ mod tests {
 
     #[test]
     fn number_of_values_is_limited() {
-        let mut catalog = TestCatalog::with_nodes(1);
-        catalog.deploy("A", "one", None).unwrap();
+        let mut catalog = with_class();
         let many = (0..CONFIG_VALUES_MAX)
             .map(|n| text(&format!("c{n}"), ""))
             .collect();

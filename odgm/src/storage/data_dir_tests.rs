@@ -189,6 +189,18 @@ fn each_start_is_counted() {
     assert_ne!(starts[0].id, starts[1].id);
 }
 
+#[test]
+fn write_count_of_an_unconfirmed_start_does_not_grow_with_further_starts() {
+    let temp = tempfile::tempdir().unwrap();
+    let open = || DataDir::open(temp.path()).unwrap();
+    assert_eq!(open().pin_writes(49).unwrap(), 49);
+    assert_eq!(open().pin_writes(50).unwrap(), 49);
+    assert_eq!(open().pin_writes(48).unwrap(), 48, "the log is older");
+    open().unpin_writes().unwrap();
+    open().unpin_writes().unwrap();
+    assert_eq!(open().pin_writes(90).unwrap(), 90);
+}
+
 /// The small files, with any text.
 mod fuzz_tests {
     use super::*;
@@ -224,16 +236,4 @@ mod fuzz_tests {
             }
         }
     }
-}
-
-#[test]
-fn write_count_of_an_unconfirmed_start_does_not_grow_with_further_starts() {
-    let temp = tempfile::tempdir().unwrap();
-    let open = || DataDir::open(temp.path()).unwrap();
-    assert_eq!(open().pin_writes(49).unwrap(), 49);
-    assert_eq!(open().pin_writes(50).unwrap(), 49);
-    assert_eq!(open().pin_writes(48).unwrap(), 48, "the log is older");
-    open().unpin_writes().unwrap();
-    open().unpin_writes().unwrap();
-    assert_eq!(open().pin_writes(90).unwrap(), 90);
 }

@@ -14,7 +14,7 @@ use super::span_queue::{BoundedProcessor, QUEUE_SPANS_MAX, ReportingExporter};
 use crate::args::TraceArgs;
 use crate::failure::Failure;
 
-/// Timeout of one batch; its spans are lost.
+/// Timeout of one request; its spans are lost.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two batches, unless a batch is full earlier.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);

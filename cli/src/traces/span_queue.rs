@@ -1,45 +1,102 @@
-//! A bound on the spans that wait to be exported, and warnings about lost spans.
+//! Bounds on the number and size of the spans that wait to be exported, and warnings about lost spans.
 //!
 //! The batch processor of the SDK drops spans without a report when its queue is full. Here
 //! [`BoundedProcessor`] counts the spans in front of it, and [`ReportingExporter`] behind it logs how many
 //! were lost.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use opentelemetry::Context;
+use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{Span, SpanData, SpanExporter, SpanProcessor};
+use oprc_telemetry::trace::text_of;
+use oprc_types::limits::MIB;
 
 /// Capacity of the queue, including the batch that is being exported.
 pub(super) const QUEUE_SPANS_MAX: usize = 8_192;
+/// Capacity of the queue, in [`span_bytes`].
+const QUEUE_BYTES_MAX: usize = 32 * MIB;
+/// Above this size of the queue, spans lose their events. Otherwise, the output of one guest could displace all other spans.
+const QUEUE_WITH_EVENTS_BYTES_MAX: usize = QUEUE_BYTES_MAX / 2;
+/// Size of one request to the collector, in [`span_bytes`]. Collectors reject more than 4 MiB by default.
+const REQUEST_BYTES_MAX: usize = 2 * MIB;
 /// Minimum time between two warnings.
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// The number of spans in the queue, and of those that did not fit.
+/// The spans in the queue, and the number of those that did not fit.
 #[derive(Debug, Default)]
 pub(super) struct QueueCount {
-    queued: AtomicUsize,
+    queued: Mutex<SpanCount>,
     /// Dropped spans that were not reported yet.
     dropped: AtomicU64,
 }
 
+#[derive(Debug, Default, Clone, Copy)]
+struct SpanCount {
+    spans: usize,
+    bytes: usize,
+}
+
 impl QueueCount {
-    /// Counts a span, and returns whether it fits into the queue.
-    fn enter(&self) -> bool {
-        let fits = self.queued.fetch_add(1, Ordering::Relaxed) < QUEUE_SPANS_MAX;
-        if !fits {
-            self.leave(1);
+    /// Counts a span, and returns whether it fits into the queue. Removes its events if the queue is half full.
+    fn enter(&self, span: &mut SpanData) -> bool {
+        let mut bytes = span_bytes(span);
+        let mut queued = self.queued.lock().unwrap_or_else(PoisonError::into_inner);
+        if queued.bytes + bytes > QUEUE_WITH_EVENTS_BYTES_MAX {
+            let events = std::mem::take(&mut span.events.events);
+            span.events.dropped_count += events.len() as u32;
+            bytes = span_bytes(span);
+        }
+        let fits = queued.spans < QUEUE_SPANS_MAX && queued.bytes + bytes <= QUEUE_BYTES_MAX;
+        if fits {
+            queued.spans += 1;
+            queued.bytes += bytes;
+        } else {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
         fits
     }
 
-    fn leave(&self, spans: usize) {
-        self.queued.fetch_sub(spans, Ordering::Relaxed);
+    fn leave(&self, count: SpanCount) {
+        let mut queued = self.queued.lock().unwrap_or_else(PoisonError::into_inner);
+        queued.spans -= count.spans;
+        queued.bytes -= count.bytes;
     }
+}
+
+/// Estimates the memory of a span. Its encoding is smaller.
+fn span_bytes(span: &SpanData) -> usize {
+    let attribute_bytes = |attributes: &[KeyValue]| -> usize {
+        let bytes = |pair: &KeyValue| {
+            size_of::<KeyValue>() + pair.key.as_str().len() + text_of(&pair.value).len()
+        };
+        attributes.iter().map(bytes).sum()
+    };
+    let events = span.events.iter();
+    let events = events.map(|event| size_of_val(event) + attribute_bytes(&event.attributes));
+    let state = span.span_context.trace_state().into_iter();
+    let state = state.map(|(key, value)| 2 * size_of::<String>() + key.len() + value.len());
+    size_of::<SpanData>()
+        + span.name.len()
+        + attribute_bytes(&span.attributes)
+        + size_of_val(span.links.links.as_slice())
+        + events.chain(state).sum::<usize>()
+}
+
+/// The spans at the start of `batch` that fit into one request; at least one.
+fn first_request(batch: &[SpanData]) -> SpanCount {
+    let mut request = SpanCount::default();
+    for bytes in batch.iter().map(span_bytes) {
+        if request.spans > 0 && request.bytes + bytes > REQUEST_BYTES_MAX {
+            break;
+        }
+        request.spans += 1;
+        request.bytes += bytes;
+    }
+    request
 }
 
 /// Exports spans and logs a warning when some were lost.
@@ -107,12 +164,18 @@ impl LossReport {
 }
 
 impl<E: SpanExporter> SpanExporter for ReportingExporter<E> {
-    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let spans = batch.len();
-        let result = self.exporter.export(batch).await;
-        self.queue.leave(spans);
-        self.report_loss(spans, &result);
-        result
+    async fn export(&self, mut batch: Vec<SpanData>) -> OTelSdkResult {
+        let mut batch_result = Ok(());
+        while !batch.is_empty() {
+            let request = first_request(&batch);
+            let rest = batch.split_off(request.spans);
+            let result = self.exporter.export(batch).await;
+            self.queue.leave(request);
+            self.report_loss(request.spans, &result);
+            batch_result = batch_result.and(result);
+            batch = rest;
+        }
+        batch_result
     }
 
     fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
@@ -146,8 +209,8 @@ impl<P: SpanProcessor> SpanProcessor for BoundedProcessor<P> {
         self.processor.on_start(span, context);
     }
 
-    fn on_end(&self, span: SpanData) {
-        if self.queue.enter() {
+    fn on_end(&self, mut span: SpanData) {
+        if self.queue.enter(&mut span) {
             self.processor.on_end(span);
         }
     }
@@ -167,18 +230,98 @@ impl<P: SpanProcessor> SpanProcessor for BoundedProcessor<P> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
+    use opentelemetry::global::BoxedTracer;
+    use opentelemetry::trace::TracerProvider as _;
+    use opentelemetry_sdk::trace::SdkTracerProvider;
+    use oprc_telemetry::trace::{self, SpanKind};
+    use oprc_types::limits::KIB;
+
     use super::*;
+
+    /// Stores the spans of each request.
+    #[derive(Debug, Default, Clone)]
+    struct Requests(Arc<Mutex<Vec<Vec<SpanData>>>>);
+
+    impl SpanExporter for Requests {
+        fn export(&self, batch: Vec<SpanData>) -> impl Future<Output = OTelSdkResult> + Send {
+            self.0.lock().unwrap().push(batch);
+            std::future::ready(Ok(()))
+        }
+    }
+
+    /// A span whose name, attribute and events were far too long.
+    static LARGE: LazyLock<SpanData> = LazyLock::new(|| {
+        let requests = Requests::default();
+        let provider = SdkTracerProvider::builder().with_simple_exporter(requests.clone());
+        let tracer = provider.build().tracer("test");
+        trace::install(BoxedTracer::new(Box::new(tracer)), 0.0);
+        let text = || String::from_utf8_lossy(&[0xff; 4 * KIB]).into_owned();
+        let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+        let span = trace::Span::from_traceparent(parent);
+        let span = span.child(SpanKind::Internal, || text().into());
+        span.set(|| [KeyValue::new("attribute", text())]);
+        for _ in 0..32 {
+            span.event("log", || [KeyValue::new("message", text())]);
+        }
+        span.end();
+        requests.0.lock().unwrap().remove(0).remove(0)
+    });
+
+    #[test]
+    fn texts_of_a_span_are_limited() {
+        // a character has 3 bytes
+        assert_eq!(LARGE.name.len(), KIB - 1);
+        assert_eq!(text_of(&LARGE.attributes[0].value).len(), KIB - 1);
+        assert_eq!(LARGE.events.len(), 2);
+    }
 
     #[test]
     fn span_beyond_the_capacity_is_dropped() {
         let queue = QueueCount::default();
+        let mut span = LARGE.clone();
+        span.events.events.clear();
         for _ in 0..QUEUE_SPANS_MAX {
-            assert!(queue.enter());
+            assert!(queue.enter(&mut span));
         }
-        assert!(!queue.enter() && !queue.enter());
+        assert!(!queue.enter(&mut span) && !queue.enter(&mut span));
         assert_eq!(queue.dropped.load(Ordering::Relaxed), 2);
-        queue.leave(1);
-        assert!(queue.enter() && !queue.enter());
+        queue.leave(first_request(std::slice::from_ref(&span)));
+        assert!(queue.enter(&mut span) && !queue.enter(&mut span));
+    }
+
+    #[test]
+    fn full_queue_drops_events_first_and_then_spans() {
+        let queue = QueueCount::default();
+        let spans = std::iter::repeat_with(|| LARGE.clone());
+        let queued: Vec<_> = spans
+            .map_while(|mut span| queue.enter(&mut span).then_some(span))
+            .collect();
+        let with_events = queued.iter().filter(|span| !span.events.is_empty());
+        assert_eq!(
+            with_events.count(),
+            QUEUE_WITH_EVENTS_BYTES_MAX / span_bytes(&LARGE)
+        );
+        let last = queued.last().unwrap();
+        assert_eq!(last.events.dropped_count, 2);
+        let bytes: usize = queued.iter().map(span_bytes).sum();
+        assert!(bytes <= QUEUE_BYTES_MAX && bytes + span_bytes(last) > QUEUE_BYTES_MAX);
+    }
+
+    #[tokio::test]
+    async fn large_batch_is_sent_in_several_requests() {
+        let requests = Requests::default();
+        let (exporter, queue) = ReportingExporter::new(requests.clone(), String::new());
+        assert!(span_bytes(&LARGE) > 26 * KIB);
+        let fitting = REQUEST_BYTES_MAX / span_bytes(&LARGE);
+        let mut batch = vec![LARGE.clone(); 2 * fitting + 1];
+        assert!(batch.iter_mut().all(|span| queue.enter(span)));
+        exporter.export(batch).await.unwrap();
+        let sizes: Vec<_> = requests.0.lock().unwrap().iter().map(Vec::len).collect();
+        assert_eq!(sizes, [fitting, fitting, 1]);
+        let queued = *queue.queued.lock().unwrap();
+        assert_eq!((queued.spans, queued.bytes), (0, 0));
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! Spans. A [`Span`] may be one of this process, the context of one in another process, or empty. Callers
 //! treat all alike.
+//!
+//! Clients and guests control names, attributes and events, and no share counts their memory. So all of them are limited here.
 
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
@@ -10,7 +13,7 @@ use opentelemetry::global::{BoxedSpan, BoxedTracer};
 use opentelemetry::trace::{
     Link, Span as _, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt as _, Tracer as _,
 };
-use opentelemetry::{Context, KeyValue};
+use opentelemetry::{Context, KeyValue, Value};
 use parking_lot::Mutex;
 use tokio::task::futures::TaskLocalFuture;
 
@@ -18,6 +21,11 @@ use super::context;
 use super::context::TraceParent;
 use oprc_types::error::Problem;
 use oprc_types::wire;
+
+/// A longer name or attribute of a span is truncated.
+const TEXT_BYTES_MAX: usize = 1024;
+/// The text in all events of a span. The SDK limits their number.
+const EVENT_TEXT_BYTES_MAX: usize = 32 * 1024;
 
 /// The tracer of this process. Without one, no spans are created.
 static TRACER: OnceLock<InstalledTracer> = OnceLock::new();
@@ -50,6 +58,8 @@ struct SpanData {
     context: SpanContext,
     /// `None` for a span of another process.
     recorder: Option<Mutex<BoxedSpan>>,
+    /// The text in all events, including dropped ones.
+    event_text_bytes: AtomicUsize,
 }
 
 impl fmt::Debug for Span {
@@ -68,6 +78,7 @@ impl Span {
         Self(Some(Arc::new(SpanData {
             context,
             recorder: None,
+            event_text_bytes: AtomicUsize::new(0),
         })))
     }
 
@@ -183,21 +194,34 @@ impl Span {
             .unwrap_or_default()
     }
 
-    /// Adds attributes. They are only created if the span is recorded.
+    /// Adds attributes. They are only created if the span is recorded. Long texts are truncated.
     pub fn set<const N: usize>(&self, attributes: impl FnOnce() -> [KeyValue; N]) {
         if let Some(recorder) = self.recorder() {
-            recorder.lock().set_attributes(attributes());
+            let mut attributes = attributes();
+            for KeyValue { value, .. } in &mut attributes {
+                if let Some(text) = truncated(text_of(value)) {
+                    *value = text.into();
+                }
+            }
+            recorder.lock().set_attributes(attributes);
         }
     }
 
-    /// Adds an event.
+    /// Adds an event, unless the events of the span then have too much text.
     pub fn event<const N: usize>(
         &self,
         name: &'static str,
         attributes: impl FnOnce() -> [KeyValue; N],
     ) {
-        if let Some(recorder) = self.recorder() {
-            recorder.lock().add_event(name, attributes().into());
+        let Some((data, recorder)) = self.0.as_ref().zip(self.recorder()) else {
+            return;
+        };
+        let attributes = attributes();
+        let texts = attributes.iter().map(|pair| text_of(&pair.value));
+        let bytes = texts.map(str::len).sum();
+        let earlier = data.event_text_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if earlier + bytes <= EVENT_TEXT_BYTES_MAX {
+            recorder.lock().add_event(name, attributes.into());
         }
     }
 
@@ -259,7 +283,10 @@ impl TraceParent {
 }
 
 impl InstalledTracer {
-    fn span(&self, builder: SpanBuilder, parent: Option<&SpanContext>) -> Span {
+    fn span(&self, mut builder: SpanBuilder, parent: Option<&SpanContext>) -> Span {
+        if let Some(name) = truncated(&builder.name) {
+            builder.name = name.into();
+        }
         let parent_context = match parent {
             Some(parent) => Context::new().with_remote_span_context(parent.clone()),
             None => Context::new(),
@@ -270,11 +297,25 @@ impl InstalledTracer {
             return Span(Some(Arc::new(SpanData {
                 context,
                 recorder: Some(Mutex::new(span)),
+                event_text_bytes: AtomicUsize::new(0),
             })));
         }
         // the tracer was shut down
         parent.cloned().map(Span::remote).unwrap_or_default()
     }
+}
+
+/// The text of an attribute; empty for a value of another type.
+pub fn text_of(value: &Value) -> &str {
+    match value {
+        Value::String(text) => text.as_str(),
+        _ => "",
+    }
+}
+
+/// Returns the beginning of a text that is too long. It is a copy, so that the memory of the rest is freed.
+fn truncated(text: &str) -> Option<String> {
+    (text.len() > TEXT_BYTES_MAX).then(|| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into())
 }
 
 /// Runs `work`, usually in a task of its own, within the span that is current here.

@@ -21,6 +21,7 @@ use crate::storage::commit_growth::Growth;
 use crate::storage::guard_records::GUARD_RECORDS_VERSION;
 use crate::storage::team_quota::{TeamUploads, TeamUsage};
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
+use crate::storage::uncompressed_usage::{COUNTED_RATIO_MAX, ScanPause, ScanPauses};
 use crate::storage::{GroupState, StateDb, StoredLogVersion, compaction};
 
 /// The shortest pause between two measurements.
@@ -35,8 +36,8 @@ const FREED_DIVISOR: u64 = 1024;
 const PAUSE_FACTOR: u32 = 20;
 /// The longest pause, unless the work itself took longer.
 const PAUSE_MAX: Duration = Duration::from_secs(15);
-/// The same for a scan of timers.
-const TIMER_PAUSE_MAX: Duration = Duration::from_mins(1);
+/// The same for a scan of timers, or of a team with too much uncompressed data.
+const SCAN_PAUSE_MAX: Duration = Duration::from_mins(1);
 /// A measurement does not wait for the end of its pause if the disk has lost this part of the quota. It also begins with a
 /// flush if more than this is only in memory.
 const UNMEASURED_DIVISOR: u64 = 16;
@@ -94,7 +95,7 @@ impl Odgm {
         stop: CancellationToken,
     ) {
         self.state_db().teams.follow(self.catalog.watch());
-        // Two loops, because a compaction can take minutes.
+        // Separate loops, because a compaction or scan can take minutes.
         let measurements = async {
             let timers = Arc::new(Mutex::new(TimerScan::default()));
             while !stop.is_cancelled() {
@@ -120,7 +121,18 @@ impl Odgm {
                     .await;
             }
         };
-        tokio::join!(measurements, compactions);
+        let scans = async {
+            let pauses = Arc::new(Mutex::new(ScanPauses::new()));
+            while !stop.is_cancelled() {
+                let stopped = stop.clone();
+                let pauses = pauses.clone();
+                let scan = move |odgm: &Self| odgm.scan_teams(&mut pauses.lock(), &stopped);
+                let pause = run_blocking(&self, scan).await;
+                stop.run_until_cancelled(sleep(pause.max(MEASUREMENT_PAUSE_MIN)))
+                    .await;
+            }
+        };
+        tokio::join!(measurements, compactions, scans);
     }
 
     /// The usage of the team of a class; `None` if the class has no team, or the team was not measured yet.
@@ -222,11 +234,62 @@ impl Odgm {
                 *bytes += timers.bytes_by_team.get(&team.id).copied().unwrap_or(0);
             }
         }
+        let bytes_min = db.teams.used_bytes_min.lock().clone();
         let usage = teams.into_iter().zip(bytes).map(|(team, bytes)| TeamUsage {
             deployable: team.classes.deployable,
-            bytes,
+            bytes: bytes.max(bytes_min.get(&team.id).copied().unwrap_or(0)),
         });
         db.teams.set_usage(quota_bytes, usage);
+        Ok(())
+    }
+
+    /// Counts the uncompressed data of the teams whose pause is over.
+    fn scan_teams(
+        &self,
+        pauses: &mut ScanPauses,
+        stop: &CancellationToken,
+    ) -> Result<(), OdgmError> {
+        let db = self.state_db();
+        let limit_bytes = db.disk.team_quota_bytes().saturating_mul(COUNTED_RATIO_MAX);
+        let mut teams = self.teams(BTreeMap::new());
+        let database_bytes = if teams.is_empty() {
+            0
+        } else {
+            db.uncompressed_bytes()?
+        };
+        if database_bytes <= limit_bytes / 2 {
+            teams.clear(); // No team can be near the limit.
+        }
+        let bytes_min = &db.teams.used_bytes_min;
+        pauses.retain(|id, _| teams.iter().any(|team| team.id == *id));
+        bytes_min.lock().retain(|id, _| pauses.contains_key(id));
+        for team in teams {
+            let begun = Instant::now();
+            if let Some(pause) = pauses.get_mut(&team.id)
+                && !pause.is_over(begun, database_bytes, limit_bytes / UNMEASURED_DIVISOR)
+            {
+                continue;
+            }
+            let mut bytes = 0;
+            for partition in self.stored_partitions() {
+                bytes += partition.count_uncompressed(&team, stop)?;
+            }
+            if stop.is_cancelled() {
+                break; // The count is incomplete.
+            }
+            bytes_min.lock().insert(team.id, bytes / COUNTED_RATIO_MAX);
+            // Beyond the limit, the team waits for the scan that notices its deletions.
+            let pause_max = if bytes > limit_bytes {
+                SCAN_PAUSE_MAX
+            } else {
+                Duration::MAX
+            };
+            let pause = ScanPause {
+                until: Instant::now() + earned_pause(begun.elapsed(), pause_max),
+                database_bytes_min: database_bytes,
+            };
+            pauses.insert(team.id, pause);
+        }
         Ok(())
     }
 
@@ -303,6 +366,20 @@ impl StoredPartition {
         of_classes.chain(of_messages).collect()
     }
 
+    /// The size of a team's records before compression, except for timers, which count in full anyway.
+    fn count_uncompressed(
+        &self,
+        team: &MeasuredTeam,
+        stop: &CancellationToken,
+    ) -> Result<u64, OdgmError> {
+        let state = &self.state;
+        let mut bytes = state.count_uncompressed_outboxes(&team.patterns, stop)?;
+        for range in self.ranges(team) {
+            bytes += state.db().count_uncompressed(range, |_| true, stop)?;
+        }
+        Ok(bytes)
+    }
+
     /// Adds what each team uses in this partition, except for timers, to its element of `bytes`.
     fn add_usage(
         &self,
@@ -349,7 +426,7 @@ impl TimerScan {
         }
         self.bytes_by_team = scan()?;
         let ended = now();
-        self.paused_until = Some(ended + earned_pause(ended - begun, TIMER_PAUSE_MAX));
+        self.paused_until = Some(ended + earned_pause(ended - begun, SCAN_PAUSE_MAX));
         Ok(())
     }
 }
@@ -417,79 +494,5 @@ fn earned_pause(duration: Duration, max: Duration) -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::cell::Cell;
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn first_team_gives_large_values_blocks_of_their_own() {
-        let dir = tempfile::tempdir().unwrap();
-        let odgm = Odgm::open(crate::OdgmConfig::new(dir.path()))
-            .await
-            .unwrap();
-        let separates = || {
-            odgm.measure_teams(&|_| 1, &mut TimerScan::default())
-                .unwrap();
-            odgm.state_db().separates_large_values()
-        };
-        assert!(!separates());
-        let red = ClassPatterns::new(ClassPattern::parse("Red*"));
-        odgm.add_team_component(&red, Digest::of(b"code"), 1);
-        assert!(separates());
-        odgm.shutdown().await;
-    }
-
-    /// Returns how many compactions are skipped before the next one, which frees `freed_bytes`. One byte is little.
-    fn skipped(backoff: &mut CompactionBackoff, deletions: u64, freed_bytes: u64) -> usize {
-        let cause = || CompactionCause {
-            deletions,
-            ..CompactionCause::default()
-        };
-        let skipped = (0..1_000).position(|_| backoff.take_turn(cause()));
-        backoff.record(freed_bytes, FREED_DIVISOR);
-        skipped.unwrap()
-    }
-
-    #[test]
-    fn compactions_that_free_little_become_rare_until_a_deletion() {
-        let mut backoff = CompactionBackoff::default();
-        let idle = [1; 8].map(|freed_bytes| skipped(&mut backoff, 0, freed_bytes));
-        assert_eq!(idle, [0, 1, 3, 7, 15, 31, 63, 63]);
-        let after_deletion = [0, 2, 0, 0].map(|freed_bytes| skipped(&mut backoff, 1, freed_bytes));
-        assert_eq!(after_deletion, [0, 1, 0, 1]);
-    }
-
-    #[test]
-    fn growth_of_timers_ends_the_pause_of_their_scan() {
-        let mut timers = TimerScan::default();
-        let is_ended = [100, 110, 50, 60, 61, 71].map(|stored_bytes| {
-            timers.paused_until = Some(Instant::now());
-            timers.end_pause_if_grown(stored_bytes, 10);
-            timers.paused_until.is_none()
-        });
-        assert_eq!(is_ended, [true, false, false, false, true, false]);
-    }
-
-    #[test]
-    fn slow_scan_of_timers_earns_a_limited_pause() {
-        let clock = Cell::new(Instant::now());
-        let mut timers = TimerScan::default();
-        let team = Team::of(&ClassPatterns::default());
-        let mut bytes_after = |wait: Duration, stored_bytes: u64| {
-            clock.set(clock.get() + wait);
-            let scan = || {
-                clock.set(clock.get() + PAUSE_MAX);
-                Ok([(team, stored_bytes)].into())
-            };
-            timers.repeat_if_due(|| clock.get(), scan).unwrap();
-            timers.bytes_by_team[&team]
-        };
-        let instant = Duration::from_nanos(1);
-        assert_eq!(bytes_after(Duration::ZERO, 1), 1);
-        let almost = TIMER_PAUSE_MAX.saturating_sub(instant);
-        assert_eq!(bytes_after(almost, 2), 1);
-        assert_eq!(bytes_after(instant, 3), 3);
-    }
-}
+#[path = "team_storage_tests.rs"]
+mod tests;

@@ -70,6 +70,7 @@ mod stored_outcomes;
 pub(crate) mod team_quota;
 pub(crate) mod team_usage;
 mod timers;
+pub(crate) mod uncompressed_usage;
 mod unpurged_classes;
 mod verification_state;
 

@@ -55,6 +55,8 @@ pub(crate) struct TeamQuotas {
     /// A check reads the teams of classes from the catalog. Otherwise a new class would be free until the next measurement.
     catalog: OnceLock<watch::Receiver<Arc<CatalogView>>>,
     uploads: Mutex<BTreeMap<Team, TeamUploads>>,
+    /// The least that each team uses because of its size before compression: see `uncompressed_usage.rs`.
+    pub(crate) used_bytes_min: Mutex<BTreeMap<Team, u64>>,
 }
 
 #[derive(Default)]

@@ -8,13 +8,14 @@ use oprc_odgm::{
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{MIB, MIB_U64};
 use oprc_types::wire::Tag;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{commit, committed, open, operation, revision};
+use crate::common::{commit, committed, open, operation, revision, write};
 
 const ERROR_BYTES: usize = 4_000;
 
@@ -42,6 +43,15 @@ async fn stored_error_bytes(partition: &Partition) -> usize {
     let problem = &letters.last().unwrap().1.problem;
     assert_eq!(problem.kind(), Code::FunctionError);
     problem.error.len()
+}
+
+async fn wait_for_exceeded_teams(host: &Odgm, count: usize) {
+    let reached = async {
+        while host.exceeded_teams().len() != count {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, reached).await.unwrap();
 }
 
 fn holding(partition: &Partition, change: HoldChange) -> Commit {
@@ -100,13 +110,45 @@ async fn dead_letter_counts_for_the_team_of_its_receiver() {
     // The component alone exceeds the quota.
     let stop = CancellationToken::new();
     let watch = tokio::spawn(host.clone().watch_team_storage(|_| 1, stop.clone()));
-    let exceeded = async {
-        while host.exceeded_teams().is_empty() {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIMEOUT, exceeded).await.unwrap();
+    wait_for_exceeded_teams(&host, 1).await;
     assert_eq!(stored_error_bytes(&partition).await, "null".len());
+    stop.cancel();
+    watch.await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compressible_fields_count_for_their_team_until_they_are_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig {
+        team_quota_bytes: Some(MIB_U64),
+        ..OdgmConfig::new(dir.path())
+    };
+    let host = Odgm::open(config).await.unwrap();
+    let partition = host.partitions().remove(0);
+    for name in ["Red", "Blue"] {
+        let class = NewRevision {
+            settings: ClassSettings::of_team(name),
+            ..revision(name, "one")
+        };
+        host.catalog().deploy(class, &operation()).await.unwrap();
+    }
+    let set_fields = async |base: Tag, count: usize, value: Option<&str>| {
+        let writes = (0..count).map(|number| write(&number.to_string(), value));
+        let change = commit(&partition, "o", base, Change::Merge, writes.collect());
+        committed(&partition, change).await
+    };
+    let zeros = "0".repeat(MIB / 2);
+    let tag = set_fields(Tag::default(), 18, Some(&zeros)).await;
+
+    let stop = CancellationToken::new();
+    let watch = tokio::spawn(host.clone().watch_team_storage(|_| 1, stop.clone()));
+    wait_for_exceeded_teams(&host, 1).await;
+    let exceeded = host.exceeded_teams().remove(0);
+    assert_eq!(exceeded.team, "Red");
+    assert_eq!(exceeded.used_bytes * 8 / MIB_U64, 9);
+    set_fields(tag, 4, None).await;
+    wait_for_exceeded_teams(&host, 0).await;
     stop.cancel();
     watch.await.unwrap();
     timeout(TIMEOUT, host.shutdown()).await.unwrap();

@@ -1,0 +1,76 @@
+//! Tests of the measurement of teams, and of its pauses.
+
+#![allow(clippy::unwrap_used)]
+use std::cell::Cell;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_team_gives_large_values_blocks_of_their_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let odgm = Odgm::open(crate::OdgmConfig::new(dir.path()))
+        .await
+        .unwrap();
+    let separates = || {
+        odgm.measure_teams(&|_| 1, &mut TimerScan::default())
+            .unwrap();
+        odgm.state_db().separates_large_values()
+    };
+    assert!(!separates());
+    let red = ClassPatterns::new(ClassPattern::parse("Red*"));
+    odgm.add_team_component(&red, Digest::of(b"code"), 1);
+    assert!(separates());
+    odgm.shutdown().await;
+}
+
+/// Returns how many compactions are skipped before the next one, which frees `freed_bytes`. One byte is little.
+fn skipped(backoff: &mut CompactionBackoff, deletions: u64, freed_bytes: u64) -> usize {
+    let cause = || CompactionCause {
+        deletions,
+        ..CompactionCause::default()
+    };
+    let skipped = (0..1_000).position(|_| backoff.take_turn(cause()));
+    backoff.record(freed_bytes, FREED_DIVISOR);
+    skipped.unwrap()
+}
+
+#[test]
+fn compactions_that_free_little_become_rare_until_a_deletion() {
+    let mut backoff = CompactionBackoff::default();
+    let idle = [1; 8].map(|freed_bytes| skipped(&mut backoff, 0, freed_bytes));
+    assert_eq!(idle, [0, 1, 3, 7, 15, 31, 63, 63]);
+    let after_deletion = [0, 2, 0, 0].map(|freed_bytes| skipped(&mut backoff, 1, freed_bytes));
+    assert_eq!(after_deletion, [0, 1, 0, 1]);
+}
+
+#[test]
+fn growth_of_timers_ends_the_pause_of_their_scan() {
+    let mut timers = TimerScan::default();
+    let is_ended = [100, 110, 50, 60, 61, 71].map(|stored_bytes| {
+        timers.paused_until = Some(Instant::now());
+        timers.end_pause_if_grown(stored_bytes, 10);
+        timers.paused_until.is_none()
+    });
+    assert_eq!(is_ended, [true, false, false, false, true, false]);
+}
+
+#[test]
+fn slow_scan_of_timers_earns_a_limited_pause() {
+    let clock = Cell::new(Instant::now());
+    let mut timers = TimerScan::default();
+    let team = Team::of(&ClassPatterns::default());
+    let mut bytes_after = |wait: Duration, stored_bytes: u64| {
+        clock.set(clock.get() + wait);
+        let scan = || {
+            clock.set(clock.get() + PAUSE_MAX);
+            Ok([(team, stored_bytes)].into())
+        };
+        timers.repeat_if_due(|| clock.get(), scan).unwrap();
+        timers.bytes_by_team[&team]
+    };
+    let instant = Duration::from_nanos(1);
+    assert_eq!(bytes_after(Duration::ZERO, 1), 1);
+    let almost = SCAN_PAUSE_MAX.saturating_sub(instant);
+    assert_eq!(bytes_after(almost, 2), 1);
+    assert_eq!(bytes_after(instant, 3), 3);
+}

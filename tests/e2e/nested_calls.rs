@@ -11,6 +11,7 @@ both!(
     a_transfer_moves_money_or_does_nothing,
     results_and_failures_are_returned,
     functions_are_called_and_call,
+    function_with_a_used_key_and_other_arguments_skips_no_call,
     failed_turn_keeps_its_nested_effects,
     reentrancy_is_rejected,
     call_depth_is_limited,
@@ -190,8 +191,22 @@ async fn functions_are_called_and_call(server: Server) {
         .header("idempotency-key", "k")
         .send()
         .await;
-    other.problem(Code::NondeterministicRerun);
-    assert_eq!(b.fields().await["n"], 6);
+    assert_eq!(other.expect(200).json(), "9");
+}
+
+/// Otherwise a transfer with a used key and a new receiver would deposit without a withdrawal.
+async fn function_with_a_used_key_and_other_arguments_skips_no_call(server: Server) {
+    let class = deploy(&server, "").await;
+    for to in ["b", "c", "b"] {
+        let arguments =
+            json!({ "class": class.name, "ids": ["a", to], "method": "add", "payload": "[1]" });
+        let call = class.function("ask-many").json(&arguments);
+        // It fails after its calls, because a function has no fields.
+        let _ = call.header("idempotency-key", "k").send().await;
+    }
+    for (id, calls) in [("a", 2), ("b", 1), ("c", 1)] {
+        assert_eq!(class.object(id).fields().await["n"], calls, "{id}");
+    }
 }
 
 async fn failed_turn_keeps_its_nested_effects(server: Server) {

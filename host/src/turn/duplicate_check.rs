@@ -39,7 +39,7 @@ pub(super) async fn check_duplicate(
     };
     let find_call = |id| ticket.pipeline().find_call(id);
     if let Some(earlier) =
-        find_call(key.invocation()).or_else(|| key.without_caller().and_then(find_call))
+        find_call(key.invocation()).or_else(|| key.older_id().and_then(find_call))
     {
         ticket.release_turn();
         let decided = snapshot.location.while_serving(earlier.succeeded()).await;
@@ -69,7 +69,7 @@ fn stored_outcome(
         key.check(&stored)?;
         return Ok(Some(stored));
     }
-    if let Some(id) = key.without_caller()
+    if let Some(id) = key.older_id()
         && let Some(stored) = reader.stored_outcome(location.class, &snapshot.object, id)?
         && key.check(&stored).is_ok()
     {

@@ -18,11 +18,14 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
+/// Precedes the digest of the arguments in the id of a call that a function makes.
+pub(super) const ARGUMENTS_SEPARATOR: char = '/';
+
 /// Identifies a call that takes effect once.
 pub(crate) struct IdempotencyKey<'a> {
     invocation: &'a str,
-    /// The client's key without the caller. Older builds stored the outcomes of authenticated callers under it.
-    without_caller: Option<&'a str>,
+    /// See [`Self::older_id`].
+    older_id: Option<&'a str>,
     origin: KeyOrigin,
     /// Distinguishes this call from another one under the same key. Empty if its origin never reuses a key.
     fingerprint: Bytes,
@@ -86,9 +89,13 @@ impl<'a> IdempotencyKey<'a> {
             },
         )?;
         // the id of a nested call has no caller
-        let without_caller = key.without_caller.filter(|_| !is_nested);
+        let older_id = if is_nested {
+            without_arguments(invocation)
+        } else {
+            key.older_id
+        };
         Some(Self {
-            without_caller,
+            older_id,
             is_nested,
             ..key
         })
@@ -128,11 +135,10 @@ impl<'a> IdempotencyKey<'a> {
             fingerprint()
         };
         let (key, caller) = split_invocation_id(invocation);
-        let without_caller =
-            Some(key).filter(|_| origin == KeyOrigin::Client && !caller.is_empty());
+        let older_id = Some(key).filter(|_| origin == KeyOrigin::Client && !caller.is_empty());
         Some(Self {
             invocation,
-            without_caller,
+            older_id,
             origin,
             fingerprint,
             is_nested: false,
@@ -145,9 +151,10 @@ impl<'a> IdempotencyKey<'a> {
         self.invocation
     }
 
-    /// The id under which an older build may have stored the outcome. Other callers may have used the same one.
-    pub(super) fn without_caller(&self) -> Option<&'a str> {
-        self.without_caller
+    /// The id under which an older build may have stored the outcome: a client's key without the caller, or the id of a
+    /// function's call without the arguments. Other calls may have used the same one.
+    pub(super) fn older_id(&self) -> Option<&'a str> {
+        self.older_id
     }
 
     /// Distinguishes the call from another one under the same key.
@@ -197,6 +204,12 @@ impl<'a> IdempotencyKey<'a> {
         }
         Err(key_mismatch(self.invocation))
     }
+}
+
+/// The id of a nested call without the digest of the calling function's arguments. `None` if it has no digest.
+pub(super) fn without_arguments(nested_id: &str) -> Option<&str> {
+    let (id, _) = nested_id.split_once(ARGUMENTS_SEPARATOR)?;
+    Some(id)
 }
 
 /// The kind of outcome that the turn of a call will store. `None` if the call has no invocation id.
@@ -338,7 +351,7 @@ mod tests {
     fn only_the_key_of_an_authenticated_client_has_a_caller() {
         let without_caller = |invoke: &Invoke| {
             let key = IdempotencyKey::of_call(invoke, Instant::now()).unwrap();
-            key.without_caller().map(str::to_owned)
+            key.older_id().map(str::to_owned)
         };
         let call = Invoke {
             invocation: "k key:ci".into(),
@@ -369,7 +382,7 @@ mod tests {
         assert_eq!(
             IdempotencyKey::of_write(&write, Instant::now())
                 .unwrap()
-                .without_caller(),
+                .older_id(),
             Some("k")
         );
     }

@@ -18,7 +18,9 @@ use tokio::time::Instant;
 use super::durable_calls::CallQuestion;
 use super::external_effects::ExternalEffects;
 use super::guest_reads::GuestReads;
-use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, send};
+use super::nested_calls::{
+    ARGUMENTS_DIGEST_VERSION, CallPlan, CallingRun, OutgoingCall, arguments_digest, send,
+};
 use super::remote_objects::ObjectClient;
 use super::{atomic_calls, durable_calls};
 use crate::journal::Journal;
@@ -36,6 +38,8 @@ pub(crate) struct ExternalAccess {
     pub(super) client: Arc<ObjectClient>,
     permission: EffectPermission,
     calls: u64,
+    /// Computed once, because the arguments can be large.
+    arguments_digest: Option<u128>,
     /// Created at its first use, because few runs send HTTP requests.
     requests: OnceLock<Arc<AtomicU64>>,
     /// Created at its first use, too.
@@ -48,6 +52,7 @@ impl ExternalAccess {
             client,
             permission,
             calls: 0,
+            arguments_digest: None,
             requests: OnceLock::new(),
             foreign_waits: OnceLock::new(),
         }
@@ -102,9 +107,10 @@ impl ExternalAccess {
             .as_ref()
             .and_then(|hold| self.replaced_call(call, object, &callee, hold));
         let seed = hold.as_ref().and_then(|hold| hold.call_seed());
+        let arguments = self.function_arguments(call, object);
         let plan = self
             .plan(call, object, callee, false, hold.as_deref())
-            .map(|plan| plan.of_turn(seed));
+            .map(|plan| plan.of_turn(seed).of_function(arguments));
         let outcome = async move {
             let outcome = match (plan?, hold.zip(question)) {
                 (plan, Some((hold, question))) => {
@@ -117,6 +123,25 @@ impl ExternalAccess {
             outcome
         };
         self.watched(foreign, outcome.boxed())
+    }
+
+    /// The digest for [`CallPlan::of_function`]. `None` for a method and for the functions that it waits for: the random number of
+    /// its turn makes their ids unique.
+    fn function_arguments(
+        &mut self,
+        call: &CallContext,
+        object: Option<&ObjectId>,
+    ) -> Option<u128> {
+        let is_of_turn =
+            object.is_some() || call.chain.iter().any(|caller| caller.object.is_some());
+        if is_of_turn || self.client.catalog().log_version() < ARGUMENTS_DIGEST_VERSION {
+            return None;
+        }
+        Some(
+            *self
+                .arguments_digest
+                .get_or_insert_with(|| arguments_digest(call)),
+        )
     }
 
     /// Makes the next call of a run that belongs to the transaction of an atomic method.

@@ -20,12 +20,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::remote_objects::ObjectClient;
-use crate::turn::idempotency::fingerprint;
+use crate::turn::idempotency::{ARGUMENTS_SEPARATOR, fingerprint, without_arguments};
 use crate::value::is_json;
 use crate::wasm::{CallContext, CallOutcome, Callee};
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
+
+/// The log version from which on all hosts know [`crate::turn::idempotency::IdempotencyKey::older_id`] of a function's call.
+pub(super) const ARGUMENTS_DIGEST_VERSION: u32 = 10;
 
 /// Callers of one team in a row that can wait for a class of another team. So one team cannot use up a chain.
 const TEAM_CALLERS_MAX: u64 = CALL_DEPTH.default;
@@ -61,6 +64,16 @@ impl CallPlan {
             Self::Send(outgoing) => Self::Send(outgoing.of_turn(seed)),
             Self::Reject(problem) => Self::Reject(problem),
         }
+    }
+
+    /// The call of a function with this [`arguments_digest`]. A function stores no outcome, so nothing rejects its key with other
+    /// arguments. Without the digest, such a run would skip the calls that it shares with an earlier one, and make the others.
+    pub(super) fn of_function(mut self, arguments: Option<u128>) -> Self {
+        if let (Self::Send(outgoing), Some(digest)) = (&mut self, arguments) {
+            let id = &mut outgoing.invoke.invocation;
+            *id = format!("{id}{ARGUMENTS_SEPARATOR}{digest:032x}");
+        }
+        self
     }
 }
 
@@ -235,11 +248,14 @@ impl CallingRun<'_> {
     /// The call's id. It is the same if the run is repeated.
     fn invocation(&self) -> String {
         let call = self.call;
+        // Older builds derive the same id for a nested function. Its own digest covers the one that is left out here.
+        let is_nested_function = self.object.is_none() && !call.chain.is_empty();
+        let older_id = without_arguments(&call.invocation).filter(|_| is_nested_function);
         nested_id(&[
             call.class.as_str().as_bytes(),
             self.object.map_or("", ObjectId::as_str).as_bytes(),
             call.method.as_str().as_bytes(),
-            call.invocation.as_bytes(),
+            older_id.unwrap_or(&call.invocation).as_bytes(),
             &call.attempts.to_le_bytes(),
             &self.number.to_le_bytes(),
         ])
@@ -248,9 +264,20 @@ impl CallingRun<'_> {
 
 /// An id that depends on these parts. A client cannot choose it, because a client's key has no space.
 fn nested_id(parts: &[&[u8]]) -> String {
+    format!("nested {:032x}", short_hash(parts))
+}
+
+/// Identifies the arguments of a function, and by its id those of the functions that wait for it. Headers are left out, because
+/// a retry can have other ones.
+pub(super) fn arguments_digest(call: &CallContext) -> u128 {
+    let form = (call.form as i32).to_le_bytes();
+    short_hash(&[call.invocation.as_bytes(), &call.payload, &form])
+}
+
+fn short_hash(parts: &[&[u8]]) -> u128 {
     let hash = fingerprint(parts);
     let head = hash.first_chunk::<16>().copied().unwrap_or_default(); // the hash has 32 bytes
-    format!("nested {:032x}", u128::from_be_bytes(head))
+    u128::from_be_bytes(head)
 }
 
 /// Sends a call and waits for its outcome. All nested calls leave here.

@@ -8,6 +8,7 @@ use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
 use oprc_types::wire::Header;
 
 use super::*;
+use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::run_result::is_undecided;
 use crate::wasm::bench::call as sample;
 
@@ -367,6 +368,54 @@ fn turns_with_the_same_key_make_different_calls() {
     };
     assert_eq!(id(Some([1; 32])), id(Some([1; 32])));
     assert!(id(Some([1; 32])) != id(Some([2; 32])) && id(Some([1; 32])) != id(None));
+}
+
+/// The first call of a function, with or without the digest of its arguments.
+fn call_of_function(call: &CallContext, has_digest: bool) -> Invoke {
+    let from = CallingRun {
+        call,
+        object: None,
+        reads_only: false,
+        is_atomic: false,
+        has_team_limits: true,
+        number: 0,
+    };
+    let plan = from.plan(callee(Some("b"), "m"), &catalog()).unwrap();
+    let CallPlan::Send(outgoing) = plan.of_function(has_digest.then(|| arguments_digest(call)))
+    else {
+        panic!("the call was not sent")
+    };
+    outgoing.invoke
+}
+
+#[test]
+fn calls_of_functions_depend_on_the_outer_arguments_and_name_their_older_ids() {
+    // The calls of the outer function, and of a function that it calls without arguments.
+    let calls = |payload: &'static str, form, has_digest| {
+        let outer = CallContext {
+            invocation: "a/b".into(),
+            payload: payload.into(),
+            form,
+            ..call_with_callers(0)
+        };
+        let first = call_of_function(&outer, has_digest);
+        let inner = CallContext {
+            invocation: first.invocation.clone(),
+            chain: first.chain.clone(),
+            ..call_with_callers(0)
+        };
+        [first, call_of_function(&inner, has_digest)]
+    };
+    for depth in 0..2 {
+        let id =
+            |payload, form, has_digest| calls(payload, form, has_digest)[depth].invocation.clone();
+        let call = &calls("1", PayloadForm::Json, true)[depth];
+        assert_eq!(call.invocation, id("1", PayloadForm::Json, true));
+        assert_ne!(call.invocation, id("2", PayloadForm::Json, true));
+        assert_ne!(call.invocation, id("1", PayloadForm::Raw, true));
+        let key = IdempotencyKey::of_call(call, Instant::now()).unwrap();
+        assert_eq!(key.older_id().unwrap(), id("1", PayloadForm::Json, false));
+    }
 }
 
 #[test]

@@ -22,7 +22,7 @@ use crate::storage::guard_records::GUARD_RECORDS_VERSION;
 use crate::storage::team_quota::{TeamUploads, TeamUsage};
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
 use crate::storage::uncompressed_usage::{COUNTED_RATIO_MAX, ScanPause, ScanPauses};
-use crate::storage::{GroupState, StateDb, StoredLogVersion, compaction};
+use crate::storage::{GroupState, StateDb, Store, StoredLogVersion, compaction};
 
 /// The shortest pause between two measurements.
 const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -183,18 +183,6 @@ impl Odgm {
         }
     }
 
-    /// Keeps the large values of one team out of the searches of the others.
-    fn isolate_large_values(&self) -> Result<(), OdgmError> {
-        let db = self.state_db();
-        if db.guards_large_values() {
-            return Ok(());
-        }
-        match StoredLogVersion::read(self.context.store.dir().path())? {
-            Some(stored) if stored.version >= GUARD_RECORDS_VERSION => db.guard_large_values(),
-            _ => db.separate_large_values(), // The host may still go back to an older build.
-        }
-    }
-
     fn measure_teams(
         &self,
         component_bytes: &impl Fn(&Digest) -> u64,
@@ -215,7 +203,7 @@ impl Odgm {
             .map(|team| team.classes.components.iter().map(stored_bytes).sum())
             .collect();
         if !teams.is_empty() {
-            if let Err(error) = self.isolate_large_values() {
+            if let Err(error) = isolate_large_values(&self.context.store) {
                 tracing::warn!(%error, "large values still share blocks with other records");
             }
             if db.buffered_bytes() > quota_bytes / UNMEASURED_DIVISOR {
@@ -491,6 +479,18 @@ async fn run_blocking(
 /// The pause after work of this duration: at most `max`, unless the work itself took longer.
 fn earned_pause(duration: Duration, max: Duration) -> Duration {
     (duration * PAUSE_FACTOR).min(max).max(duration)
+}
+
+/// Keeps the large values of one team out of the searches of the others.
+fn isolate_large_values(store: &Store) -> Result<(), OdgmError> {
+    let db = &store.state;
+    if db.guards_large_values() {
+        return Ok(());
+    }
+    match StoredLogVersion::read(store.dir().path())? {
+        Some(stored) if stored.version >= GUARD_RECORDS_VERSION => db.guard_large_values(),
+        _ => db.separate_large_values(), // The host may still go back to an older build.
+    }
 }
 
 #[cfg(test)]

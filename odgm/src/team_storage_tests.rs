@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use super::*;
+use crate::testing::TestDataDir;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_team_gives_large_values_blocks_of_their_own() {
@@ -21,6 +22,20 @@ async fn first_team_gives_large_values_blocks_of_their_own() {
     odgm.add_team_component(&red, Digest::of(b"code"), 1);
     assert!(separates());
     odgm.shutdown().await;
+}
+
+#[test]
+fn guard_records_wait_until_older_builds_refuse_the_directory() {
+    let dir = TestDataDir::new();
+    let guards_at = |version| {
+        let release = "9.8.7".to_owned();
+        let stored = StoredLogVersion { version, release };
+        dir.store.dir().store_log_version(&stored).unwrap();
+        isolate_large_values(&dir.store).unwrap();
+        dir.store.state.guards_large_values()
+    };
+    assert!(!guards_at(GUARD_RECORDS_VERSION - 1));
+    assert!(guards_at(GUARD_RECORDS_VERSION));
 }
 
 /// Returns how many compactions are skipped before the next one, which frees `freed_bytes`. One byte is little.

@@ -85,12 +85,17 @@ impl Cluster {
             network,
             _dirs: dirs,
         };
-        until("all hosts know verifications", || {
-            cluster
-                .hosts
-                .iter()
-                .all(|host| host.catalog.view().log_version() >= VERIFY_LOG_VERSION)
-        })
+        // A host can be ready before the catalog has placed the partitions.
+        let is_complete = |host: &Arc<Odgm>| {
+            let view = host.catalog.view();
+            view.log_version() >= VERIFY_LOG_VERSION
+                && view.partitions().count() > 0
+                && view.partitions().count() == host.partitions().len()
+        };
+        until(
+            "all hosts know verifications and have their replicas",
+            || cluster.hosts.iter().all(is_complete),
+        )
         .await;
         cluster
     }

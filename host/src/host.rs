@@ -30,6 +30,7 @@ use crate::operation_dispatch::Server;
 use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
+use crate::turn::foreign_waits::FOREIGN_WAIT_MAX;
 use crate::turn::hold::recovery;
 use crate::wasm::{CodePeers, CompilerConfig, Runtime, RuntimeConfig};
 
@@ -189,6 +190,7 @@ impl Host {
             odgm.clone(),
             turns.clone(),
             invocations.clone(),
+            FOREIGN_WAIT_MAX,
             self.stop.clone(),
         );
         self.tasks.spawn(delivery);

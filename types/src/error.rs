@@ -177,7 +177,7 @@ pub struct BusyObject {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The id of the object.
+    /// The id of the object. If the problem is no `yield`: how far the run got before it waited for the class.
     #[prost(string, tag = "2")]
     pub object: String,
 }

@@ -14,6 +14,7 @@ use oprc_odgm::{
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_types::wire::TurnEffects;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::yield_now;
@@ -41,11 +42,12 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 /// The partition's clock may be corrected: it is read again after this time, however far off the next message is.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Delivers messages until `stop` is cancelled.
+/// Delivers messages until `stop` is cancelled. A message waits for another owner for `foreign_wait_max`.
 pub(crate) async fn run(
     odgm: Arc<Odgm>,
     turns: Arc<TurnExecutor>,
     invocations: Arc<RunningInvocations>,
+    foreign_wait_max: Duration,
     stop: CancellationToken,
 ) {
     let places = FairPool::new(HOST_RUNNING_MAX);
@@ -61,6 +63,7 @@ pub(crate) async fn run(
             memory: memory.clone(),
             views: views.clone(),
             stalled: Mutex::default(),
+            foreign_wait_max,
         };
         async move { delivery.run().await }
     };
@@ -79,6 +82,7 @@ struct DeliveryLoop {
     /// Says which classes are read-only, and their teams.
     views: watch::Receiver<Arc<CatalogView>>,
     stalled: Mutex<StalledMessages>,
+    foreign_wait_max: Duration,
 }
 
 impl DeliveryLoop {
@@ -161,8 +165,14 @@ impl DeliveryLoop {
         };
         failpoint("before-turn");
         let begun = Instant::now();
-        let overdue = self.stalled.lock().overdue(&ready, begun);
-        let outcome = match overdue.filter(|_| may_give_up(&self.turns, &ready.message)) {
+        let overdue = self
+            .stalled
+            .lock()
+            .overdue(&ready, self.foreign_wait_max, begun);
+        let overdue = overdue.filter(|_| may_give_up(&self.turns, &ready.message));
+        // Its calls may have taken effect, and a retry gives them new ids. So a retry of all dead letters must leave it out.
+        let effects = overdue.is_some().then(TurnEffects::default);
+        let outcome = match overdue {
             Some(problem) => Ok(DeliveryOutcome::Rejected(problem)),
             None => {
                 deliver(
@@ -178,16 +188,18 @@ impl DeliveryLoop {
             .lock()
             .record(&ready, outcome.as_ref().err(), begun, Instant::now());
         failpoint("after-turn");
-        let settled = self.settle(&ready, outcome).await;
+        let settled = self.settle(&ready, outcome, effects).await;
         notify(&self.invocations, &ready.message);
         settled
     }
 
-    /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the message.
+    /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the message. `effects` are those of
+    /// a rejected message that has run before.
     async fn settle(
         &self,
         ready: &ReadyMessage,
         outcome: Result<DeliveryOutcome, Problem>,
+        effects: Option<TurnEffects>,
     ) -> Result<(), Problem> {
         let key = ready.key;
         let metrics = &self.turns.metrics;
@@ -203,6 +215,7 @@ impl DeliveryLoop {
             },
             Ok(DeliveryOutcome::Rejected(problem)) => SettleMessage {
                 problem: Some(problem),
+                effects,
                 ..settle(key, SettleAction::Dead)
             },
             Ok(DeliveryOutcome::Decided(outcome)) => {

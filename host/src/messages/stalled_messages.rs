@@ -7,11 +7,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use oprc_odgm::ReadyMessage;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use tokio::time::Instant;
 
 use super::delivery::invocation;
-use crate::turn::foreign_waits::{FOREIGN_WAIT_MAX, foreign_cause, waited_too_long};
+use crate::turn::foreign_wait_clock::ForeignWaitClock;
+use crate::turn::foreign_waits::{foreign_cause, waited_too_long};
 
 /// A stall is forgotten if it has not ended a run for this time. This is longer than any run.
 const FORGET_AFTER: Duration = Duration::from_mins(5);
@@ -40,13 +41,13 @@ impl Attempt {
 }
 
 struct Stall {
-    since: Instant,
+    clock: ForeignWaitClock,
     last: Instant,
     cause: String,
 }
 
 impl StalledMessages {
-    /// Records a run from `begun` to `now`. Failures with other causes change nothing, so that they cannot extend the time.
+    /// Records a run from `begun` to `now`. Failures with other causes stop the clock, but do not restart it.
     pub(super) fn record(
         &mut self,
         ready: &ReadyMessage,
@@ -60,35 +61,42 @@ impl StalledMessages {
             }
             return;
         };
+        let attempt = Attempt::of(ready);
         let Some(cause) = foreign_cause(problem) else {
+            if let Some(stall) = self.0.get_mut(&attempt) {
+                stall.clock.record(problem, begun, now);
+            }
             return;
         };
         if self.0.len() == self.0.capacity() {
             self.0.retain(|_, stall| now - stall.last < FORGET_AFTER);
         }
-        // A run that has waited until its deadline takes a minute by itself.
-        let start = if problem.kind() == Code::Deadline {
-            begun
-        } else {
-            now
-        };
-        let attempt = Attempt::of(ready);
-        let since = self.find(&attempt, now).map_or(start, |stall| stall.since);
+        let known = self.find(&attempt, now);
+        let mut clock = known.map(|stall| stall.clock.clone()).unwrap_or_default();
+        clock.record(problem, begun, now);
         let stall = Stall {
-            since,
+            clock,
             last: now,
             cause: cause.to_owned(),
         };
         self.0.insert(attempt, stall);
     }
 
-    /// The problem for the dead letter of a message that has waited long enough.
-    pub(super) fn overdue(&self, ready: &ReadyMessage, now: Instant) -> Option<Problem> {
+    /// The problem for the dead letter of a message that has waited for `limit`.
+    pub(super) fn overdue(
+        &self,
+        ready: &ReadyMessage,
+        limit: Duration,
+        now: Instant,
+    ) -> Option<Problem> {
         if self.0.is_empty() {
             return None;
         }
         let stall = self.find(&Attempt::of(ready), now)?;
-        (stall.last - stall.since >= FOREIGN_WAIT_MAX).then(|| waited_too_long(&stall.cause))
+        stall
+            .clock
+            .has_reached(limit)
+            .then(|| waited_too_long(&stall.cause))
     }
 
     fn find(&self, attempt: &Attempt, now: Instant) -> Option<&Stall> {
@@ -101,11 +109,12 @@ impl StalledMessages {
 #[cfg(test)]
 mod tests {
     use oprc_odgm::{Message, ReadyKey};
+    use oprc_types::error::Code;
 
     use super::*;
-    use crate::turn::foreign_waits::caused_by;
+    use crate::turn::foreign_waits::{FOREIGN_WAIT_MAX, caused_by};
 
-    /// Whether a message is overdue after runs of one second that end at these seconds.
+    /// Whether a message is overdue after runs of 25 seconds that end at these seconds.
     fn is_overdue(runs: &[(u64, Option<&Problem>)]) -> bool {
         let ready = ReadyMessage {
             key: ReadyKey::default(),
@@ -117,9 +126,9 @@ mod tests {
         let mut now = start;
         for (second, failure) in runs {
             now = start + Duration::from_secs(*second);
-            stalled.record(&ready, *failure, now - Duration::from_secs(1), now);
+            stalled.record(&ready, *failure, now - Duration::from_secs(25), now);
         }
-        stalled.overdue(&ready, now).is_some()
+        stalled.overdue(&ready, FOREIGN_WAIT_MAX, now).is_some()
     }
 
     #[test]
@@ -128,12 +137,18 @@ mod tests {
         let foreign = caused_by(own.clone(), "Pay");
         let busy = caused_by(Problem::new(Code::Deadline, "x"), "Pay");
         let [own, foreign, busy] = [&own, &foreign, &busy].map(Some);
-        assert!(!is_overdue(&[(1, foreign), (60, foreign)]));
-        assert!(is_overdue(&[(1, foreign), (61, foreign)]));
-        assert!(is_overdue(&[(1, busy), (60, busy)]));
-        assert!(is_overdue(&[(1, foreign), (30, own), (61, foreign)]));
-        assert!(!is_overdue(&[(1, foreign), (99, own)]));
-        assert!(!is_overdue(&[(1, foreign), (30, None), (61, foreign)]));
-        assert!(!is_overdue(&[(1, foreign), (301, foreign)]));
+        assert!(!is_overdue(&[(25, foreign), (55, foreign), (84, foreign)]));
+        assert!(is_overdue(&[(25, foreign), (55, foreign), (85, foreign)]));
+        assert!(is_overdue(&[(25, busy), (60, busy)]));
+        assert!(!is_overdue(&[(25, foreign), (200, foreign)]));
+        assert!(!is_overdue(&[(25, busy), (50, own), (75, busy)]));
+        assert!(is_overdue(&[
+            (25, busy),
+            (50, own),
+            (75, busy),
+            (100, busy)
+        ]));
+        assert!(!is_overdue(&[(25, busy), (50, None), (75, busy)]));
+        assert!(!is_overdue(&[(25, busy), (325, busy)]));
     }
 }

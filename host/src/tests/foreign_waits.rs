@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
@@ -13,23 +14,30 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
-use oprc_types::wire::{Answer, AuditedOperation, Invoke, Invoked, Op};
-use tokio::time::Instant;
+use oprc_types::wire::{Answer, AuditedOperation, ChangeDeadLetters, Invoke, Invoked, Op, Submit};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::test_host::{TestHost, deploy_with, soon};
+use crate::invocations::running_invocations::RunningInvocations;
+use crate::invocations::submit::submit;
+use crate::messages::{dead_letters, delivery_loop};
 use crate::requests::invoke::invoke;
-use crate::turn::foreign_waits::{FOREIGN_WAIT_MAX, foreign_cause};
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::foreign_wait_clock::ForeignWaitClock;
+use crate::turn::foreign_waits::foreign_cause;
+use crate::turn::hold::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
 use crate::wasm::bench::upload;
 use crate::wasm::tests::guest;
 
-/// Answers only the method `echo`, and no withdrawal.
+/// Answers only the method `echo` and the object `ok`, and no withdrawal.
 struct SilentCallee;
 
 impl OperationHandler for SilentCallee {
     fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         let answer = match op {
-            Op::Invoke(call) if call.method == "echo" => Ok(Answer::Invoked(Invoked::default())),
+            Op::Invoke(call) if call.method == "echo" || call.object.as_deref() == Some("ok") => {
+                Ok(Answer::Invoked(Invoked::default()))
+            }
             _ => Err(Problem::new(Code::CallTimeout, "the index is being built")),
         };
         ready(answer).boxed()
@@ -91,6 +99,37 @@ async fn failure_of(
     invoke(&host.turns, call, soon()).await.unwrap_err()
 }
 
+async fn until(condition: impl Fn() -> bool) {
+    let deadline = soon();
+    while !condition() {
+        assert!(Instant::now() < deadline, "the condition never held");
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// The held turn of an object, after it has run again.
+async fn after_rerun(host: &TestHost, id: &str) -> Arc<UnfinishedTurn> {
+    let name = ClassName::parse("A").unwrap();
+    let object = ObjectId::parse(id).unwrap();
+    let location = host.turns.locator.locate(&name, &object).unwrap();
+    let unfinished = host.turns.holds.unfinished.finish(HeldObjectKey {
+        group: location.partition.group(),
+        class: location.class,
+        name,
+        object,
+    });
+    until(|| {
+        unfinished
+            .runs()
+            .problem
+            .as_ref()
+            .and_then(foreign_cause)
+            .is_some()
+    })
+    .await;
+    unfinished
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn run_without_a_hold_names_the_class_that_does_not_answer() {
     for (atomic, object) in [
@@ -116,18 +155,87 @@ async fn held_turn_ends_after_the_limit() {
     ] {
         let first = failure_of(&host, Some(id), method, payload).await;
         assert_eq!(first.kind(), Code::CallTimeout, "{first}");
-        let name = ClassName::parse("A").unwrap();
-        let object = ObjectId::parse(id).unwrap();
-        let location = host.turns.locator.locate(&name, &object).unwrap();
-        let unfinished = host.turns.holds.unfinished.finish(HeldObjectKey {
-            group: location.partition.group(),
-            class: location.class,
-            name,
-            object,
-        });
-        unfinished.set_since(Instant::now().checked_sub(FOREIGN_WAIT_MAX).unwrap());
+        after_rerun(&host, id).await.expire_foreign_wait(false);
         let last = failure_of(&host, Some(id), method, payload).await;
         assert_eq!(last.kind(), end, "{last}");
     }
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_with_more_answers_reports_more_progress() {
+    let host = host_with_caller(&[]).await;
+    let first = failure_of(&host, None, "call-all", "put ok,x ").await;
+    let second = failure_of(&host, None, "call-all", "put ok,ok,x ").await;
+    let mut clock = ForeignWaitClock::default();
+    clock.record(&first, Instant::now(), Instant::now());
+    assert!(!clock.is_progress(&first) && clock.is_progress(&second));
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_turn_that_gets_further_goes_on_after_the_limit() {
+    let host = host_with_caller(&[]).await;
+    failure_of(&host, Some("o"), "call-all", "put ok,x ").await;
+    let unfinished = after_rerun(&host, "o").await;
+    unfinished.expire_foreign_wait(true);
+    // Only a run that leaves the turn unfinished restarts the clock.
+    until(|| !unfinished.runs().foreign_wait.is_over()).await;
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_message_becomes_a_dead_letter_that_a_retry_of_all_leaves_out() {
+    let host = host_with_caller(&[]).await;
+    let stop = CancellationToken::new();
+    let delivery = tokio::spawn(delivery_loop::run(
+        host.odgm.clone(),
+        host.turns.clone(),
+        Arc::default(),
+        Duration::ZERO,
+        stop.clone(),
+    ));
+    let name = ClassName::parse("A").unwrap();
+    let catalog = host.turns.locator.catalog();
+    let class = catalog.class("A").unwrap();
+    // The function has had an effect. The method has no hold.
+    for (id, payload) in [("", "put ok,x "), ("o", "value x ")] {
+        let object = ObjectId::parse(id).ok();
+        let group = catalog
+            .locate_call(class, &name, object.as_ref(), "k")
+            .unwrap()
+            .group;
+        let partition = host.turns.locator.partition(group).unwrap();
+        let invoke = Invoke {
+            class: "A".into(),
+            object: object.map(|_| id.into()),
+            method: "call-all".into(),
+            payload: payload.into(),
+            invocation: "k".into(),
+            revision: class.revision,
+            ..Invoke::default()
+        };
+        let running = RunningInvocations::default();
+        submit(&host.turns, &running, Submit { invoke }, soon())
+            .await
+            .unwrap();
+        let letter = || {
+            let (letters, _) = partition.dead_letters("A", None, 2, 1 << 20).unwrap();
+            letters
+                .into_iter()
+                .find(|(_, letter)| letter.message.object == id)
+        };
+        until(|| letter().is_some()).await;
+        assert_eq!(letter().unwrap().1.problem.kind(), Code::Conflict);
+        let all = ChangeDeadLetters {
+            class: "A".into(),
+            group,
+            ..ChangeDeadLetters::default()
+        };
+        let retried = dead_letters::change(&host.turns, &all, soon()).await;
+        assert_eq!(retried.unwrap().count, 0);
+    }
+    stop.cancel();
+    delivery.await.unwrap();
     host.odgm.shutdown().await;
 }

@@ -247,8 +247,9 @@ fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
 
 /// Gives up a held turn that classes of other owners have kept from finishing for too long.
 fn limit_foreign_wait(hold: &TurnHold, problem: Problem) -> Problem {
+    let clock = &hold.foreign_wait;
     match foreign_cause(&problem) {
-        Some(class) if hold.has_waited_enough() => waited_too_long(class),
+        Some(class) if clock.is_over() && !clock.is_progress(&problem) => waited_too_long(class),
         _ => problem,
     }
 }

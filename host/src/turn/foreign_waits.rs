@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::problems::given_up;
 
-/// How long a turn or message runs again because of classes that others own. The first run and the last pause are not included.
-/// With them, one that only waits ends within two minutes.
+/// How long a turn or message runs again without progress because of classes that others own. The first and the last run are not
+/// included. With them, one that only waits ends within about two minutes.
 pub(crate) const FOREIGN_WAIT_MAX: Duration = Duration::from_mins(1);
 // A called method can use all of its time.
 const _: () = assert!(FOREIGN_WAIT_MAX.as_secs() * 1_000 >= WALL_MS.cap);
@@ -28,6 +28,7 @@ pub(super) struct ForeignWaits(Mutex<Waits>);
 struct Waits {
     last: Option<ClassName>,
     unanswered: u32,
+    answers: u64,
     total: Duration,
 }
 
@@ -48,7 +49,18 @@ impl ForeignWaits {
         let mut waits = self.0.lock();
         waits.total += begun.elapsed();
         waits.unanswered -= u32::from(answer.is_ok());
+        waits.answers += u64::from(answer.is_ok());
         answer
+    }
+
+    /// Counts a read that the journal has answered. An earlier run may have waited for it.
+    pub(super) fn add_recorded_answer(&self) {
+        self.0.lock().answers += 1;
+    }
+
+    /// The number of answers so far.
+    pub(super) fn answers(&self) -> u64 {
+        self.0.lock().answers
     }
 
     /// The class that has not answered, or whose answers took half of the run's time, `wall`.
@@ -75,6 +87,24 @@ pub(crate) fn caused_by(problem: Problem, class: &str) -> Problem {
 pub(crate) fn foreign_cause(problem: &Problem) -> Option<&str> {
     let busy = problem.busy.as_ref()?;
     (problem.kind() != Code::Yield).then_some(busy.class.as_str())
+}
+
+/// Adds the `steps` of a run to a problem with a [`foreign_cause`], before those of the callee that the run has waited for.
+///
+/// They are text in [`BusyObject::object`]. Partitions store problems, and the replicas of older builds would drop a new field.
+pub(super) fn with_progress(mut problem: Problem, steps: u64) -> Problem {
+    if foreign_cause(&problem).is_some()
+        && let Some(busy) = &mut problem.busy
+    {
+        busy.object = format!("{steps} {}", busy.object);
+    }
+    problem
+}
+
+/// How far a run and its callees have got: see [`with_progress`]. A run that gets further has a greater value.
+pub(super) fn progress_of(problem: &Problem) -> Vec<u64> {
+    let text = problem.busy.as_ref().map_or("", |busy| &busy.object);
+    text.split(' ').flat_map(str::parse).collect()
 }
 
 /// When a wait for another owner ends in a run that ends at `deadline`. The run keeps some time to tell its caller the cause.

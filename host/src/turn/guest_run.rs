@@ -7,7 +7,7 @@ use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Header, Invoke, Invoked};
 
-use super::foreign_waits::caused_by;
+use super::foreign_waits::{caused_by, with_progress};
 use super::request::MethodCall;
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
@@ -85,10 +85,12 @@ fn with_cause(problem: Problem, class: &LoadedClass, access: &impl ObjectAccess)
         problem.kind(),
         Code::CallTimeout | Code::WallLimit | Code::Deadline
     );
-    match access.awaited_class(Duration::from_millis(class.class.settings.limits.wall_ms)) {
+    let wall = Duration::from_millis(class.class.settings.limits.wall_ms);
+    let problem = match access.awaited_class(wall) {
         Some(awaited) if is_timeout => caused_by(problem, awaited.as_str()),
         _ => problem,
-    }
+    };
+    with_progress(problem, access.steps())
 }
 
 fn end_span<T>(span: &Span, result: &Result<T, Problem>) {

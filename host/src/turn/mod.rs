@@ -23,6 +23,7 @@ mod expiry_timer;
 pub(crate) mod external_write;
 mod field_events;
 mod follow_commit;
+pub(crate) mod foreign_wait_clock;
 pub(crate) mod foreign_waits;
 mod guest_run;
 pub(crate) mod hold;

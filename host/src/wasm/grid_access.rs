@@ -142,6 +142,11 @@ pub(crate) trait ObjectAccess: Any + Send {
         None
     }
 
+    /// How far the run has got: its calls, and the answers of other owners.
+    fn steps(&self) -> u64 {
+        0
+    }
+
     /// Whether the run may use an instance that earlier turns have used, if its class allows that.
     fn instance_reuse(&self) -> InstanceReuse {
         InstanceReuse::Never

@@ -29,7 +29,7 @@ use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
 use crate::turn::completed_run::CompletedRun;
 use crate::turn::executor::TurnExecutor;
-use crate::turn::foreign_waits::FOREIGN_WAIT_MAX;
+use crate::turn::foreign_wait_clock::ForeignWaitClock;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
 use crate::turn::transaction::turn_transaction::TurnTransaction;
@@ -291,8 +291,11 @@ async fn run_again(
         return Ok(RunEnd::Finished);
     }
     unfinished.begin_run();
-    let since = runs.since.unwrap_or_else(Instant::now);
-    let foreign_calls_until = (!needs_operator).then(|| since + FOREIGN_WAIT_MAX);
+    let foreign_wait = if needs_operator {
+        ForeignWaitClock::default()
+    } else {
+        runs.foreign_wait
+    };
     let secret_ids = call.secrets.as_ref().map(|secrets| &secrets.ids[..]);
     let class = turns
         .classes
@@ -306,7 +309,7 @@ async fn run_again(
         class,
         effects,
         slow_runs: runs.slow,
-        foreign_calls_until,
+        foreign_wait,
     };
     let ended = run_turn(turns, partition, key, &mut ticket, run).await;
     // The failure of the method is an outcome too.
@@ -331,8 +334,8 @@ struct HeldRun {
     effects: Arc<EffectList>,
     /// Earlier runs that used all of their time by themselves.
     slow_runs: u32,
-    /// When the turn stops waiting for classes that others own. `None` for never.
-    foreign_calls_until: Option<Instant>,
+    /// The waits of earlier runs for other owners. Empty if the turn waits without a limit.
+    foreign_wait: ForeignWaitClock,
 }
 
 async fn run_turn(
@@ -348,7 +351,7 @@ async fn run_turn(
         class,
         effects,
         slow_runs,
-        foreign_calls_until,
+        foreign_wait,
     } = run;
     let method = MethodName::parse(&call.invoke.method)?;
     let wall_ms = class.class.settings.limits.wall_ms;
@@ -367,7 +370,7 @@ async fn run_turn(
         &call,
         journal,
         slow_runs,
-        foreign_calls_until,
+        foreign_wait,
     );
     let origin = turns.origin(&class, &method_call, age);
     let durability = TurnDurability::resume(origin, hold);

@@ -23,6 +23,7 @@ use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
 use crate::turn::follow_commit::{FollowedCommit, PipelinedCommit};
+use crate::turn::foreign_wait_clock::ForeignWaitClock;
 use crate::turn::idempotency::planned_outcome;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
@@ -64,7 +65,8 @@ pub(crate) struct TurnHold {
     is_resumed: bool,
     /// Earlier runs of the turn on this host that used all of their time by themselves.
     slow_runs: u32,
-    foreign_calls_until: Option<Instant>,
+    /// The waits of earlier runs on this host for other owners.
+    pub(in crate::turn) foreign_wait: ForeignWaitClock,
     /// The id of the hold; 0 if there is none.
     id: AtomicU64,
     /// Effects that may stand if the run fails.
@@ -120,7 +122,7 @@ impl TurnHold {
         call: &HeldCall,
         journal: Arc<Journal>,
         slow_runs: u32,
-        foreign_calls_until: Option<Instant>,
+        foreign_wait: ForeignWaitClock,
     ) -> Self {
         let HeldTurn {
             id,
@@ -136,7 +138,7 @@ impl TurnHold {
         new.id = AtomicU64::new(id);
         new.is_resumed = true;
         new.slow_runs = slow_runs;
-        new.foreign_calls_until = foreign_calls_until;
+        new.foreign_wait = foreign_wait;
         new
     }
 
@@ -174,7 +176,7 @@ impl TurnHold {
             has_team_limits: true,
             is_resumed: false,
             slow_runs: 0,
-            foreign_calls_until: None,
+            foreign_wait: ForeignWaitClock::default(),
             id: AtomicU64::new(0),
             effects: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
@@ -204,12 +206,6 @@ impl TurnHold {
     /// Makes the ids of the turn's calls different from those of any other turn. `None` for a turn of an older build.
     pub(in crate::turn) fn call_seed(&self) -> Option<[u8; 32]> {
         self.seeds_calls.then(|| self.journal.seed())
-    }
-
-    /// Whether the turn no longer runs again because of classes that others own.
-    pub(in crate::turn) fn has_waited_enough(&self) -> bool {
-        self.foreign_calls_until
-            .is_some_and(|until| Instant::now() >= until)
     }
 
     /// Whether the cluster has hosts that cannot read holds. Then the turn has its effects without one.

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::journal::EffectList;
+use crate::turn::foreign_wait_clock::ForeignWaitClock;
 
 const NO_MEMORY: &str = "the held turn waits for memory: other held turns of its class or team use their share on this host";
 
@@ -62,8 +63,9 @@ pub(crate) struct UnfinishedTurn {
 pub(crate) struct FinishingRuns {
     /// The id of the turn's hold. 0 before the first run.
     hold: u64,
-    /// When the first of them began.
-    pub(super) since: Option<Instant>,
+    /// When the current run began.
+    begun: Option<Instant>,
+    pub(crate) foreign_wait: ForeignWaitClock,
     /// Runs that did not finish the turn.
     pub(crate) failed: u32,
     /// Runs that used all of their time by themselves, since an operator has last retried the turn.
@@ -155,21 +157,25 @@ impl UnfinishedTurn {
         self.waits_for_memory.send_replace(false);
     }
 
-    /// Makes the runs of the turn begin at `since`.
+    /// See [`ForeignWaitClock::expire`].
     #[cfg(test)]
-    pub(crate) fn set_since(&self, since: Instant) {
-        self.runs.send_modify(|runs| runs.since = Some(since));
+    pub(crate) fn expire_foreign_wait(&self, forgets_progress: bool) {
+        self.runs
+            .send_modify(|runs| runs.foreign_wait.expire(forgets_progress));
     }
 
     pub(super) fn begin_run(&self) {
         self.runs.send_modify(|runs| {
-            runs.since.get_or_insert_with(Instant::now);
+            runs.begun = Some(Instant::now());
             runs.is_running = true;
         });
     }
 
     pub(super) fn end_run(&self, problem: Problem, is_stuck: bool) {
         self.runs.send_modify(|runs| {
+            let now = Instant::now();
+            let begun = runs.begun.take().unwrap_or(now);
+            runs.foreign_wait.record(&problem, begun, now);
             runs.failed += 1;
             runs.problem = Some(problem);
             runs.is_running = false;
@@ -319,12 +325,7 @@ mod tests {
             unfinished.done().now_or_never().is_none(),
             "it runs again by itself"
         );
-        let since = unfinished.runs().since;
         unfinished.begin_run();
-        assert!(
-            since.is_some() && unfinished.runs().since == since,
-            "the first run counts"
-        );
         let waiting = unfinished.done();
         unfinished.end_run(Problem::new(Code::WallLimit, "too slow"), true);
         let problem = waiting.await.unwrap_err();
@@ -363,9 +364,6 @@ mod tests {
         let runs = unfinished.runs_of(1);
         assert_eq!((runs.failed, runs.slow, runs.repeats_calls), (1, 1, true));
         let runs = unfinished.runs_of(2);
-        assert_eq!(
-            (runs.failed, runs.slow, runs.repeats_calls, runs.since),
-            (0, 0, false, None)
-        );
+        assert_eq!((runs.failed, runs.slow, runs.repeats_calls), (0, 0, false));
     }
 }

@@ -88,7 +88,7 @@ pub(super) async fn call(
             Err(problem)
                 if problem.kind() == Code::CallTimeout
                     && is_foreign
-                    && hold.has_waited_enough() =>
+                    && hold.foreign_wait.is_over() =>
             {
                 CallOutcome::Failed(withdrawn(subject))
             }

@@ -74,6 +74,11 @@ impl ExternalAccess {
         self.foreign_waits.get()?.awaited_class(wall)
     }
 
+    /// See [`crate::wasm::ObjectAccess::steps`].
+    pub(super) fn steps(&self) -> u64 {
+        self.calls + self.foreign_waits.get().map_or(0, |waits| waits.answers())
+    }
+
     fn foreign_waits(&self) -> Arc<ForeignWaits> {
         self.foreign_waits.get_or_init(Arc::default).clone()
     }

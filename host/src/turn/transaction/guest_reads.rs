@@ -79,6 +79,15 @@ impl GuestReads {
         self.read_in(class, until, read).await
     }
 
+    /// Asks the journal. A recorded answer counts as a step, so that a run that reads more has more steps.
+    fn ask(&self, journal: &Journal, question: &[&[u8]]) -> Result<Asked, Problem> {
+        let asked = journal.ask(question)?;
+        if matches!(asked, Asked::Recorded(_)) {
+            self.foreign_waits.add_recorded_answer();
+        }
+        Ok(asked)
+    }
+
     /// Runs a read in `class`, if it is allowed. `read` is a function, so that this future has only one copy of the read's.
     async fn read_in<T, F: Future<Output = Result<T, Problem>>>(
         &self,
@@ -118,7 +127,7 @@ impl RemoteObjects for GuestReads {
                 return self.read_field(class, object, key, until).await;
             };
             let parts = [class.as_str(), object.as_str(), key.as_str()].map(str::as_bytes);
-            match journal.ask(&[b"get", parts[0], parts[1], parts[2]])? {
+            match self.ask(journal, &[b"get", parts[0], parts[1], parts[2]])? {
                 Asked::Recorded(Answer::Field(OptionalBytes { value })) => Ok(value),
                 Asked::Recorded(_) => Err(Answer::unexpected()),
                 Asked::New(question) => {
@@ -150,7 +159,7 @@ impl RemoteObjects for GuestReads {
             };
             let parts = [class.as_str(), prefix, after].map(str::as_bytes);
             let question = [b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()];
-            match journal.ask(&question)? {
+            match self.ask(journal, &question)? {
                 Asked::Recorded(Answer::Objects(ObjectPage { items, more, .. })) => {
                     Ok((items, more))
                 }
@@ -200,7 +209,7 @@ impl RemoteObjects for GuestReads {
                         .chain(&query.fields)
                         .map(String::as_bytes),
                 );
-                journal.ask(&question)?
+                self.ask(journal, &question)?
             };
             match asked {
                 Asked::Recorded(Answer::Matches(page)) => Ok(page),

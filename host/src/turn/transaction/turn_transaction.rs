@@ -410,6 +410,10 @@ impl ObjectAccess for TurnTransaction {
         self.external.awaited_class(wall)
     }
 
+    fn steps(&self) -> u64 {
+        self.external.steps()
+    }
+
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
         self.external.remote_objects(call, self.journal())
     }

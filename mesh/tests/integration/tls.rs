@@ -4,12 +4,22 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use crate::common::{free_endpoint, host, name_of, until_alive, until_received};
 use futures::future::join_all;
 use oprc_mesh::{Mesh, MeshConfig, PeerNetwork as _, Priority, Router};
 use oprc_types::id::NodeId;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, DnValue, IsCa,
+    KeyPair,
+};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::{self, AlertDescription, ServerConfig};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -152,4 +162,97 @@ async fn many_messages_in_both_directions() {
     for mesh in [one, two] {
         mesh.close().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_handshakes_keep_no_member_out() {
+    let folder = tempfile::tempdir().unwrap();
+    let ours = authority(folder.path(), "ours");
+    let zenoh_config = Some(settings(folder.path(), "all", "ours", Some(&ours)));
+    let address = free_endpoint().replace("tcp/127.0.0.1", "localhost");
+    let endpoints = vec![format!("tls/{address}")];
+    let router_config = MeshConfig {
+        listen: endpoints.clone(),
+        zenoh_config: zenoh_config.clone(),
+        ..MeshConfig::default()
+    };
+    let router = Router::open(&router_config).await.unwrap();
+    let fail_handshakes = async |count| {
+        for _ in 0..count {
+            drop(TcpStream::connect(&address).await.unwrap());
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    fail_handshakes(200).await;
+    let config = MeshConfig {
+        connect: endpoints,
+        zenoh_config,
+        ..MeshConfig::default()
+    };
+    let join = async {
+        let (one, _) = host(ONE, config.clone()).await;
+        let (two, _) = host(TWO, config).await;
+        until_alive(&one, TWO, true).await;
+        [one, two]
+    };
+    let members = tokio::select! {
+        members = join => members,
+        () = fail_handshakes(10_000) => panic!("the members are kept out"),
+    };
+    for mesh in members {
+        mesh.close().await;
+    }
+    router.close().await;
+}
+
+/// A server whose certificate names an authority of the web as its issuer, and has a false signature.
+fn server_of_public_authority() -> TlsAcceptor {
+    let mut params = CertificateParams::new(Vec::new()).unwrap();
+    params.distinguished_name = DistinguishedName::new();
+    for (kind, text) in [
+        (DnType::CountryName, "US"),
+        (DnType::OrganizationName, "Internet Security Research Group"),
+        (DnType::CommonName, "ISRG Root X2"),
+    ] {
+        let value = DnValue::PrintableString(text.try_into().unwrap());
+        params.distinguished_name.push(kind, value);
+    }
+    let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let params = CertificateParams::new(vec!["127.0.0.1".into()]).unwrap();
+    let chain = vec![params.signed_by(&key, &issuer).unwrap().into()];
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key.serialize_der().try_into().unwrap());
+    Arc::new(config.unwrap()).into()
+}
+
+/// A member that trusted the authorities of the web would complain about the signature instead.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_its_own_authority_knows_no_public_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let ours = authority(folder.path(), "ours");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = MeshConfig {
+        connect: vec![format!("tls/{}", listener.local_addr().unwrap())],
+        zenoh_config: Some(settings(folder.path(), "member", "ours", Some(&ours))),
+        ..MeshConfig::default()
+    };
+    let server = server_of_public_authority();
+    let alert = async {
+        // Some connections only check that the port is open.
+        loop {
+            let (stream, _) = listener.accept().await.unwrap();
+            let error = server.accept(stream).await.unwrap_err();
+            if let Ok(rustls::Error::AlertReceived(alert)) = error.downcast() {
+                return alert;
+            }
+        }
+    };
+    let (alert, member) = tokio::join!(timeout(Duration::from_mins(1), alert), Mesh::open(config));
+    drop(listener);
+    member.unwrap().close().await;
+    assert_eq!(alert.unwrap(), AlertDescription::UnknownCA);
 }

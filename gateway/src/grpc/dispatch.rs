@@ -59,7 +59,7 @@ pub(crate) async fn handle_request(
 ) -> ApiResponse {
     let (parts, body) = request.into_parts();
     let bytes_per_s_min = state.config.bytes_per_s_min;
-    let body = RequestBody::new(body, &parts.headers, &state.body_discarder, bytes_per_s_min);
+    let body = RequestBody::new(body, &parts, &state.body_discarder, bytes_per_s_min);
     let path = parts.uri.path().to_owned();
     let start = Instant::now();
     let service = path

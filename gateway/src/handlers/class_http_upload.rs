@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, stream};
+use hyper::Method;
 use hyper::header::CONTENT_LENGTH;
-use hyper::{Method, Version};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
@@ -93,7 +93,6 @@ pub(super) async fn upload(
     let deadline = state.call_deadline(class, context.deadline);
     let source = PieceReader {
         body,
-        is_http2: context.parts.version == Version::HTTP_2,
         deadline: deadline.min(Instant::now() + Duration::from_millis(state.config.body_ms)),
         bytes_max,
         bytes: 0,
@@ -319,7 +318,6 @@ fn host_too_old() -> ApiError {
 /// Reads the body of a client in pieces of up to [`UPLOAD_PIECE_BYTES_MAX`].
 struct PieceReader {
     body: RequestBody,
-    is_http2: bool,
     deadline: Instant,
     bytes_max: usize,
     /// Read from the client so far.
@@ -337,11 +335,6 @@ impl PieceReader {
     /// Reads one chunk into the buffer. A cancelled read loses nothing.
     async fn read_chunk(&mut self) -> Result<(), ApiError> {
         let Some(chunk) = self.body.next_chunk(self.deadline).await? else {
-            if self.is_http2 && !self.body.has_end_of_stream() {
-                return Err(ApiError::invalid(
-                    "the body is incomplete: the client has reset the stream",
-                ));
-            }
             self.has_ended = true;
             return Ok(());
         };

@@ -24,6 +24,7 @@ pub(crate) struct ByteCounts {
     is_write_blocked: AtomicBool,
     /// Bytes of [`PREFACE`] that have been received, if the connection started with them.
     preface: AtomicUsize,
+    rejected_trailers: AtomicUsize,
 }
 
 impl ByteCounts {
@@ -33,6 +34,11 @@ impl ByteCounts {
 
     pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
+    }
+
+    /// The requests that the [`TrailerFilter`] has rejected.
+    pub(crate) fn rejected_trailers(&self) -> usize {
+        self.rejected_trailers.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_http2(&self) -> bool {
@@ -104,10 +110,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
         let bytes = &mut buffer.filled_mut()[before..];
         if !bytes.is_empty()
             && let Some(start) = self.counts.record_read(bytes)
-            && let Err(error) = self.trailers.filter(&mut bytes[start..])
         {
-            buffer.set_filled(before);
-            return Poll::Ready(Err(error));
+            let filtered = self.trailers.filter(&mut bytes[start..]);
+            let rejected = filtered.inspect_err(|_| buffer.set_filled(before))?;
+            let count = &self.counts.rejected_trailers;
+            count.fetch_add(rejected, Ordering::Relaxed);
         }
         polled
     }

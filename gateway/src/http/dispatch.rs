@@ -54,7 +54,7 @@ pub(crate) async fn handle_request(
     }
     let (parts, body) = request.into_parts();
     let bytes_per_s_min = state.config.bytes_per_s_min;
-    let body = RequestBody::new(body, &parts.headers, &state.body_discarder, bytes_per_s_min);
+    let body = RequestBody::new(body, &parts, &state.body_discarder, bytes_per_s_min);
     let start = Instant::now();
     let mut operation = OVERFLOW;
     let mut caller_name = None;

@@ -31,12 +31,13 @@ pub(super) struct TrailerFilter {
 }
 
 impl TrailerFilter {
-    /// Filters the next bytes of the connection in place.
+    /// Filters the next bytes of the connection in place. Returns the number of trailers that it has rejected.
     ///
     /// # Errors
     /// The flags of trailers were in an earlier read than the end of their stream id. The caller must close the connection.
-    pub(super) fn filter(&mut self, bytes: &mut [u8]) -> io::Result<()> {
+    pub(super) fn filter(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let mut position = 0;
+        let mut rejected = 0;
         loop {
             let skipped = self.payload_bytes.min(bytes.len() - position);
             self.payload_bytes -= skipped;
@@ -46,12 +47,13 @@ impl TrailerFilter {
             self.header_bytes += taken;
             position += taken;
             if self.header_bytes < HEADER_BYTES {
-                return Ok(());
+                return Ok(rejected);
             }
             if self.begin_frame() {
                 let flags = position.checked_sub(HEADER_BYTES - FLAGS_OFFSET);
                 let flags = flags.ok_or_else(|| io::Error::other("a request has trailers"))?;
                 bytes[flags] &= !END_STREAM;
+                rejected += 1;
             }
         }
     }
@@ -113,7 +115,7 @@ mod fuzz_tests {
                 }
             }
             let mut filter = TrailerFilter::default();
-            let result = bytes.chunks_mut(read_bytes).try_for_each(|read| filter.filter(read));
+            let result = bytes.chunks_mut(read_bytes).try_for_each(|read| filter.filter(read).map(drop));
             prop_assert_eq!(result.is_err(), has_split_trailers);
             if result.is_ok() {
                 prop_assert_eq!(bytes, expected);

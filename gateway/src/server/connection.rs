@@ -2,8 +2,10 @@
 //! or the gateway shuts down. After an upgrade to a WebSocket, the connection lasts as long as the socket.
 
 use std::future::Future;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::{AbortHandle, Abortable};
@@ -42,7 +44,10 @@ const STREAMS_MAX: u32 = 256;
 /// the connection.
 const PENDING_RESETS_MAX: usize = 20;
 /// Streams that the gateway reset because of protocol errors of the client; one more closes the connection.
-const ERROR_RESETS_MAX: usize = 256;
+const ERROR_RESETS_MAX: usize = 1024;
+/// After this many requests with trailers, which are such errors, the connection ends gracefully. It can be that of a proxy, with
+/// requests of other clients.
+const REJECTED_TRAILERS_MAX: usize = 64;
 /// Interval of HTTP/2 pings on a silent connection, and the timeout for their acknowledgement.
 const PING_S: u64 = 20;
 
@@ -166,8 +171,16 @@ impl ConnectionHandler {
                 }
             }
         });
-        let stream = TokioIo::new(CountedIo::new(stream, byte_counts));
+        let stream = TokioIo::new(CountedIo::new(stream, byte_counts.clone()));
         let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
+        // needs no waker: the number changes only when the connection is polled, just before
+        let has_many_trailers = |_: &mut Context<'_>| {
+            if byte_counts.rejected_trailers() >= REJECTED_TRAILERS_MAX {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        };
         let mut closing = false;
         loop {
             tokio::select! {
@@ -181,6 +194,10 @@ impl ConnectionHandler {
                 }
                 () = abort.cancelled() => return,
                 () = state.shutdown.cancelled(), if !closing => {
+                    closing = true;
+                    connection.as_mut().graceful_shutdown();
+                }
+                () = poll_fn(has_many_trailers), if !closing => {
                     closing = true;
                     connection.as_mut().graceful_shutdown();
                 }

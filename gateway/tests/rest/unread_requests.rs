@@ -75,6 +75,22 @@ async fn trailers_reset_only_their_stream() {
 }
 
 #[tokio::test]
+async fn many_trailers_end_a_connection_after_its_other_requests() {
+    let server = start().await;
+    let mut client = connect(&server).await;
+    let url = format!("http://{}{OBJECT}/invoke/echo", server.address);
+    let (slow_writer, slow_response) = send(&mut client, Request::post(&url));
+    let field = HeaderMap::from_iter([(ETAG, HeaderValue::from_static("a"))]);
+    for _ in 0..1_100 {
+        let (writer, response) = send(&mut client, Request::post(&url));
+        let _ = writer.unbounded_send(Ok(Frame::trailers(field.clone())));
+        assert!(response.await.is_err());
+    }
+    drop(slow_writer);
+    slow_response.await.unwrap();
+}
+
+#[tokio::test]
 async fn stalled_reflection_stream_leaves_no_body_unread() {
     let server = start().await;
     let mut client = connect(&server).await;

@@ -11,9 +11,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, BodyStream};
-use hyper::HeaderMap;
+use hyper::Version;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::EXPECT;
+use hyper::http::request::Parts;
 use oprc_types::error::{Code, Execution};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -56,23 +57,26 @@ pub(crate) struct RequestBody {
     body: Option<Incoming>,
     /// The client waits for `100 Continue`, and sends no body if it gets an error instead.
     expects_continue: bool,
-    has_end_of_stream: bool,
+    is_http2: bool,
+    /// The client has reset its HTTP/2 stream with `NO_ERROR`. hyper then ends the body without an error.
+    is_truncated: bool,
     discarder: Arc<BodyDiscarder>,
     pub(crate) data_rate: DataRateCheck,
 }
 
 impl RequestBody {
-    /// Wraps the body of a request with these headers. `discarder` gets what remains unread.
+    /// Wraps the body of a request with this head. `discarder` gets what remains unread.
     pub(crate) fn new(
         body: Incoming,
-        headers: &HeaderMap,
+        head: &Parts,
         discarder: &Arc<BodyDiscarder>,
         bytes_per_s_min: u64,
     ) -> Self {
         Self {
             body: Some(body),
-            expects_continue: headers.contains_key(EXPECT),
-            has_end_of_stream: false,
+            expects_continue: head.headers.contains_key(EXPECT),
+            is_http2: head.version == Version::HTTP_2,
+            is_truncated: false,
             discarder: discarder.clone(),
             data_rate: DataRateCheck::new(bytes_per_s_min, Instant::now()),
         }
@@ -95,12 +99,6 @@ impl RequestBody {
             .map_or(Some(0), |body| body.size_hint().exact())
     }
 
-    /// After the last chunk on HTTP/2: whether the client has sent `END_STREAM`. hyper also ends a body without an error if the
-    /// client resets the stream with `NO_ERROR`.
-    pub(crate) fn has_end_of_stream(&self) -> bool {
-        self.has_end_of_stream
-    }
-
     /// Returns the next chunk of data, or `None` at the end.
     ///
     /// # Errors
@@ -119,6 +117,11 @@ impl RequestBody {
             }
             let frame = match frame {
                 Ok(Some(frame)) => frame.map_err(|error| aborted(&error))?,
+                Ok(None) if self.is_truncated => {
+                    return Err(ApiError::invalid(
+                        "the body is incomplete: the client has reset the stream",
+                    ));
+                }
                 Ok(None) => return Ok(None),
                 Err(_) if window_end < deadline => continue,
                 Err(_) => return Err(timed_out()),
@@ -146,7 +149,7 @@ impl Body for RequestBody {
         match &polled {
             // nothing is left to discard
             Poll::Ready(None | Some(Err(_))) => {
-                self.has_end_of_stream = body.is_end_stream();
+                self.is_truncated = !body.is_end_stream() && self.is_http2;
                 self.body = None;
             }
             Poll::Ready(Some(Ok(_))) => self.expects_continue = false,

@@ -73,7 +73,7 @@ fn receive(body: &[u8], chunk_bytes: usize) -> Result<Vec<ReceivedPart>, Code> {
 async fn read_parts(request: Request<Incoming>) -> Result<Vec<ReceivedPart>, ApiError> {
     let (head, body) = request.into_parts();
     let discarder = BodyDiscarder::new(TaskTracker::new(), 1);
-    let body = RequestBody::new(body, &head.headers, &discarder, 0);
+    let body = RequestBody::new(body, &head, &discarder, 0);
     let deadline = Instant::now() + Duration::from_secs(10);
     let mut reader = MultipartReader::new(&head.headers, body, deadline).await?;
     let mut parts = Vec::new();

@@ -23,8 +23,10 @@ class ClassesTest(unittest.TestCase):
         with self.assertRaisesRegex(AttributeError, "Alerts has no method report"):
             class_for_call(classes, "report", "Alerts")
 
-    def test_function_belongs_to_the_first_class_that_has_it(self) -> None:
-        self.assertIs(class_for_call([Sensor, Alerts], "total", None), Alerts)
+    def test_only_a_single_class_has_functions(self) -> None:
+        self.assertIs(class_for_call([Alerts], "total", None), Alerts)
+        with self.assertRaisesRegex(AttributeError, "total needs an object"):
+            class_for_call([Sensor, Alerts], "total", None)
 
     def test_single_class_has_any_name(self) -> None:
         self.assertIs(class_for_call([Sensor], "report", "Thermometer"), Sensor)

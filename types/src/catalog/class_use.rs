@@ -1,12 +1,13 @@
 //! Decides whether the code of one class may use another class.
 
+use super::Class;
 use super::class_access::{ClassAccess, ClassUse};
 use super::view::CatalogView;
 use crate::error::{Code, Problem};
 use crate::id::ClassName;
 
 impl CatalogView {
-    /// Checks that the code of `from`, which has this access, may use `to`. Both classes have a say. If `to` is not deployed, the
+    /// Checks that the code of `from`, which has this access, may use `to`. Both classes have a say, and so has a canary of `to`. If `to` is not deployed, the
     /// check passes for all that `to` would accept by default.
     ///
     /// # Errors
@@ -19,17 +20,22 @@ impl CatalogView {
         kind: ClassUse,
     ) -> Result<(), Problem> {
         access.check_use(from.as_str(), to.as_str(), kind)?;
-        let callee = self
-            .class(to.as_str())
-            .and_then(|class| class.settings.access.as_ref());
-        if let Some(callee) = callee {
+        let deployed = self.class(to.as_str());
+        let callees = || {
+            let variants = deployed.into_iter().flat_map(Class::variants);
+            variants.map(|class| class.settings.access.as_ref())
+        };
+        for callee in callees().flatten() {
             callee.check_caller(to.as_str(), from.as_str())?;
         }
         if kind != ClassUse::AtomicCall || access.has_same_owner(from.as_str(), to.as_str()) {
             return Ok(());
         }
-        let accepted = callee.and_then(|callee| callee.atomic_callers.as_ref());
-        if accepted.is_some_and(|callers| callers.contain(from.as_str())) {
+        let accepts = |callee: Option<&ClassAccess>| {
+            let accepted = callee.and_then(|callee| callee.atomic_callers.as_ref());
+            accepted.is_some_and(|callers| callers.contain(from.as_str()))
+        };
+        if deployed.is_some() && callees().all(accepts) {
             return Ok(());
         }
         Err(not_in_atomic_methods(from, to))
@@ -52,7 +58,7 @@ fn not_in_atomic_methods(from: &ClassName, to: &ClassName) -> Problem {
 mod tests {
     use super::*;
     use crate::access::Scopes;
-    use crate::catalog::Class;
+    use crate::catalog::Canary;
     use crate::manifest::Manifest;
 
     /// A class with this `[class.allow]`, deployed by a key with these scopes.
@@ -125,5 +131,29 @@ mod tests {
         );
         check("Shop", "PayClosed", ClassUse::AtomicCall).unwrap_err();
         check("Tool", "PayPassword", ClassUse::AtomicCall).unwrap();
+    }
+
+    #[test]
+    fn canary_can_narrow_the_callers() {
+        let pay = ["deploy:Pay*"];
+        let narrow = class("Pay", "callers = [\"Shop\"]", &pay);
+        let main = Class {
+            canary: Some(Box::new(Canary {
+                percent: 1,
+                class: narrow,
+            })),
+            ..class("Pay", "", &pay)
+        };
+        let view = CatalogView {
+            classes: [main].into(),
+            ..CatalogView::default()
+        };
+        let may_call = |from: &str| {
+            let from = from.parse().unwrap();
+            let to = "Pay".parse().unwrap();
+            view.check_use(&from, &ClassAccess::default(), &to, ClassUse::Call)
+                .is_ok()
+        };
+        assert_eq!(["Shop", "Other"].map(may_call), [true, false]);
     }
 }

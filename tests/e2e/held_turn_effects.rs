@@ -13,7 +13,7 @@ both!(
     effects_of_a_held_turn_are_shown_and_survive_its_release,
     released_message_is_retried_only_by_its_id,
     message_that_cannot_commit_does_not_repeat_its_call,
-    message_of_a_purged_turn_does_not_run_again,
+    message_of_a_purged_turn_is_hidden_from_the_next_class,
     released_message_is_a_dead_letter_although_its_trigger_fails,
 );
 
@@ -288,22 +288,25 @@ async fn message_that_cannot_commit_does_not_repeat_its_call(server: Server) {
 }
 
 /// Messages to a purged class go to the next class of its name. This one has had its effect already.
-async fn message_of_a_purged_turn_does_not_run_again(server: Server) {
+async fn message_of_a_purged_turn_is_hidden_from_the_next_class(server: Server) {
     let scene = Scene::new(&server).await;
     let class = &scene.object.class;
     post(&server, &scene.object, "call-and-fetch", &scene.arguments()).await;
     scene.requested().await;
     server.cli(&["rm", &class.name, "--purge"]).await.ok();
-    let letter = dead_letter(class).await;
-    assert_eq!(
-        (&letter["problem"]["code"], &letter["attempts"]),
-        (&json!("conflict"), &json!(1))
-    );
-    assert_eq!(
-        letter["effects"],
-        json!({ "items": [], "is_complete": false })
-    );
-    assert_eq!(change(&server, "retry", class, &[]).await, 0);
+    let manifest = manifest(&scene.origin.url());
+    class.redeploy(guests::web(), &manifest).await.expect(201);
+    // The new class lists neither the waiting message nor its dead letter.
+    for listing in ["inbox", "dead-letters"] {
+        let page = class
+            .http
+            .get(format!("{}/{listing}", class.path()))
+            .send()
+            .await;
+        assert_eq!(page.expect(200).json()["items"], json!([]));
+    }
+    assert_eq!(change(&server, "purge", class, &[]).await, 0);
+    assert_eq!(scene.called.fields().await, json!({ "n": 1 }));
 }
 
 async fn released_message_is_a_dead_letter_although_its_trigger_fails(server: Server) {

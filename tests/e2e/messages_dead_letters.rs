@@ -1,6 +1,7 @@
 //! Messages that use up their attempts become dead letters, which are listed, retried and purged.
 
-use oprc_tests::{Class, Server, both, eventually, guests};
+use oprc_tests::metrics::Metrics;
+use oprc_tests::{Class, Kind, Server, both, eventually, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -136,4 +137,47 @@ async fn messages_to_a_missing_class(server: Server) {
         .await
         .expect(200);
     counts_to(&receiver, 1).await;
+}
+
+#[test]
+fn next_class_of_a_name_gets_no_messages_of_the_purged_one() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.messages]\nattempts = 1";
+        let class = deploy(&server, manifest).await;
+        let other = Class::deploy(&server, "Other", guests::mailer(), manifest).await;
+        let sender = other.object("s");
+        let post = async |to: &Class, method: &str, n: u64| {
+            let mut message = note(to, &to.object("r"), n, 0, None);
+            message["method"] = method.into();
+            sender.invoke("post", message).await.expect(204);
+        };
+        post(&other, "stubborn", 1).await;
+        post(&class, "stubborn", 2).await;
+        dies(&other, 1).await;
+        dies(&class, 1).await;
+        // It waits during the purge. On a slow machine the purged class runs it, with the same result.
+        let late = note(&class, &class.object("r"), 3, 3_000, None);
+        sender.invoke("post", late).await.expect(204);
+
+        server.cli(&["rm", &class.name, "--purge"]).await.ok();
+        class.redeploy(guests::mailer(), manifest).await.expect(201);
+        assert_eq!(letters(&class).await, [] as [Value; 0]);
+        post(&class, "stubborn", 4).await;
+        assert_eq!(dies(&class, 1).await[0]["payload"], json!({ "n": 4 }));
+        // This one is due later than the message to the purged class, and has the same queue.
+        let later = note(&class, &class.object("r"), 5, 3_000, None);
+        sender.invoke("post", later).await.expect(204);
+        counts_to(&class.object("r"), 1).await;
+        assert_eq!(notes(&class.object("r")).await, [5]);
+        eventually("the purge has deleted one dead letter", || async {
+            let stored = Metrics::of_host(&server)
+                .await
+                .sum("oprc_odgm_dead_letters", &[]);
+            (stored == 2).then_some(())
+        })
+        .await;
+        assert_eq!(letters(&other).await.len(), 1);
+    });
 }

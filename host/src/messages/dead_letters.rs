@@ -12,6 +12,7 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
+use super::purged_receivers::{is_for_purged_class, visible_page};
 use crate::requests::read_object::page_limit;
 use crate::turn::TurnExecutor;
 
@@ -31,8 +32,18 @@ pub(crate) async fn list(
     let limit = page_limit(list.limit)?;
     let partition = turns.locator.partition(list.group)?;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let after = list.after.map(key);
-    let read = || Ok(partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?);
+    let read_after = |after: Option<&DeadLetterKey>| {
+        let after = after.copied().or(list.after.map(key));
+        Ok(partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?)
+    };
+    let read = || {
+        visible_page(
+            turns,
+            deadline,
+            |letter: &DeadLetterRecord| &letter.message,
+            read_after,
+        )
+    };
     let reads = &turns.guests.objects.reads;
     let (letters, more) = reads.read_large(&list.class, deadline, read).await?;
     let items = letters
@@ -85,6 +96,7 @@ pub(crate) async fn change(
         let (mut page, more) = reads.read_large(&change.class, deadline, read).await?;
         page.retain(|(key, _)| key.index <= last);
         after = page.last().map(|(key, _)| *key);
+        page.retain(|(_, letter)| !is_for_purged_class(turns, &letter.message));
         page.retain(|(_, letter)| change.purge || letter.effects.is_none());
         if !page.is_empty() {
             count += partition

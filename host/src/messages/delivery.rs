@@ -10,6 +10,7 @@ use oprc_types::wire::{Invoke, PayloadForm};
 use tokio::time::Instant;
 
 use super::object_expiry::{class_is_removed, delete_expired};
+use super::purged_receivers::is_for_purged_class;
 use crate::invocations::execute::{ExecutionResult, execute};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::CallSource;
@@ -100,6 +101,9 @@ async fn run_and_record(
     group: u64,
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
+    if ready.message.class_number.is_some() && is_for_purged_class(turns, &ready.message) {
+        return Ok(DeliveryOutcome::Ran); // settles it without a run
+    }
     let begun = Instant::now();
     let outcome = match &ready.message.async_invocation {
         Some(invocation) => execute(turns, invocations, group, ready, invocation)
@@ -150,6 +154,7 @@ async fn run(
         .classes
         .resolve(&name, CallTarget::new(object.as_ref(), &invocation))
         .await?;
+    check_receiver(turns, message, class.class.id)?;
     let depth_max = class.class.settings.limits.call_depth;
     // the class may accept fewer senders by now
     if let Err(denied) = class
@@ -200,6 +205,20 @@ async fn run(
         .execute(&TurnRequest::method(&name, &object, call))
         .await?;
     Ok(DeliveryOutcome::Settled)
+}
+
+/// Checks that the class that was loaded by its name is the one that the message was sent to.
+///
+/// # Errors
+/// `not-found` if the class was purged while it loaded, or if this host does not know the receiver yet.
+fn check_receiver(turns: &TurnExecutor, message: &Message, loaded: u64) -> Result<(), Problem> {
+    match message.class_number {
+        Some(class) if class != loaded || turns.locator.is_purged(class) => {
+            let detail = format!("the message is for another class named {}", message.class);
+            Err(Problem::new(Code::NotFound, detail))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Deletes a field whose time is over. The turn settles the message of the field's timer. If the class is removed, the message

@@ -8,4 +8,5 @@ mod delivery;
 pub(crate) mod delivery_loop;
 mod delivery_window;
 mod object_expiry;
+pub(crate) mod purged_receivers;
 mod stalled_messages;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::read_object::page_limit;
 use crate::invocations::running_invocations::{InvocationKey, RunningInvocations};
+use crate::messages::purged_receivers::visible_page;
 use crate::turn::TurnExecutor;
 use crate::turn::mailbox::Mailboxes;
 
@@ -38,8 +39,13 @@ pub(crate) async fn list(
     };
     let reads = &turns.guests.objects.reads;
     let read_inbox = |partition: &Partition, object: Option<&ObjectId>| -> Result<_, Problem> {
-        let page = partition.inbox_page(&class, object, range)?;
-        inbox(page, |call, key| {
+        let read_after = |after: Option<&Vec<u8>>| {
+            let after = after.map_or(range.after, Vec::as_slice);
+            let page = partition.inbox_page(&class, object, PageRange { after, ..range })?;
+            Ok((page.items, page.more))
+        };
+        let (items, more) = visible_page(turns, deadline, |message: &Message| message, read_after)?;
+        inbox(RecordPage { items, more }, |call, key| {
             set_progress(call, partition, running, key)
         })
     };

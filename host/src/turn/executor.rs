@@ -206,8 +206,8 @@ impl TurnExecutor {
             }
             attempts += 1;
             let loaded = self.load(request).await;
-            if *had_effects && self.locator.is_purged(location.class) {
-                return Err(purged()); // a new class of this name would repeat the effects
+            if (*had_effects || request.is_message()) && self.locator.is_purged(location.class) {
+                return Err(purged()); // a new class of this name would repeat the effects, or get the message
             }
             let LoadedTurn { body, location } = loaded?;
             check_deadline(request.deadline())?;

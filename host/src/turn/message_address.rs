@@ -59,6 +59,7 @@ impl MessageSender<'_> {
             dead_letter_retries: 0,
             traceparent: String::new(),
             delayed: false,
+            class_number: None,
         };
         OutgoingMessage {
             message,

@@ -92,6 +92,11 @@ pub(crate) struct Delivery {
 }
 
 impl<'a> TurnRequest<'a> {
+    /// Whether a method runs for a message or an asynchronous call.
+    pub(super) fn is_message(&self) -> bool {
+        matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
+    }
+
     /// A turn that runs a method.
     pub(crate) fn method(class: &'a ClassName, object: &'a ObjectId, call: MethodCall<'a>) -> Self {
         let key = match call.source {

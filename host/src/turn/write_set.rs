@@ -419,7 +419,10 @@ fn addressed(
     };
     let catalog = &snapshot.location.catalog;
     let depth = trigger_depth::on_arrival(depth, class, &message.class, catalog);
-    sender.address(catalog, message, depth, triggered)
+    let mut outgoing = sender.address(catalog, message, depth, triggered);
+    let partition = &snapshot.location.partition;
+    partition.bind_to_receiver(&mut outgoing.message, snapshot.location.class);
+    outgoing
 }
 
 /// The object's version after a change. 0 if it no longer exists.

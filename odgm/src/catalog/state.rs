@@ -293,6 +293,11 @@ impl CatalogState {
         is_deployed.then(|| entry.record.config.clone())
     }
 
+    /// The number of the class with this name, also if it was removed. `None` if it was purged or never deployed.
+    pub(crate) fn class_number(&self, class: &str) -> Option<u64> {
+        self.classes.get(class).map(|entry| entry.record.id)
+    }
+
     /// Whether the class with this number was purged, so that its data can be deleted.
     ///
     /// Returns `false` for a number that this copy of the catalog does not know yet.

@@ -3,7 +3,7 @@
 //! When the catalog has purged a class, the leader of each partition proposes the deletion of what the partition
 //! stores of it. See `storage/class_purge.rs` for what the entries do.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
@@ -16,6 +16,7 @@ use crate::raft::Command;
 use crate::state_machine::messaging::{
     ChangeDeadLetters, DeadLetterAction, DeadLetterKey, ReadyKey,
 };
+use crate::storage::PageRange;
 use crate::storage::records::PurgeClass;
 
 /// The version of log entries that purges need; see [`crate::raft::LOG_VERSION`].
@@ -36,9 +37,86 @@ const HELD_PER_ENTRY: usize = 4;
 const BYTES_PER_ENTRY: usize = MIB;
 /// Asynchronous calls that are examined at once.
 const INVOCATIONS_PER_STEP: usize = 1_024;
+/// Dead letters that are examined at once, up to [`BYTES_PER_ENTRY`].
+const LETTERS_PER_STEP: usize = 256;
+/// The pause after such a step, as a multiple of the time of its read. A search reads the dead letters of all teams.
+const PAUSE_FACTOR: u32 = 20;
 
 /// Purges classes until the future is dropped. Run it only while this host leads the partition.
 pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog) {
+    tokio::join!(
+        purge_objects(partition, catalog),
+        purge_dead_letters(partition, catalog)
+    );
+}
+
+/// Searches for dead letters of purged classes after each purge. Listings hide them until they are deleted.
+///
+/// The search is repeated once, because a message that was running during the purge can become a dead letter afterwards.
+async fn purge_dead_letters(partition: &Partition, catalog: &SharedCatalog) {
+    let mut views = catalog.watch();
+    let mut searched = 0;
+    loop {
+        let purges = catalog.purged_count();
+        if purges > 0
+            && let Err(problem) = delete_dead_letters(partition, catalog).await
+        {
+            tracing::debug!(group = partition.group(), %problem, "a purge of dead letters continues later");
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
+        let is_repetition = std::mem::replace(&mut searched, purges) == purges;
+        let pause = if is_repetition {
+            Duration::MAX
+        } else {
+            INTERVAL
+        };
+        let has_purged = views.wait_for(|_| catalog.purged_count() != purges);
+        let _ = tokio::time::timeout(pause, has_purged).await;
+    }
+}
+
+/// Deletes the dead letters that are bound to purged classes.
+async fn delete_dead_letters(
+    partition: &Partition,
+    catalog: &SharedCatalog,
+) -> Result<(), Problem> {
+    let mut after = Vec::new();
+    loop {
+        let state = partition.state().clone();
+        let (page, elapsed) = blocking(move || {
+            let begun = Instant::now();
+            let page = state.dead_letter_owners(PageRange {
+                after: &after,
+                items: LETTERS_PER_STEP,
+                bytes: BYTES_PER_ENTRY,
+            })?;
+            Ok((page, begun.elapsed()))
+        })
+        .await?;
+        let is_purged = |class| catalog.with(|state| state.is_purged(class));
+        let owners = page.items.iter().map(|(_, owner)| owner);
+        let purged: Vec<_> = owners
+            .filter(|owner| owner.class.is_some_and(is_purged))
+            .collect();
+        for of_name in purged.chunk_by(|a, b| a.name == b.name) {
+            let change = ChangeDeadLetters {
+                class: of_name[0].name.clone(),
+                letters: of_name.iter().map(|owner| owner.letter).collect(),
+                action: DeadLetterAction::Purge as i32,
+            };
+            partition.change_dead_letters(change).await?;
+        }
+        match page.items.last() {
+            Some((position, _)) if page.more => after = position.clone(),
+            _ => return Ok(()),
+        }
+        tokio::time::sleep(elapsed * PAUSE_FACTOR).await;
+    }
+}
+
+/// Deletes all other data of purged classes.
+async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut is_reported = false;
     // A search examines each class of the partition, so other changes of the catalog must not cause one.

@@ -161,7 +161,11 @@ async fn run(
     let now_ms = partition.now_ms();
     let (through_ms, message) = match decide(timetable, schedule.missed(), decided_ms, now_ms) {
         ScheduleDecision::Wait(next_ms) => return Ok(NextDecision::At(next_ms)),
-        ScheduleDecision::Run(through_ms) => (through_ms, Some(message(class, schedule))),
+        ScheduleDecision::Run(through_ms) => {
+            let mut message = message(class, schedule);
+            partition.bind_to_class(&mut message, class.id);
+            (through_ms, Some(message))
+        }
         ScheduleDecision::Skip(through_ms) => (through_ms, None),
     };
     partition.check_class_space(class.id)?;

@@ -25,8 +25,30 @@ use crate::storage::{NamedTimer, PageRange, ReadyEntry, ReadyMessage, RecordPage
 
 /// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be larger.
 const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
+/// The log version that has [`Message::class_number`]. An older replica would store the message without it.
+const CLASS_NUMBER_VERSION: u32 = 10;
 
 impl Partition {
+    /// Binds a new message to the class that has the receiver's name now, if any. `sender` is the number of the sender's class.
+    pub fn bind_to_receiver(&self, message: &mut Message, sender: u64) {
+        // The sender's class may have been purged during its turn, so its name no longer identifies it.
+        let class = if message.class == message.from_class {
+            Some(sender)
+        } else {
+            let catalog = &self.log.catalog;
+            catalog.with(|state| state.class_number(&message.class))
+        };
+        if let Some(class) = class {
+            self.bind_to_class(message, class);
+        }
+    }
+
+    /// Sets [`Message::class_number`] of a new message, if all hosts can store it.
+    pub fn bind_to_class(&self, message: &mut Message, class: u64) {
+        let is_supported = self.log.catalog.view().log_version() >= CLASS_NUMBER_VERSION;
+        message.class_number = is_supported.then_some(class);
+    }
+
     /// Waits until there may be new messages to run.
     pub async fn wait_for_messages(&self) {
         self.state().message_notify().ready.notified().await;

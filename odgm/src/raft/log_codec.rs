@@ -41,7 +41,7 @@ const HEADER_BYTES: usize = 10;
 /// | 7 | kind 13: entries of logs that several partitions share |
 /// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
 /// | 9 | kind 17: cross-partition commits; messages with [`crate::Message::restarts`]; catalog commands for which the networks of a scope include no metadata service |
-/// | 10 | no new entries, but the state database can have guard records, which older builds cannot read |
+/// | 10 | messages with [`crate::Message::class_number`]; the state database can have guard records, which older builds cannot read |
 pub const LOG_VERSION: u32 = 10;
 /// The log version from which on commits to several partitions can take effect together.
 pub(crate) const CROSS_PARTITION_VERSION: u32 = 9;

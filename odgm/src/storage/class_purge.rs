@@ -6,7 +6,7 @@
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::call_pages::count_within;
+use super::call_pages::{PageRange, RecordPage, count_within};
 use super::group_state::{GroupState, decode, get};
 use super::key_layout::KeySpace;
 use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
@@ -16,7 +16,8 @@ use crate::error::OdgmError;
 use crate::state_machine::StateWrite;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
-    DeadLetterKey, InvocationRecord, MessageStore as _, ReadyKey, TimerTotals, message_keys,
+    DeadLetterKey, DeadLetterRecord, InvocationRecord, MessageStore as _, ReadyKey, TimerTotals,
+    message_keys,
 };
 
 const CLASS_REVISION: &str = "a class's revision";
@@ -34,6 +35,15 @@ pub(crate) struct TimerScan {
 pub(crate) struct DeadInvocation {
     /// The name of its class.
     pub(crate) class: String,
+    pub(crate) letter: DeadLetterKey,
+}
+
+/// A dead letter without its content.
+pub(crate) struct DeadLetterOwner {
+    /// The name of its class.
+    pub(crate) name: String,
+    /// The number of its class, if it is bound to one.
+    pub(crate) class: Option<u64>,
     pub(crate) letter: DeadLetterKey,
 }
 
@@ -182,6 +192,35 @@ impl GroupState {
             from = message_keys::class_invocations_prefix(next);
         }
         Ok(classes)
+    }
+
+    /// A page of the dead letters of all classes.
+    pub(crate) fn dead_letter_owners(
+        &self,
+        range: PageRange<'_>,
+    ) -> Result<RecordPage<DeadLetterOwner>, OdgmError> {
+        let prefix = message_keys::dead_letters_prefix();
+        let page = self.record_page(&self.space().message_record(&prefix), range, |value| {
+            let DeadLetterRecord { message, .. } = decode(value, "a dead letter")?;
+            Ok((message.bound_class(), message.class))
+        })?;
+        let mut items = Vec::new();
+        for (position, (class, name)) in page.items {
+            let letter = message_keys::parse_dead_letter(&[prefix.as_slice(), &position].concat())
+                .ok_or_else(|| OdgmError::corrupt("a dead letter", "its key"))?;
+            items.push((
+                position,
+                DeadLetterOwner {
+                    name,
+                    class,
+                    letter,
+                },
+            ));
+        }
+        Ok(RecordPage {
+            items,
+            more: page.more,
+        })
     }
 
     /// Dead letters among the first `limit` asynchronous calls of a class.

@@ -28,7 +28,7 @@ pub(in crate::turn) fn add_dead_letter(
         object,
         ..
     } = invoke.chain.last().cloned().unwrap_or_default();
-    let call = Message {
+    let mut call = Message {
         id: invoke.invocation.clone(),
         from_class,
         from_object: object.unwrap_or_default(),
@@ -42,6 +42,8 @@ pub(in crate::turn) fn add_dead_letter(
             .map_or_else(|| snapshot.now_ms(), |age| age.begun_ms),
         ..Message::default()
     };
+    let location = &snapshot.location;
+    location.partition.bind_to_class(&mut call, location.class);
     messages.released = Some(Box::new(ReleasedCall {
         call,
         problem: problem.clone(),

@@ -64,9 +64,19 @@ pub struct Message {
     /// How often the chain of triggers passed to another team. From log version 9 on.
     #[prost(uint32, tag = "16")]
     pub restarts: u32,
+    /// The number that the receiver's class had when the message was sent. Absent if no class had the name. From log
+    /// version 10 on.
+    #[prost(uint64, optional, tag = "17")]
+    pub class_number: Option<u64>,
 }
 
 impl Message {
+    /// The number of the only class that may run or read this message. `None` if any class with the name may.
+    pub fn bound_class(&self) -> Option<u64> {
+        let of_call = self.async_invocation.as_ref().map(|call| call.class);
+        of_call.or(self.class_number)
+    }
+
     /// The approximate size, for limits on batches.
     pub fn bytes(&self) -> usize {
         let names = [

@@ -17,7 +17,7 @@ pub struct MeshConfig {
     pub listen: Vec<String>,
     /// Zenoh endpoints to connect to. Zenoh retries without limit.
     pub connect: Vec<String>,
-    /// A Zenoh configuration file for other settings, such as TLS and access control.
+    /// A Zenoh configuration file for other settings, such as TLS.
     pub zenoh_config: Option<PathBuf>,
     /// The secret that other processes must have to connect. Without one, any process can connect.
     pub secret: Option<MeshSecret>,

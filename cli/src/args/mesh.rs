@@ -54,7 +54,7 @@ pub(crate) struct LinkArgs {
         value_delimiter = ','
     )]
     pub(crate) join: Vec<String>,
-    /// Zenoh configuration file, for TLS and access control on the mesh
+    /// Zenoh configuration file, for TLS on the mesh
     #[arg(
         long,
         env = "OPRC_ZENOH_CONFIG",

@@ -18,8 +18,8 @@ pub struct OpenEndpoint {
 
 impl MeshConfig {
     /// The endpoints that accept connections without credentials. There are none if the mesh has a secret, or
-    /// if the Zenoh configuration requires passwords or denies access by default. Endpoints with mutual TLS
-    /// do not count either.
+    /// if the Zenoh configuration requires passwords. Endpoints with mutual TLS do not count either. Zenoh's access
+    /// control is no protection: it accepts every connection, and does not filter gossip.
     ///
     /// # Errors
     /// [`MeshError::Setting`].
@@ -36,9 +36,7 @@ impl MeshConfig {
                 .unwrap_or_default()
         };
         let requires_password = !value("transport/auth/usrpwd/dictionary_file").is_null();
-        let denies_by_default = value("access_control/enabled") == true
-            && value("access_control/default_permission") == "deny";
-        if requires_password || denies_by_default {
+        if requires_password {
             return Ok(Vec::new());
         }
         let has_mutual_tls = value("transport/link/tls/enable_mtls") == true;
@@ -125,12 +123,10 @@ mod tests {
         let public = "tcp/0.0.0.0:1";
         let listens = "{ listen: { endpoints: { peer: ['tcp/0.0.0.0:1'], router: [] } } }";
         assert_eq!(open(&[], Some(listens)), [(public.to_owned(), false)]);
-        for protects in [
-            "{ transport: { auth: { usrpwd: { dictionary_file: '/x' } } } }",
-            "{ access_control: { enabled: true, default_permission: 'deny', rules: [], subjects: [], policies: [] } }",
-        ] {
-            assert!(open(&[public], Some(protects)).is_empty(), "{protects}");
-        }
+        let passwords = "{ transport: { auth: { usrpwd: { dictionary_file: '/x' } } } }";
+        assert!(open(&[public], Some(passwords)).is_empty());
+        let denies = "{ access_control: { enabled: true, default_permission: 'deny', rules: [], subjects: [], policies: [] } }";
+        assert_eq!(open(&[public], Some(denies)).len(), 1);
         let mutual = "{ transport: { link: { tls: { enable_mtls: true } } } }";
         assert_eq!(
             open(&[public, "tls/0.0.0.0:2"], Some(mutual)),

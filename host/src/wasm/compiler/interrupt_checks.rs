@@ -52,10 +52,14 @@ pub(super) fn check_positions(body: &FunctionBody<'_>) -> Result<Vec<usize>, Bin
     Ok(exits)
 }
 
-/// Returns whether an operator inside `depth` blocks can return. A tail call does not count: its callee checks at its entry.
+/// Returns whether an operator inside `depth` blocks can return. A tail call counts, because its callee can be a built-in
+/// function without a check, such as `context.get`.
 fn is_exit(operator: &Operator<'_>, depth: u32) -> Result<bool, BinaryReaderError> {
     Ok(match operator {
-        Operator::Return => true,
+        Operator::Return
+        | Operator::ReturnCall { .. }
+        | Operator::ReturnCallIndirect { .. }
+        | Operator::ReturnCallRef { .. } => true,
         Operator::End => depth == 0,
         Operator::Br { relative_depth }
         | Operator::BrIf { relative_depth }

@@ -210,12 +210,16 @@ async fn run(
 /// Checks that the class that was loaded by its name is the one that the message was sent to.
 ///
 /// # Errors
-/// `not-found` if the class was purged while it loaded, or if this host does not know the receiver yet.
+/// `unavailable` if the class was purged while it loaded, or if this host does not know the receiver yet. This uses no attempt.
 fn check_receiver(turns: &TurnExecutor, message: &Message, loaded: u64) -> Result<(), Problem> {
     match message.class_number {
-        Some(class) if class != loaded || turns.locator.is_purged(class) => {
+        Some(class)
+            if class > loaded
+                || turns.locator.is_purged(loaded)
+                || is_for_purged_class(turns, message) =>
+        {
             let detail = format!("the message is for another class named {}", message.class);
-            Err(Problem::new(Code::NotFound, detail))
+            Err(Problem::new(Code::Unavailable, detail))
         }
         _ => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! Keeps the messages of a purged class from the next class with its name. Messages and dead letters are stored by name.
 
 use oprc_odgm::Message;
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 
@@ -13,6 +14,15 @@ type Page<K, T> = (Vec<(K, T)>, bool);
 pub(super) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bool {
     let class = message.bound_class();
     class.is_some_and(|class| turns.locator.is_purged(class))
+        && !is_for_successor(message, turns.locator.catalog().class(&message.class))
+}
+
+/// Whether another class sent the message after `successor` was deployed with the receiver's name. The sender's host had then
+/// missed the purge.
+fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
+    message.async_invocation.is_none()
+        && message.from_class != message.class
+        && successor.is_some_and(|class| class.deployed_at_ms < message.sent_ms)
 }
 
 /// Reads a page without the records of purged classes. It is empty only at the end of the listing.
@@ -41,5 +51,28 @@ pub(crate) fn visible_page<K, T>(
             return Err(Problem::new(Code::Overloaded, detail));
         }
         after = hidden.pop().map(|(position, _)| position);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_message_of_another_class_is_for_the_successor() {
+        let successor = Class {
+            deployed_at_ms: 100,
+            ..Class::default()
+        };
+        let message = |from: &str, sent_ms| Message {
+            class: "R".into(),
+            from_class: from.into(),
+            sent_ms,
+            ..Message::default()
+        };
+        let messages = [message("S", 100), message("S", 101), message("R", 101)];
+        assert!(!is_for_successor(&messages[1], None));
+        let are_for_it = messages.map(|message| is_for_successor(&message, Some(&successor)));
+        assert_eq!(are_for_it, [false, true, false]);
     }
 }

@@ -311,9 +311,9 @@ impl CatalogState {
         classes
     }
 
-    /// How many numbers [`Self::is_purged`] holds for. Each purge increases it.
+    /// How many numbers from 1 on [`Self::is_purged`] holds for. Each purge increases it.
     pub(super) fn purged_count(&self) -> u64 {
-        self.counters.next_class - self.class_names.len() as u64
+        self.counters.next_class - 1 - self.class_names.len() as u64
     }
 
     /// Whether the Raft group or partition with this number was deleted with its grid, so that its data can be deleted.

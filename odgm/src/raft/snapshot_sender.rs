@@ -23,6 +23,10 @@ use crate::storage::StateView;
 /// The approximate size of a piece.
 const PIECE_BYTES: usize = 1024 * 1024;
 const PIECES_IN_FLIGHT_MAX: usize = 4;
+/// A large record is a piece of its own. Four of them would overflow the send queue of the mesh.
+const BYTES_IN_FLIGHT_MAX: usize = PIECES_IN_FLIGHT_MAX * PIECE_BYTES;
+/// The timeout of a piece grows by a second for this much data in flight. That is the part of each transfer on a link of 10 Mbit/s.
+const BYTES_PER_SECOND_MIN: usize = 512 * 1024;
 /// How long the replica may take to store a piece. After the last one it also installs the snapshot.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the load on network and disks, so that calls remain fast during a transfer.
@@ -128,25 +132,32 @@ pub(super) async fn send(
         let records = read(&view, after.clone()).await?;
         let Some(last) = records.last() else { break };
         after = Some(last.key.clone());
-        sent_bytes += records
-            .iter()
-            .map(|record| record.key.len() + record.value.len())
-            .sum::<usize>();
+        sent_bytes += size(&records);
         transfer.send(records, None);
-        transfer.wait(PIECES_IN_FLIGHT_MAX).await?;
+        transfer.wait_until(has_room).await?;
         let earliest = Duration::from_millis((sent_bytes * 1000 / BYTES_PER_SECOND_MAX) as u64);
         tokio::time::sleep_until(start + earliest).await;
     }
     // A verification may have ended meanwhile. Without the last piece, the replica installs nothing.
     check_state(&view)?;
     transfer.send(Vec::new(), Some(&view));
-    let stored = transfer.wait(0).await?;
+    let stored = transfer.wait_until(|pieces, _| pieces == 0).await?;
     let vote = stored
         .and_then(|stored| stored.vote)
         .ok_or("the replica did not return its vote")?;
     senders.sent.increment();
     tracing::info!(group = to.group, bytes = sent_bytes, took = ?start.elapsed(), "a snapshot was installed");
     Ok(log_codec::vote(vote))
+}
+
+fn size(records: &[Record]) -> usize {
+    let size = |record: &Record| record.key.len() + record.value.len();
+    records.iter().map(size).sum()
+}
+
+/// Whether another piece may follow this many without a reply, which have this size together.
+fn has_room(pieces: usize, bytes: usize) -> bool {
+    pieces <= PIECES_IN_FLIGHT_MAX && bytes <= BYTES_IN_FLIGHT_MAX
 }
 
 /// Fails if the state must not spread to other replicas.
@@ -179,12 +190,15 @@ struct SnapshotTransfer<'r> {
 
 struct PieceInFlight {
     request: PendingRequest,
+    bytes: usize,
     deadline: Instant,
 }
 
 impl SnapshotTransfer<'_> {
     /// Sends the next piece. `end` is set for the last one.
     fn send(&mut self, records: Vec<Record>, end: Option<&StateView>) {
+        let bytes = size(&records);
+        let transfer_s = (self.bytes_in_flight() + bytes) / BYTES_PER_SECOND_MIN;
         let records = records.into_iter().map(|Record { key, value }| Pair {
             key: key.into(),
             value: value.into(),
@@ -200,14 +214,22 @@ impl SnapshotTransfer<'_> {
         let request = self.rpc.request(self.to, Body::Chunk(chunk));
         self.in_flight.push_back(PieceInFlight {
             request,
-            deadline: Instant::now() + PIECE_TIMEOUT,
+            bytes,
+            deadline: Instant::now() + PIECE_TIMEOUT + Duration::from_secs(transfer_s as u64),
         });
     }
 
-    /// Waits until at most `in_flight_max` pieces have no reply. Returns the last reply.
-    async fn wait(&mut self, in_flight_max: usize) -> Result<Option<Stored>, String> {
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|piece| piece.bytes).sum()
+    }
+
+    /// Waits until `is_done` holds for the number and the size of the pieces without a reply. Returns the last reply.
+    async fn wait_until(
+        &mut self,
+        is_done: fn(usize, usize) -> bool,
+    ) -> Result<Option<Stored>, String> {
         let mut last = None;
-        while self.in_flight.len() > in_flight_max {
+        while !is_done(self.in_flight.len(), self.bytes_in_flight()) {
             let Some(mut piece) = self.in_flight.pop_front() else {
                 break;
             };
@@ -227,6 +249,13 @@ impl SnapshotTransfer<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn window_is_limited_by_number_and_by_size() {
+        assert!(has_room(PIECES_IN_FLIGHT_MAX, BYTES_IN_FLIGHT_MAX));
+        assert!(!has_room(PIECES_IN_FLIGHT_MAX + 1, 0));
+        assert!(!has_room(1, BYTES_IN_FLIGHT_MAX + 1));
+    }
 
     #[test]
     fn replica_receives_one_snapshot_at_a_time() {

@@ -19,6 +19,11 @@ use self::environ::{HostPtr, Module, ScopeVec, Tunables, VMOffsets};
 
 /// Handles of resources that the instances of one turn may hold at the same time.
 pub(super) const HANDLES_MAX: usize = 16_000;
+/// Resource types of a component, with those of its imports and of each nested instance. The destructor of one type can be the
+/// built-in `resource.drop` of another. The engine checks no stack in such a chain, which takes up to 160 bytes for each type.
+pub(super) const RESOURCE_TYPES_MAX: u32 = 1_000;
+/// Why a component with more is rejected.
+pub(super) const MANY_RESOURCE_TYPES: &str = "more than 1,000 resource types";
 /// Entries in the async engine's table of one turn. A timer or a request takes one, a stream or a future three.
 pub(super) const ASYNC_ITEMS_MAX: usize = 4_096;
 /// These entries with the host's work for them, and the second stack of the turn.
@@ -57,7 +62,7 @@ impl Footprint {
     /// Measures a component that `engine` has compiled to `code`.
     ///
     /// # Errors
-    /// If the component or the code is not valid, or the component has [`ASYNC_COMPOSITION`].
+    /// If the component or the code is not valid, or the component has [`ASYNC_COMPOSITION`] or [`MANY_RESOURCE_TYPES`].
     pub(super) fn measure(
         engine: &Engine,
         component: &[u8],
@@ -113,6 +118,10 @@ fn instance_bytes(engine: &Engine, component: &[u8]) -> wasmtime::Result<usize> 
     let (translation, modules) =
         Translator::new(&tunables, &mut validator, &mut types, &scope).translate(component)?;
     let component = &translation.component;
+    wasmtime::ensure!(
+        component.num_resources <= RESOURCE_TYPES_MAX,
+        "{MANY_RESOURCE_TYPES}"
+    );
     let mut bytes = VMComponentOffsets::new(HostPtr, component).size_of_vmctx() as usize
         + component.num_runtime_component_instances as usize * INSTANCE_BYTES
         + component.num_resources as usize * RECORD_BYTES

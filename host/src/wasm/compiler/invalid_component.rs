@@ -3,7 +3,7 @@
 use oprc_types::error::Problem;
 
 use crate::wasm::error::invalid;
-use crate::wasm::memory_footprint::ASYNC_COMPOSITION;
+use crate::wasm::memory_footprint::{ASYNC_COMPOSITION, MANY_RESOURCE_TYPES};
 
 /// A feature of the component model that this host does not support.
 struct UnsupportedFeature {
@@ -14,7 +14,12 @@ struct UnsupportedFeature {
     hint: &'static str,
 }
 
-const UNSUPPORTED_FEATURES: [UnsupportedFeature; 8] = [
+const UNSUPPORTED_FEATURES: [UnsupportedFeature; 9] = [
+    UnsupportedFeature {
+        name: MANY_RESOURCE_TYPES,
+        uses: MANY_RESOURCE_TYPES,
+        hint: "divide it into several classes",
+    },
     UnsupportedFeature {
         name: ASYNC_COMPOSITION,
         uses: ASYNC_COMPOSITION,

@@ -10,7 +10,7 @@ use oprc_types::limits::MIB;
 
 use super::{CallContext, CallOutput, Fixture, call_error, json, run};
 use crate::wasm::LoadedComponent;
-use crate::wasm::memory_footprint::HANDLES_MAX;
+use crate::wasm::memory_footprint::{HANDLES_MAX, MANY_RESOURCE_TYPES, RESOURCE_TYPES_MAX};
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
 fn component(items: &str, instances: usize) -> String {
@@ -197,4 +197,22 @@ fn pool_has_the_most_core_instances_for_each_place() {
         store.set_epoch_deadline(1);
         linker.instantiate(store, &component).unwrap();
     }
+}
+
+#[tokio::test]
+async fn resource_types_of_all_instances_are_limited() {
+    let types = |count: u32| "(type (resource (rep i32)))".repeat(count as usize);
+    let with_own_types = |count| {
+        let nested = format!(
+            "(component (component $c {}) (instance (instantiate $c)) (instance (instantiate $c)) {}",
+            types(RESOURCE_TYPES_MAX / 2),
+            types(count)
+        );
+        component("", 1).replacen("(component", &nested, 1)
+    };
+    let fixture = Fixture::new();
+    fixture.load_text(&with_own_types(0)).await.unwrap();
+    let problem = fixture.load_text(&with_own_types(1)).await.err().unwrap();
+    assert_eq!(problem.kind(), Code::InvalidComponent);
+    assert!(problem.detail.contains(MANY_RESOURCE_TYPES), "{problem}");
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -68,7 +68,7 @@ fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Writes a file that exists only as a whole. Only the owner can open a new folder, because backups have the data of all
+/// Writes a file that exists only as a whole. Only the owner can open it or a new folder, because backups have the data of all
 /// objects.
 fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
@@ -79,7 +79,12 @@ fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     // Two backups can write the same piece at the same time.
     let unfinished = path.with_extension(format!("{:016x}.{UNFINISHED}", rand::random::<u64>()));
     let write = || {
-        let mut file = File::create(&unfinished)?;
+        let mut options = File::options();
+        let mut file = options
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&unfinished)?;
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&unfinished, path)

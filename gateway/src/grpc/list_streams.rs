@@ -3,19 +3,23 @@
 
 use std::sync::Arc;
 
-use futures::stream::{BoxStream, StreamExt as _, try_unfold};
+use futures::FutureExt as _;
+use futures::stream::{BoxStream, Stream, StreamExt as _, try_unfold};
 use oprc_types::access::Action;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
+use oprc_types::rate_limits::RateLimits;
+use tokio::task::yield_now;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::object_messages::{self, object_state};
 use super::request_parsing::{GrpcRequest, first_page};
 use super::status::short;
 use super::{pb, status};
-use crate::admission::CallerShare;
+use crate::admission::{CallerShare, RequestKind, RequestPermit};
 use crate::auth::{Caller, Permission};
 use crate::handlers::{fields, object_listing};
 use crate::http::api_error::ApiError;
@@ -56,13 +60,9 @@ pub(super) fn list_fields(
         ))
     };
     let (object, cursor) = open().map_err(&to_status)?;
-    let pages = try_unfold(Some(cursor), move |cursor| {
+    let pages = cursor.pages(move |cursor| {
         let object = object.clone();
         async move {
-            let Some(cursor) = cursor else {
-                return Ok(None);
-            };
-            cursor.recheck_permission()?;
             let PageCursor {
                 state, class, page, ..
             } = &cursor;
@@ -78,10 +78,7 @@ pub(super) fn list_fields(
                 fields: object_messages::fields(found.items),
                 stale_ms: found.stale_ms,
             };
-            Ok::<_, ApiError>(Some((
-                response,
-                last.map(|last| cursor.next(last)).transpose()?,
-            )))
+            Ok((response, last.map(|last| cursor.next(last)).transpose()?))
         }
     });
     Ok(pages.map(move |page| page.map_err(&to_status)).boxed())
@@ -110,11 +107,7 @@ pub(super) fn list_objects(
         )?;
         PageCursor::open(state, caller, deadline, class, page)
     };
-    let pages = try_unfold(Some(open().map_err(&to_status)?), |cursor| async move {
-        let Some(cursor) = cursor else {
-            return Ok(None);
-        };
-        cursor.recheck_permission()?;
+    let pages = open().map_err(&to_status)?.pages(|cursor| async move {
         let PageCursor {
             state, class, page, ..
         } = &cursor;
@@ -135,10 +128,7 @@ pub(super) fn list_objects(
             objects,
             stale_ms: found.stale_ms,
         };
-        Ok::<_, ApiError>(Some((
-            response,
-            last.map(|last| cursor.next(last)).transpose()?,
-        )))
+        Ok((response, last.map(|last| cursor.next(last)).transpose()?))
     });
     Ok(pages.map(move |page| page.map_err(&to_status)).boxed())
 }
@@ -174,32 +164,68 @@ impl PageCursor {
         })
     }
 
+    /// Streams the pages from here on. `fetch` returns a page and the cursor of the next one.
+    fn pages<T, F>(
+        self,
+        fetch: impl Fn(Self) -> F + Clone + Send + 'static,
+    ) -> impl Stream<Item = Result<T, ApiError>> + Send + 'static
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<(T, Option<Self>), ApiError>> + Send + 'static,
+    {
+        try_unfold(Some(self), move |cursor| {
+            let fetch = fetch.clone();
+            async move {
+                let Some(cursor) = cursor else {
+                    return Ok(None);
+                };
+                yield_now().await; // Otherwise tonic would ask for this page before it sends the previous one.
+                let permit = cursor.admit_page()?;
+                // A client can keep the stream from being polled. A task frees the slot of its call anyway.
+                let tasks = cursor.state.background_tasks.clone();
+                let page = fetch(cursor).inspect(|_| drop(permit));
+                let fetched = AbortOnDropHandle::new(tasks.spawn(page)).await;
+                fetched.map_err(|_| shutting_down())?.map(Some)
+            }
+        })
+    }
+
     /// The deadline of the next page: that of the client for the whole stream, otherwise the default for each
     /// page.
     fn page_deadline(&self) -> Instant {
         self.deadline.with_default_ms(DEADLINE_MS_DEFAULT)
     }
 
-    /// Checks before each page that the key has not been revoked.
-    fn recheck_permission(&self) -> Result<(), ApiError> {
-        let permission = Permission::InClass(Action::Read, &self.class);
-        self.state
+    /// Checks that the key has not been revoked, and counts the page as one of its concurrent calls. Its rate counts the whole listing
+    /// once.
+    fn admit_page(&self) -> Result<RequestPermit, ApiError> {
+        let Self { state, class, .. } = self;
+        let caller = state
             .authenticator
-            .revalidate(&self.caller, &self.state.catalog())?
-            .check(permission)
+            .revalidate(&self.caller, &state.catalog())?;
+        caller.check(Permission::InClass(Action::Read, class))?;
+        let limits = RateLimits {
+            calls_per_s: 0,
+            ..caller.rate_limits()
+        };
+        state
+            .admission
+            .admit_request(RequestKind::Call, caller.name(), limits)
     }
 
     /// The cursor of the page after the item `last`.
     fn next(mut self, last: String) -> Result<Self, ApiError> {
         if self.state.shutdown.is_cancelled() {
-            return Err(
-                ApiError::new(Code::Unavailable, "the gateway is shutting down")
-                    .hint("repeat the request with the last item as `after`"),
-            );
+            return Err(shutting_down());
         }
         self.page.after = last;
         Ok(self)
     }
+}
+
+fn shutting_down() -> ApiError {
+    ApiError::new(Code::Unavailable, "the gateway is shutting down")
+        .hint("repeat the request with the last item as `after`")
 }
 
 fn to_status(

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::fake_host::settings;
-use crate::test_gateway::{TestGateway, start, until};
+use crate::test_gateway::{TestGateway, start, text, until};
 
 type Piece = Result<Frame<Bytes>, Infallible>;
 type Client = SendRequest<StreamBody<UnboundedReceiver<Piece>>>;
@@ -101,6 +101,38 @@ async fn stalled_reflection_stream_leaves_no_body_unread() {
     let _unread = response.await.unwrap();
     let list_services = [0, 0, 0, 0, 2, 7 << 3 | 2, 0];
     exceed_window(&writer, &list_services).await;
+}
+
+#[tokio::test]
+async fn stalled_listing_keeps_no_slot_for_calls() {
+    let server = start().await;
+    let fields: [(&str, &[u8]); 2] = [("a", b"1"), ("b", b"2")];
+    server.host.put_object("Counter", "alice", &fields);
+    let mut client = connect(&server).await;
+    let method = "oprc.v1.ObjectService/ListFields";
+    let head = Request::post(format!("http://{}/{method}", server.address))
+        .header("content-type", "application/grpc");
+    let (writer, response) = send(&mut client, head);
+    let pages_of_one = Bytes::from_static(b"\0\0\0\0\x12\x0a\x07Counter\x12\x05alice\x28\x01");
+    writer
+        .unbounded_send(Ok(Frame::data(pages_of_one)))
+        .unwrap();
+    drop(writer);
+    let unread = response.await.unwrap();
+    assert!(!unread.headers().contains_key("grpc-status"));
+    let get = |path| {
+        server
+            .client
+            .get(format!("http://{}{path}", server.address))
+    };
+    for _ in 0..1_000 {
+        text(get(OBJECT), 200).await;
+        let metrics = text(get("/metrics"), 200).await;
+        if metrics.contains("\noprc_gateway_requests_in_flight 0\n") {
+            return;
+        }
+    }
+    panic!("the listing keeps its slot");
 }
 
 #[tokio::test]

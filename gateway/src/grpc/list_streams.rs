@@ -1,5 +1,5 @@
 //! Listings as streams of pages. The gateway fetches a page when the client has received the previous one. So
-//! a client that stops reading occupies the memory of one page, and no capacity for calls.
+//! a client that stops reading occupies the memory of its largest page, and no capacity for calls.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::object_messages::{self, object_state};
 use super::request_parsing::{GrpcRequest, first_page};
 use super::status::short;
 use super::{pb, status};
-use crate::admission::{CallerShare, RequestKind, RequestPermit};
+use crate::admission::{CallerShare, RequestKind, RequestPermit, StreamBuffer};
 use crate::auth::{Caller, Permission};
 use crate::handlers::{fields, object_listing};
 use crate::http::api_error::ApiError;
@@ -170,16 +170,18 @@ impl PageCursor {
         fetch: impl Fn(Self) -> F + Clone + Send + 'static,
     ) -> impl Stream<Item = Result<T, ApiError>> + Send + 'static
     where
-        T: Send + 'static,
+        T: prost::Message + 'static,
         F: Future<Output = Result<(T, Option<Self>), ApiError>> + Send + 'static,
     {
-        try_unfold(Some(self), move |cursor| {
+        let mut buffer = StreamBuffer::new(&self.state.stream_buffers, self.caller.name());
+        let pages = try_unfold(Some(self), move |cursor| {
             let fetch = fetch.clone();
             async move {
+                // Otherwise tonic would ask for this page, or drop `buffer` at the end, before it sends the previous page.
+                yield_now().await;
                 let Some(cursor) = cursor else {
                     return Ok(None);
                 };
-                yield_now().await; // Otherwise tonic would ask for this page before it sends the previous one.
                 let permit = cursor.admit_page()?;
                 // A client can keep the stream from being polled. A task frees the slot of its call anyway.
                 let tasks = cursor.state.background_tasks.clone();
@@ -187,6 +189,12 @@ impl PageCursor {
                 let fetched = AbortOnDropHandle::new(tasks.spawn(page)).await;
                 fetched.map_err(|_| shutting_down())?.map(Some)
             }
+        });
+        pages.map(move |page: Result<T, ApiError>| {
+            let page = page?;
+            let reserved = buffer.reserve(page.encoded_len());
+            reserved.map_err(|reached| reached.error("bytes in buffers of streams"))?;
+            Ok(page)
         })
     }
 

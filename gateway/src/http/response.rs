@@ -152,6 +152,7 @@ pub(crate) struct GrpcBody {
     /// Ends an endless stream when the gateway shuts down.
     shutdown: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
     on_frame: Option<Box<dyn Fn() + Send + Sync>>,
+    largest_piece_bytes: usize,
 }
 
 impl GrpcBody {
@@ -180,7 +181,16 @@ impl GrpcBody {
                 }
             }
         }
-        polled
+        polled.map_ok(|frame| frame.map_data(|piece| self.detach(piece)))
+    }
+
+    /// Copies a piece that follows a larger one. tonic reuses its buffer, so the piece could keep more memory than it counts for.
+    fn detach(&mut self, piece: Bytes) -> Bytes {
+        if piece.len() < self.largest_piece_bytes {
+            return Bytes::copy_from_slice(&piece);
+        }
+        self.largest_piece_bytes = piece.len();
+        piece
     }
 }
 
@@ -205,6 +215,7 @@ pub(crate) fn rpc(
             body,
             shutdown,
             on_frame: None,
+            largest_piece_bytes: 0,
         }))
         .into()
     })
@@ -400,5 +411,19 @@ mod tests {
         assert!(frame.is_trailers() && memory.bytes() > 4_000);
         drop(frame);
         assert_eq!(memory.bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn small_grpc_piece_does_not_keep_the_buffer_of_a_large_one() {
+        use http_body_util::{BodyExt as _, StreamBody};
+
+        let buffer = Bytes::from(vec![7; 1_000]);
+        let pieces = [buffer.clone(), buffer.slice(..1)];
+        let frames = stream::iter(pieces.map(|piece| FrameResult::Ok(Frame::data(piece))));
+        let body = tonic::body::Body::new(StreamBody::new(frames));
+        let mut content = rpc(Response::new(body), None).into_body();
+        drop(content.frame().await);
+        let small = content.frame().await;
+        assert!(matches!(&small, Some(Ok(frame)) if frame.is_data()) && buffer.is_unique());
     }
 }

@@ -133,6 +133,25 @@ async fn event_stream_ends_without_memory_for_its_send_buffer() {
 }
 
 #[tokio::test]
+async fn listing_needs_memory_for_its_send_buffer() {
+    const LIST_FIELDS: &str = "/oprc.v1.ObjectService/ListFields";
+    let large = vec![b'7'; 250_000];
+    let fields: [(&str, &[u8]); 2] = [("a", &large), ("b", b"1")];
+    let pages_of_one = [field(1, b"Counter"), field(2, b"alice"), vec![5 << 3, 1]].concat();
+    for (buffer_kib, status) in [(64, "8"), (1_024, "0")] {
+        let server = start_with(GatewayConfig {
+            response_buffer_bytes_max: buffer_kib * 1024,
+            ..GatewayConfig::default()
+        })
+        .await;
+        server.host.put_object("Counter", "alice", &fields);
+        let response = send(&server, LIST_FIELDS, Full::new(framed(&pages_of_one))).await;
+        assert_eq!(response.status, status);
+        assert_eq!(response.body.len() > large.len(), status == "0");
+    }
+}
+
+#[tokio::test]
 async fn calls_past_the_limit_are_rejected() {
     let server = start_with(GatewayConfig {
         concurrency_max: 1,

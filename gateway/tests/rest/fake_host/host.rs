@@ -305,10 +305,7 @@ impl FakeHost {
             Op::ReadObject(at) => self.answer_object(&at)?,
             Op::WriteObject(write) => self.write(write)?,
             Op::ReadField(read) => self.read_field(&read)?,
-            Op::ListFields(list) => {
-                tokio::task::yield_now().await; // as for a host in another process
-                self.list_fields(&list)?
-            }
+            Op::ListFields(list) => self.list_fields(&list).await?,
             Op::ListObjects(list) => self.list_objects(&list),
             Op::PutChunk(chunk) => self.put_chunk(&chunk)?,
             Op::Deploy(deploy) => self.deploy(*deploy)?,

@@ -127,7 +127,8 @@ impl FakeHost {
         }))
     }
 
-    pub(super) fn list_fields(&self, list: &ListFields) -> Result<Answer, Problem> {
+    pub(super) async fn list_fields(&self, list: &ListFields) -> Result<Answer, Problem> {
+        tokio::task::yield_now().await; // as for a host in another process
         let (tag, fields) = self.read_object(&list.class, &list.object)?;
         let matching = |key: &str| key.starts_with(&list.prefix) && key > list.after.as_str();
         let mut rest = fields.into_iter().filter(|(key, _)| matching(key));

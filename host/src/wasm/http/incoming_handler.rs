@@ -25,6 +25,7 @@ use super::outgoing_handler::headers_bytes;
 use super::received_response::ReceivedResponse;
 use super::request_body::{RequestBody, UploadBody};
 use super::spin_headers::add_spin_headers;
+use crate::fairness::Share;
 use crate::value::too_large;
 use crate::wasm::backtrace::truncated;
 use crate::wasm::buffer_memory::BufferMemory;
@@ -33,7 +34,7 @@ use crate::wasm::component::{LoadedComponent, subject, unbox};
 use crate::wasm::component_interface::HttpHandler;
 use crate::wasm::cpu_time_and_deadline;
 use crate::wasm::grid_access::ObjectAccess;
-use crate::wasm::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
+use crate::wasm::instance_run::{InstanceRun, check_request, payload_bytes_max};
 use crate::wasm::store_data::StoreData;
 
 /// A request for the handler of a class.
@@ -105,15 +106,22 @@ impl HttpRequest {
         *self.request.body_mut() = RequestBody::Upload(body);
     }
 
-    /// Counts an upload in the memory of the class. Returns the limit on the response.
-    fn admit(&mut self, call: &CallContext, limits: &RuntimeLimits) -> Result<usize, Problem> {
-        let payload_bytes = payload_bytes_max(call);
-        let RequestBody::Upload(body) = self.request.body_mut() else {
-            return Ok(payload_bytes);
-        };
-        body.count_in(limits.memory_share(call))?;
-        let mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
-        Ok(payload_bytes.max(mib.saturating_mul(MIB)))
+    /// Counts the body in `share`, which is empty. The gateway stops counting it when the response begins. Returns the limit on the
+    /// response, and the memory to keep until the handler ends.
+    fn admit(
+        &mut self,
+        call: &CallContext,
+        share: Share,
+    ) -> Result<(usize, BufferMemory), Problem> {
+        let mut bytes_max = payload_bytes_max(call);
+        if let RequestBody::Upload(body) = self.request.body_mut() {
+            body.count_in(share.another())?;
+            let mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
+            bytes_max = bytes_max.max(mib.saturating_mul(MIB));
+        }
+        let mut memory = BufferMemory::new(share);
+        memory.reserve(self.body_bytes)?;
+        Ok((bytes_max, memory))
     }
 }
 
@@ -158,8 +166,9 @@ impl LoadedComponent {
             Ok(place) => place,
             Err(problem) => return (Err(problem), access),
         };
-        let bytes_max = match request.admit(&call, &self.limits) {
-            Ok(bytes_max) => bytes_max,
+        let (bytes_max, _body_memory) = match request.admit(&call, self.limits.memory_share(&call))
+        {
+            Ok(admitted) => admitted,
             Err(problem) => return (Err(problem), access),
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
@@ -367,6 +376,22 @@ mod tests {
         let failed = read_response(receiver, usize::MAX, &mut memory, &target).await;
         let detail = failed.unwrap_err().detail;
         assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
+    }
+
+    #[tokio::test]
+    async fn body_of_a_request_counts_for_its_class() {
+        let pool = FairPool::new(64 * MIB);
+        let wire = HandleHttp {
+            method: "POST".into(),
+            authority: "localhost".into(),
+            path: "/".into(),
+            body: vec![0; MIB].into(),
+            ..HandleHttp::default()
+        };
+        let mut request = HttpRequest::from_wire(wire, Arc::default()).unwrap();
+        let call = crate::wasm::bench::call("Bench", "run").unwrap();
+        let _admitted = request.admit(&call, pool.share(call.shareholder(), 0));
+        assert!(pool.usage().in_use > MIB / 2);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task::{block_in_place, spawn_blocking, yield_now};
 use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
@@ -33,7 +34,7 @@ pub(crate) struct ReadPool {
     catalog: watch::Receiver<Arc<CatalogView>>,
     /// One for every two processors.
     large_reads: StepPermits,
-    scans: StepPermits,
+    scans: Arc<StepPermits>,
     /// A class or team has one scan at a time, so that its long scans leave a thread for others.
     scanners: ShareholderQueues,
     /// The number of reads on spare threads.
@@ -47,7 +48,7 @@ impl ReadPool {
         Self {
             catalog,
             large_reads: StepPermits::new(processors.div_ceil(2)),
-            scans: StepPermits::new(SCANS_MAX),
+            scans: Arc::new(StepPermits::new(SCANS_MAX)),
             scanners: ShareholderQueues::default(),
             #[cfg(test)]
             repeated: 0.into(),
@@ -134,11 +135,21 @@ impl ReadPool {
         scan: impl FnOnce() -> Result<T, OdgmError> + Send + 'static,
     ) -> Result<T, Problem> {
         let holder = self.shareholder(class)?;
-        let place = async {
-            let first = self.scanners.of(&holder).lock_owned().await;
-            (self.scans.acquire(&holder).await, first)
-        };
-        let place = timeout_at(deadline, place).await.map_err(|_| {
+        let queue = self.scanners.of(&holder);
+        let scans = self.scans.clone();
+        // A task has the place in the queue, so that a caller that is not polled does not keep it.
+        let begun = AbortOnDropHandle::new(tokio::spawn(timeout_at(deadline, async move {
+            let first = queue.lock_owned().await;
+            let place = (scans.acquire(&holder).await, first);
+            // The thread keeps the place, because it goes on if the caller gives up.
+            Some(spawn_blocking(move || {
+                let _place = place;
+                scan()
+            }))
+        })));
+        let failed =
+            |error| Problem::new(Code::Internal, format!("a scan of {class} failed: {error}"));
+        let scanned = begun.await.map_err(failed)?.ok().flatten().ok_or_else(|| {
             Problem::new(
                 Code::Overloaded,
                 format!("too many queries scan {class} without an index"),
@@ -146,13 +157,6 @@ impl ReadPool {
             .hint("declare an index for the query in the manifest")
             .with_execution(Execution::NotRun)
         })?;
-        // The thread keeps the place, because it goes on if the caller gives up.
-        let scanned = spawn_blocking(move || {
-            let _place = place;
-            scan()
-        });
-        let failed =
-            |error| Problem::new(Code::Internal, format!("a scan of {class} failed: {error}"));
         Ok(scanned.await.map_err(failed)??)
     }
 
@@ -235,7 +239,7 @@ mod tests {
         };
         ReadPool {
             large_reads: StepPermits::with_lease(1, NEVER),
-            scans: StepPermits::with_lease(SCANS_MAX, NEVER),
+            scans: Arc::new(StepPermits::with_lease(SCANS_MAX, NEVER)),
             ..ReadPool::new(watch::channel(Arc::new(catalog)).1)
         }
     }
@@ -267,6 +271,16 @@ mod tests {
         assert_eq!(pool.scan("Blue", far(), || Ok(3)).await.unwrap(), 3);
         drop(long);
         assert_eq!(pool.scan("Red2", far(), || Ok(4)).await.unwrap(), 4);
+    }
+
+    #[tokio::test]
+    async fn caller_that_is_not_polled_keeps_no_other_scan_waiting() {
+        let pool = pool();
+        let long = long_scan(&pool, "Red1").await;
+        let mut paused = Box::pin(pool.scan("Red1", far(), || Ok(1)));
+        assert!(paused.as_mut().now_or_never().is_none());
+        drop(long);
+        assert_eq!(pool.scan("Red2", far(), || Ok(2)).await.unwrap(), 2);
     }
 
     #[tokio::test]

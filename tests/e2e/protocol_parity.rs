@@ -217,11 +217,11 @@ fn nested() -> [Case; 3] {
             class: "caller",
             function: true,
             keyed: true,
-            before: Some(relayed),
+            before: Some(rolled),
             ..of(
                 Code::NondeterministicRerun,
-                "relay",
-                other("other", "add", &json!({ "by": 3 })),
+                "roll",
+                json!({ "class": "slow", "id": "other" }),
             )
         },
     ]
@@ -251,15 +251,14 @@ fn grown(class: Class, object: String) -> BoxFuture<'static, ()> {
     })
 }
 
-fn relayed(class: Class, object: String) -> BoxFuture<'static, ()> {
+/// Runs a function that makes another call in each run. It fails after this call, because a function has no fields.
+fn rolled(class: Class, object: String) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let arguments =
-            json!({ "class": "slow", "id": "other", "method": "add", "payload": "{\"by\": 2}" });
-        let relay = class
-            .function("relay")
-            .json(&arguments)
+        let roll = class
+            .function("roll")
+            .json(&json!({ "class": "slow", "id": "other" }))
             .header("idempotency-key", format!("key-{object}"));
-        relay.send().await.expect(200);
+        roll.send().await.expect(400);
     })
 }
 

@@ -96,10 +96,8 @@ pub(crate) async fn change(
         let (mut page, more) = reads.read_large(&change.class, deadline, read).await?;
         page.retain(|(key, _)| key.index <= last);
         after = page.last().map(|(key, _)| *key);
-        let can_be_retried = |letter: &DeadLetterRecord| {
-            letter.effects.is_none() && !is_for_purged_class(turns, &letter.message)
-        };
-        page.retain(|(_, letter)| change.purge || can_be_retried(letter));
+        page.retain(|(_, letter)| !is_for_purged_class(turns, &letter.message));
+        page.retain(|(_, letter)| change.purge || letter.effects.is_none());
         if !page.is_empty() {
             count += partition
                 .change_dead_letters(step(page.iter().map(|(key, _)| *key).collect()))

@@ -14,11 +14,11 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
-use oprc_types::wire::{Answer, AuditedOperation, ChangeDeadLetters, Invoke, Invoked, Op, Submit};
+use oprc_types::wire::{Answer, ChangeDeadLetters, Invoke, Invoked, Op, Submit};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::test_host::{TestHost, deploy_with, soon};
+use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::invocations::submit::submit;
 use crate::messages::{dead_letters, delivery_loop};
@@ -59,24 +59,10 @@ async fn host_with_caller(atomic: &[&str]) -> TestHost {
     let reach = settings.access.as_mut().unwrap().reach.as_mut().unwrap();
     reach.callable.patterns.push("C".into());
     let revision = NewRevision {
-        class: ClassName::parse("A").unwrap(),
-        digest,
-        settings,
-        methods: Vec::new(),
         generic: true,
-        serves_http: false,
-        deployed_at_ms: 0,
-        force: false,
-        canary: None,
-        deployable: None,
-        start: None,
+        ..new_revision("A", digest, settings)
     };
-    let operation = AuditedOperation::default();
-    host.odgm
-        .catalog()
-        .deploy(revision, &operation)
-        .await
-        .unwrap();
+    deploy_revision(&host.odgm, revision).await;
     host
 }
 

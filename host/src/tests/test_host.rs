@@ -132,13 +132,20 @@ pub(super) async fn deploy_with(odgm: &Odgm, digest: Digest, manifest: Manifest)
     let mut settings = manifest.settings;
     // on a busy machine, chains of nested calls take longer than the default
     settings.limits.wall_ms = oprc_types::limits::WALL_MS.cap;
-    let revision = NewRevision {
-        class: ClassName::parse("C").unwrap(),
+    settings.readonly = vec!["value".into()];
+    deploy_revision(odgm, new_revision("C", digest, settings)).await
+}
+
+/// A plain deployment of a class without typed methods.
+pub(super) fn new_revision(
+    class: &str,
+    digest: Digest,
+    settings: oprc_types::catalog::ClassSettings,
+) -> NewRevision {
+    NewRevision {
+        class: ClassName::parse(class).unwrap(),
         digest,
-        settings: oprc_types::catalog::ClassSettings {
-            readonly: vec!["value".into()],
-            ..settings
-        },
+        settings,
         methods: Vec::new(),
         generic: false,
         serves_http: false,
@@ -147,7 +154,11 @@ pub(super) async fn deploy_with(odgm: &Odgm, digest: Digest, manifest: Manifest)
         canary: None,
         deployable: None,
         start: None,
-    };
+    }
+}
+
+/// Deploys `revision`, and returns its number.
+pub(super) async fn deploy_revision(odgm: &Odgm, revision: NewRevision) -> u64 {
     odgm.catalog()
         .deploy(revision, &AuditedOperation::default())
         .await

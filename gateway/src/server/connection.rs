@@ -1,8 +1,7 @@
 //! Serves one connection: TLS handshake, then HTTP/1.1 or HTTP/2, until the client leaves, a timeout expires
 //! or the gateway shuts down. After an upgrade to a WebSocket, the connection lasts as long as the socket.
 
-use std::future::Future;
-use std::future::poll_fn;
+use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};

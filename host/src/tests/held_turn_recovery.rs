@@ -266,7 +266,7 @@ async fn prepared_change_waits_for_memory_and_is_found_without_reading_other_hol
         (Code::Overloaded, 0)
     );
     drop(memory);
-    let has_run = || unfinished.runs().is_running || unfinished.runs().failed > 0;
+    let has_run = || unfinished.runs().is_running() || unfinished.runs().failed > 0;
     eventually(|| has_run().then_some(())).await;
     host.odgm.shutdown().await;
 }

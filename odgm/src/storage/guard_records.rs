@@ -11,7 +11,7 @@
 //! [`StateDb::write`]: super::StateDb::write
 //! [`StateDb::ingest`]: super::StateDb::ingest
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::iter::from_fn;
 
 use oprc_types::limits::KIB;
@@ -58,12 +58,12 @@ fn first_guard_key(key: &[u8]) -> Vec<u8> {
 /// Adds guard records for the large values of a batch, and deletes those of the keys that it deletes. Range deletions include them
 /// anyway.
 pub(super) fn add_to_batch(db: &DB, batch: &mut WriteBatch) -> Result<(), Error> {
-    let mut added = BTreeMap::new();
+    let mut added = BTreeSet::new();
     let mut deleted = Vec::new();
     for (key, value) in changes(batch) {
         match value {
             Some(value) if value.len() > UNGUARDED_BYTES_MAX => {
-                added.insert(key.to_vec(), guard_keys(key));
+                added.insert(key.to_vec());
             }
             Some(_) => {}
             None => {
@@ -78,7 +78,7 @@ pub(super) fn add_to_batch(db: &DB, batch: &mut WriteBatch) -> Result<(), Error>
     for guard in deleted {
         batch.delete(guard);
     }
-    for guard in added.into_values().flatten() {
+    for guard in added.iter().flat_map(|key| guard_keys(key)) {
         batch.put(guard, []);
     }
     Ok(())

@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::collections::BTreeSet;
-
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::Tag;
 

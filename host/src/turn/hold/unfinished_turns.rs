@@ -63,7 +63,7 @@ pub(crate) struct UnfinishedTurn {
 pub(crate) struct FinishingRuns {
     /// The id of the turn's hold. 0 before the first run.
     hold: u64,
-    /// When the current run began.
+    /// When the current run began. `None` between runs.
     begun: Option<Instant>,
     pub(crate) foreign_wait: ForeignWaitClock,
     /// Runs that did not finish the turn.
@@ -72,11 +72,16 @@ pub(crate) struct FinishingRuns {
     pub(super) slow: u32,
     /// Why the last of them did not.
     pub(crate) problem: Option<Problem>,
-    pub(crate) is_running: bool,
     /// Each further run would fail alike, and the class wants an operator to decide.
     pub(crate) is_stuck: bool,
     /// An operator has permitted calls whose outcomes the callees no longer store.
     pub(crate) repeats_calls: bool,
+}
+
+impl FinishingRuns {
+    pub(crate) fn is_running(&self) -> bool {
+        self.begun.is_some()
+    }
 }
 
 impl UnfinishedTurn {
@@ -165,10 +170,8 @@ impl UnfinishedTurn {
     }
 
     pub(super) fn begin_run(&self) {
-        self.runs.send_modify(|runs| {
-            runs.begun = Some(Instant::now());
-            runs.is_running = true;
-        });
+        self.runs
+            .send_modify(|runs| runs.begun = Some(Instant::now()));
     }
 
     pub(super) fn end_run(&self, problem: Problem, is_stuck: bool) {
@@ -178,7 +181,6 @@ impl UnfinishedTurn {
             runs.foreign_wait.record(&problem, begun, now);
             runs.failed += 1;
             runs.problem = Some(problem);
-            runs.is_running = false;
             runs.is_stuck = is_stuck;
         });
     }

@@ -31,7 +31,8 @@
 //! | `group, generation, class, object, 02, field generation, field` | a field |
 //!
 //! Single bytes are hexadecimal, other numbers are big-endian `u64`. `object` is escaped text (see
-//! [`super::key_encoding`]); text at the end of a key is stored as it is.
+//! [`super::key_encoding`]); text at the end of a key is stored as it is. Keys that end with 16 bytes `ff` belong to
+//! [guard records](super::guard_records).
 
 use super::key_encoding::{push_text, take_number};
 

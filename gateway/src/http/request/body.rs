@@ -1,7 +1,7 @@
 //! Request bodies: read completely within limits of size, time and memory, or chunk by chunk.
 //!
 //! No request should wait with an unread body. Each unread HTTP/2 frame keeps a whole read buffer of h2 allocated, so the 1 MiB that
-//! flow control allows can occupy 32 MiB or more.
+//! flow control allows can occupy several GiB.
 
 use std::pin::Pin;
 use std::sync::Arc;

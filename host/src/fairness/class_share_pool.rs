@@ -11,10 +11,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::CALL_DEPTH;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
+use super::step_permits::LEASE;
 
 /// Levels of nested calls.
 const LEVELS: usize = CALL_DEPTH.cap as usize;
@@ -169,6 +172,26 @@ impl FairPool {
     /// Takes one unit as soon as the class may have it.
     pub(crate) async fn wait(&self, holder: &Shareholder) -> Share {
         self.wait_for(holder, 1).await
+    }
+
+    /// As [`Self::wait`], for a caller that may stop being polled. A task has its place in the queue, and returns the unit if the
+    /// caller does not fetch it within [`LEASE`]. The caller then queues again.
+    pub(crate) async fn wait_in_task(&self, holder: Shareholder) -> Share {
+        loop {
+            let pool = self.clone();
+            let holder = holder.clone();
+            let (grant, granted) = oneshot::channel();
+            let _task = AbortOnDropHandle::new(tokio::spawn(async move {
+                let share = pool.wait(&holder).await;
+                let offer = Arc::new(Mutex::new(Some(share)));
+                drop(grant.send(Arc::downgrade(&offer)));
+                sleep(LEASE).await;
+            }));
+            let offer = granted.await.ok().and_then(|offer| offer.upgrade());
+            if let Some(share) = offer.and_then(|offer| offer.lock().take()) {
+                return share;
+            }
+        }
     }
 
     /// Takes this many units as soon as the class may have them. They must not exceed the share of one class alone.

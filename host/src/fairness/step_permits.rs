@@ -19,7 +19,7 @@ use super::shareholder_queues::ShareholderQueues;
 pub(crate) const FIRST_SLICE: Duration = Duration::from_millis(2);
 /// After this time, a permit goes to the next turn even if it was not returned. A turn can be part of a task that stops
 /// polling it, such as that of a connection whose client does not read.
-const LEASE: Duration = Duration::from_millis(20);
+pub(super) const LEASE: Duration = Duration::from_millis(20);
 
 /// The permits of a host.
 #[derive(Debug)]

@@ -82,8 +82,9 @@ impl LongSteps {
                 return self.measure(call, now, &mut used, || work.as_mut().poll(cx));
             }
             permit_request = None;
+            // a paused HTTP handler is not polled
             let wait = waiting.get_or_insert_with(|| {
-                Box::pin(async move { self.spare_threads.wait(&call.shareholder()).await })
+                Box::pin(self.spare_threads.wait_in_task(call.shareholder()))
             });
             let _thread = ready!(wait.as_mut().poll(cx));
             waiting = None;
@@ -222,6 +223,26 @@ mod tests {
             .await
             .expect("a turn that waits has no permit")
             .unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn paused_turn_keeps_no_spare_thread_from_its_class() {
+        let steps = LongSteps {
+            spare_threads: FairPool::new(2),
+            ..LongSteps::new()
+        };
+        let call = call("A", "m").unwrap();
+        steps.add_penalty(call.shareholder(), Duration::from_hours(1));
+        let taken = steps.spare_threads.take(&call.shareholder()).unwrap();
+        let work = pin!(async {});
+        let mut paused = pin!(steps.run(work, &call));
+        assert!(paused.as_mut().now_or_never().is_none());
+        drop(taken);
+        let patience = Duration::from_mins(1);
+        let other = timeout(patience, steps.run(pin!(async {}), &call)).await;
+        other.expect("another turn gets the thread");
+        let resumed = timeout(patience, paused).await;
+        resumed.expect("the paused turn goes on");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

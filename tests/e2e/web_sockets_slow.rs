@@ -2,44 +2,46 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Class, Kind, Server, eventually, guests, run};
+use oprc_tests::{Class, Kind, PATIENCE, Server, eventually, guests, run};
 use serde_json::json;
-use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
+use tokio_tungstenite::tungstenite::Message;
 
 use crate::web_sockets::{Socket, connect};
 
-/// Pongs for a client that reads nothing would fill the memory of the gateway.
 #[test]
-fn pings_wait_for_their_pongs() {
-    const FRAMES: usize = 8 * 1024;
-    /// More than the buffers of both sockets can hold.
-    const WRITES: usize = 64;
+fn flood_of_pings_or_pongs_closes_the_socket() {
+    /// The gateway's limit.
+    const CONTROL_FRAMES_MAX: usize = 300;
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let class = Class::deploy(&server, "Room", guests::prober(), "[class.socket]").await;
-        // a ping with a mask of zeros and 125 bytes (RFC 6455, section 5.2)
-        let ping = [&[0x89_u8, 0x80 | 0x7d, 0, 0, 0, 0][..], &[0; 125]].concat();
-        let pings = ping.repeat(FRAMES);
-        for path in [
-            "/api/v1/ws".to_owned(),
-            format!("{}/socket", class.object("lobby").path()),
-        ] {
-            let mut socket = connect(&class.http, &path, &[]).await.unwrap();
-            let stream = socket.get_mut();
-            let mut writes = 0;
-            while timeout(Duration::from_secs(3), stream.write_all(&pings))
-                .await
-                .is_ok()
-            {
-                writes += 1;
-                assert!(
-                    writes < WRITES,
-                    "{path}: the gateway has read {} pings",
-                    WRITES * FRAMES
-                );
+        let request = Message::Ping(Bytes::new());
+        let pong = Message::Pong(Bytes::new());
+        let object_path = format!("{}/socket", class.object("lobby").path());
+        for (path, excess) in [("/api/v1/ws", &request), (object_path.as_str(), &pong)] {
+            let mut socket = connect(&class.http, path, &[]).await.unwrap();
+            for _ in 0..CONTROL_FRAMES_MAX {
+                socket.feed(request.clone()).await.unwrap();
             }
+            socket.flush().await.unwrap();
+            for _ in 0..CONTROL_FRAMES_MAX {
+                let answer = timeout(PATIENCE, socket.next()).await.unwrap();
+                assert_eq!(answer.unwrap().unwrap(), pong, "{path}");
+            }
+            socket.send(excess.clone()).await.unwrap();
+            // the library can answer the last ping before it sends the close frame
+            let reason = loop {
+                let answer = timeout(PATIENCE, socket.next()).await.unwrap();
+                match answer.unwrap().unwrap() {
+                    Message::Close(reason) => break reason.unwrap(),
+                    other => assert_eq!(other, pong, "{path}"),
+                }
+            };
+            assert_eq!(u16::from(reason.code), 1008, "{path}");
         }
     });
 }

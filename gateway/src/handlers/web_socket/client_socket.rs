@@ -21,6 +21,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Size of the header of a client's ping or pong, with its mask (RFC 6455, section 5.2).
 const CONTROL_HEADER_BYTES: usize = 6;
+/// The pings and pongs that a client may send between two heartbeats. No rate limit of its key counts them.
+const CONTROL_FRAMES_MAX: u32 = 300;
 
 /// The client has left, or does not read.
 pub(super) struct Disconnected;
@@ -44,6 +46,8 @@ pub(super) struct ClientSocket {
     consumed_bytes: u64,
     /// The client has sent something since the last ping.
     is_alive: bool,
+    /// The pings and pongs of the client since the last ping.
+    control_frames: u32,
 }
 
 impl ClientSocket {
@@ -56,6 +60,7 @@ impl ClientSocket {
             consumed_bytes: byte_counts.read(),
             byte_counts,
             is_alive: true,
+            control_frames: 0,
         }
     }
 
@@ -94,14 +99,22 @@ impl ClientSocket {
     ///
     /// # Errors
     /// The client has left, or does not read. Or its caller has no memory for the message; the client then gets
-    /// the code 1013.
+    /// the code 1013. Or it has sent too many pings and pongs, and gets the code 1008.
     pub(super) async fn accept(&mut self, received: Received) -> Result<Message, Disconnected> {
         let message = match received {
             Received::Message(message) => message,
-            Received::Overloaded => return Err(self.send_overloaded().await),
+            Received::Overloaded => return Err(self.abort(close_code::AGAIN, "overloaded").await),
             Received::End => return Err(Disconnected),
         };
         self.is_alive = true;
+        if matches!(message, Message::Ping(_) | Message::Pong(_)) {
+            self.control_frames += 1;
+            if self.control_frames > CONTROL_FRAMES_MAX {
+                return Err(self
+                    .abort(close_code::POLICY, "too many pings or pongs")
+                    .await);
+            }
+        }
         if matches!(message, Message::Ping(_)) {
             // sends the pong: pongs for a client that does not read would fill the memory
             in_time(self.socket.flush()).await?;
@@ -132,7 +145,7 @@ impl ClientSocket {
             .is_err()
         {
             drop(messages);
-            return Err(self.send_overloaded().await);
+            return Err(self.abort(close_code::AGAIN, "overloaded").await);
         }
         for message in messages {
             in_time(self.socket.feed(message)).await?;
@@ -140,11 +153,11 @@ impl ClientSocket {
         in_time(self.socket.flush()).await
     }
 
-    /// Sends the code 1013. It waits only briefly, because the socket may hold memory that is not counted.
-    async fn send_overloaded(&mut self) -> Disconnected {
+    /// Sends a close frame, and reads no more. It waits only briefly, because the socket may hold memory that is not counted.
+    async fn abort(&mut self, code: u16, reason: &'static str) -> Disconnected {
         let reason = CloseFrame {
-            code: close_code::AGAIN,
-            reason: Utf8Bytes::from_static("overloaded"),
+            code,
+            reason: Utf8Bytes::from_static(reason),
         };
         let sent = self.socket.send(Message::Close(Some(reason)));
         let _ = timeout(CLOSE_TIMEOUT, sent).await; // the connection ends either way
@@ -161,6 +174,7 @@ impl ClientSocket {
         client: &Client,
         is_reading: bool,
     ) -> Result<Option<CloseFrame>, Disconnected> {
+        self.control_frames = 0;
         // a client that has not even answered the last ping has left
         if !std::mem::take(&mut self.is_alive) && is_reading {
             return Err(Disconnected);

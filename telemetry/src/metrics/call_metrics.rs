@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 
-use super::cardinality_limit::{OVERFLOW, SeriesBudget, SeriesLimits};
+use super::cardinality_limit::{OVERFLOW, SeriesBudgets, SeriesLimits};
 use super::encoder::Encoder;
 use super::histogram::{Histogram, SIZES};
 use super::method_metrics::MethodMetrics;
@@ -26,8 +26,7 @@ use oprc_types::wire::{ClassStatistics, MethodStatistics};
 pub struct CallMetrics {
     registry: ArcSwap<MethodRegistry>,
     /// Locked while the registry is replaced.
-    registry_update: Mutex<()>,
-    budget: Arc<SeriesBudget>,
+    budgets: Mutex<SeriesBudgets>,
     overflow: MethodMetrics,
     overflow_sizes: Histogram,
 }
@@ -50,8 +49,7 @@ impl CallMetrics {
     pub fn new(limits: SeriesLimits) -> Self {
         Self {
             registry: ArcSwap::default(),
-            registry_update: Mutex::new(()),
-            budget: SeriesBudget::new(limits),
+            budgets: Mutex::new(SeriesBudgets::new(limits)),
             overflow: MethodMetrics::overflow(),
             overflow_sizes: Histogram::new(&SIZES),
         }
@@ -70,7 +68,7 @@ impl CallMetrics {
         let registry = self.current_registry(view);
         let own_metrics = registry
             .class(class)
-            .and_then(|class| class.method_metrics(method, &self.budget));
+            .and_then(|class| class.method_metrics(method));
         let metrics = own_metrics.unwrap_or(&self.overflow);
         metrics.before_call(now_ms());
         metrics.record_duration(duration);
@@ -104,9 +102,7 @@ impl CallMetrics {
     /// Records a size in bytes for a class.
     pub fn record_size(&self, view: &CatalogView, class: &str, bytes: u64) {
         let registry = self.current_registry(view);
-        let own_sizes = registry
-            .class(class)
-            .and_then(|class| class.size_histogram(&self.budget));
+        let own_sizes = registry.class(class).and_then(ClassEntry::size_histogram);
         own_sizes.unwrap_or(&self.overflow_sizes).observe(bytes);
     }
 
@@ -177,11 +173,12 @@ impl CallMetrics {
             return current;
         }
         drop(current);
-        let _update = self.registry_update.lock();
+        let mut budgets = self.budgets.lock();
         let previous = self.registry.load_full();
         if previous.revision < view.revision {
-            self.registry
-                .store(Arc::new(MethodRegistry::from_catalog(view, &previous)));
+            budgets.remove_unused();
+            let registry = MethodRegistry::from_catalog(view, &previous, &mut budgets);
+            self.registry.store(Arc::new(registry));
         }
         self.registry.load()
     }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use super::cardinality_limit::{OVERFLOW, SeriesBudget};
+use super::cardinality_limit::{OVERFLOW, SeriesBudget, SeriesBudgets};
 use super::histogram::Histogram;
 use super::method_metrics::{MethodMetrics, SizeMetrics};
 use oprc_types::catalog::{CatalogView, Class, ClassList};
@@ -29,6 +29,8 @@ pub(super) struct ClassEntry {
     /// Counts calls of methods that the class does not list.
     unlisted: Arc<MethodEntry>,
     sizes: Arc<OnceLock<SizeMetrics>>,
+    /// For new series. After a change of the team, the older ones still count for the previous team.
+    budget: Arc<SeriesBudget>,
 }
 
 /// The metrics of one method, created at its first call.
@@ -40,7 +42,11 @@ pub(super) struct MethodEntry {
 
 impl MethodRegistry {
     /// Creates the registry of `view`, with the metrics of the registry before.
-    pub(super) fn from_catalog(view: &CatalogView, previous: &Self) -> Self {
+    pub(super) fn from_catalog(
+        view: &CatalogView,
+        previous: &Self,
+        budgets: &mut SeriesBudgets,
+    ) -> Self {
         let changes = view.classes.changes_since(&previous.deployed);
         let mut classes = previous.classes.clone();
         for class in changes.old {
@@ -52,7 +58,8 @@ impl MethodRegistry {
                 .classes
                 .get(name)
                 .filter(|entry| entry.id == class.id);
-            classes.insert(name.into(), ClassEntry::from_class(class, previous));
+            let budget = budgets.of(class.settings.team());
+            classes.insert(name.into(), ClassEntry::from_class(class, previous, budget));
         }
         Self {
             revision: view.revision,
@@ -93,8 +100,15 @@ impl MethodRegistry {
 
 impl ClassEntry {
     /// Creates the entry of a class, with the metrics of its previous revision.
-    fn from_class(class: &Class, previous: Option<&Arc<Self>>) -> Arc<Self> {
-        if let Some(previous) = previous.filter(|previous| previous.revision == class.revision) {
+    fn from_class(
+        class: &Class,
+        previous: Option<&Arc<Self>>,
+        budget: Arc<SeriesBudget>,
+    ) -> Arc<Self> {
+        if let Some(previous) = previous
+            && previous.revision == class.revision
+            && Arc::ptr_eq(&previous.budget, &budget)
+        {
             return previous.clone();
         }
         // a generic component accepts any method name; only those in its manifest are known
@@ -120,6 +134,7 @@ impl ClassEntry {
             sizes: previous
                 .map(|class| class.sizes.clone())
                 .unwrap_or_default(),
+            budget,
         })
     }
 
@@ -138,22 +153,20 @@ impl ClassEntry {
     }
 
     /// The metrics of a method, or those of the class's unlisted methods. `None` if the limit is reached.
-    pub(super) fn method_metrics(
-        &self,
-        method: &str,
-        budget: &Arc<SeriesBudget>,
-    ) -> Option<&MethodMetrics> {
+    pub(super) fn method_metrics(&self, method: &str) -> Option<&MethodMetrics> {
         let entry = self.find(method).unwrap_or(&self.unlisted);
         if entry.metrics.get().is_none() {
-            let _ = entry.metrics.set(Box::new(MethodMetrics::new(budget)?)); // a concurrent call may have set it
+            let _ = entry
+                .metrics
+                .set(Box::new(MethodMetrics::new(&self.budget)?)); // a concurrent call may have set it
         }
         entry.metrics.get().map(|metrics| &**metrics)
     }
 
     /// The sizes of the class. `None` if the limit is reached.
-    pub(super) fn size_histogram(&self, budget: &Arc<SeriesBudget>) -> Option<&Histogram> {
+    pub(super) fn size_histogram(&self) -> Option<&Histogram> {
         if self.sizes.get().is_none() {
-            let _ = self.sizes.set(SizeMetrics::new(budget)?); // a concurrent call may have set it
+            let _ = self.sizes.set(SizeMetrics::new(&self.budget)?); // a concurrent call may have set it
         }
         self.sizes.get().map(|sizes| &sizes.histogram)
     }

@@ -64,9 +64,7 @@ struct StoredPartition {
 #[derive(Default)]
 struct TimerScan {
     bytes_by_team: BTreeMap<Team, u64>,
-    paused_until: Option<Instant>,
-    /// The smallest size that the timers of all classes have had on the disk since their growth last ended a pause.
-    stored_bytes_min: u64,
+    pause: Option<ScanPause>,
 }
 
 /// Skips more and more compactions while they free little, because each one flushes the database of all classes.
@@ -216,8 +214,9 @@ impl Odgm {
             let stored = partitions
                 .iter()
                 .map(|partition| partition.state.estimate_timers());
-            timers.end_pause_if_grown(stored.sum(), quota_bytes / UNMEASURED_DIVISOR);
-            timers.repeat_if_due(Instant::now, || timer_bytes(&teams, &partitions))?;
+            let growth_bytes_max = quota_bytes / UNMEASURED_DIVISOR;
+            let scan = || timer_bytes(&teams, &partitions);
+            timers.repeat_if_due(Instant::now, stored.sum(), growth_bytes_max, scan)?;
             for (team, bytes) in teams.iter().zip(&mut bytes) {
                 *bytes += timers.bytes_by_team.get(&team.id).copied().unwrap_or(0);
             }
@@ -274,7 +273,7 @@ impl Odgm {
             };
             let pause = ScanPause {
                 until: Instant::now() + earned_pause(begun.elapsed(), pause_max),
-                database_bytes_min: database_bytes,
+                bytes_min: database_bytes,
             };
             pauses.insert(team.id, pause);
         }
@@ -392,29 +391,27 @@ impl StoredPartition {
 }
 
 impl TimerScan {
-    /// Ends the pause if the timers on the disk have grown by more than `growth_bytes_max`. A team can make scans slow, and must
-    /// not gain much by that.
-    fn end_pause_if_grown(&mut self, stored_bytes: u64, growth_bytes_max: u64) {
-        self.stored_bytes_min = self.stored_bytes_min.min(stored_bytes);
-        if stored_bytes - self.stored_bytes_min > growth_bytes_max {
-            self.stored_bytes_min = stored_bytes;
-            self.paused_until = None;
-        }
-    }
-
-    /// Replaces the result with that of `scan`, unless the pause after the last one lasts.
+    /// Replaces the result with that of `scan`, unless the pause after the last one lasts. `stored_bytes` is the size of the
+    /// timers of all classes on the disk.
     fn repeat_if_due(
         &mut self,
         now: impl Fn() -> Instant,
+        stored_bytes: u64,
+        growth_bytes_max: u64,
         scan: impl FnOnce() -> Result<BTreeMap<Team, u64>, OdgmError>,
     ) -> Result<(), OdgmError> {
         let begun = now();
-        if self.paused_until.is_some_and(|until| begun < until) {
+        if let Some(pause) = &mut self.pause
+            && !pause.is_over(begun, stored_bytes, growth_bytes_max)
+        {
             return Ok(());
         }
         self.bytes_by_team = scan()?;
         let ended = now();
-        self.paused_until = Some(ended + earned_pause(ended - begun, SCAN_PAUSE_MAX));
+        self.pause = Some(ScanPause {
+            until: ended + earned_pause(ended - begun, SCAN_PAUSE_MAX),
+            bytes_min: stored_bytes,
+        });
         Ok(())
     }
 }

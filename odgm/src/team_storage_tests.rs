@@ -59,18 +59,7 @@ fn compactions_that_free_little_become_rare_until_a_deletion() {
 }
 
 #[test]
-fn growth_of_timers_ends_the_pause_of_their_scan() {
-    let mut timers = TimerScan::default();
-    let is_ended = [100, 110, 50, 60, 61, 71].map(|stored_bytes| {
-        timers.paused_until = Some(Instant::now());
-        timers.end_pause_if_grown(stored_bytes, 10);
-        timers.paused_until.is_none()
-    });
-    assert_eq!(is_ended, [true, false, false, false, true, false]);
-}
-
-#[test]
-fn slow_scan_of_timers_earns_a_limited_pause() {
+fn slow_scan_of_timers_earns_a_limited_pause_that_growth_ends() {
     let clock = Cell::new(Instant::now());
     let mut timers = TimerScan::default();
     let team = Team::of(&ClassPatterns::default());
@@ -80,7 +69,9 @@ fn slow_scan_of_timers_earns_a_limited_pause() {
             clock.set(clock.get() + PAUSE_MAX);
             Ok([(team, stored_bytes)].into())
         };
-        timers.repeat_if_due(|| clock.get(), scan).unwrap();
+        timers
+            .repeat_if_due(|| clock.get(), stored_bytes, 10, scan)
+            .unwrap();
         timers.bytes_by_team[&team]
     };
     let instant = Duration::from_nanos(1);
@@ -88,4 +79,6 @@ fn slow_scan_of_timers_earns_a_limited_pause() {
     let almost = SCAN_PAUSE_MAX.saturating_sub(instant);
     assert_eq!(bytes_after(almost, 2), 1);
     assert_eq!(bytes_after(instant, 3), 3);
+    assert_eq!(bytes_after(instant, 13), 3);
+    assert_eq!(bytes_after(instant, 14), 14);
 }

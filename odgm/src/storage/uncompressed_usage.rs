@@ -24,27 +24,22 @@ pub(crate) const COUNTED_RATIO_MAX: u64 = 8;
 /// An iterator is replaced after this much, because it keeps old files and write buffers alive.
 const ITERATOR_BYTES_MAX: usize = 16 * MIB;
 
-/// The pause between two scans of a team.
+/// The pause between two scans of a team, or of the timers.
 pub(crate) struct ScanPause {
     pub(crate) until: Instant,
-    /// The smallest uncompressed size of the database since the last scan began.
-    pub(crate) database_bytes_min: u64,
+    /// The smallest size of the scanned data since the last scan began.
+    pub(crate) bytes_min: u64,
 }
 
 /// The pauses of the teams that were scanned.
 pub(crate) type ScanPauses = BTreeMap<Team, ScanPause>;
 
 impl ScanPause {
-    /// Returns whether the time is over, or the database has grown by more than `growth_bytes_max`. A team can make its scans slow,
+    /// Returns whether the time is over, or the data has grown by more than `growth_bytes_max`. A team can make its scans slow,
     /// and must not gain much by that.
-    pub(crate) fn is_over(
-        &mut self,
-        now: Instant,
-        database_bytes: u64,
-        growth_bytes_max: u64,
-    ) -> bool {
-        self.database_bytes_min = self.database_bytes_min.min(database_bytes);
-        now >= self.until || database_bytes - self.database_bytes_min > growth_bytes_max
+    pub(crate) fn is_over(&mut self, now: Instant, bytes: u64, growth_bytes_max: u64) -> bool {
+        self.bytes_min = self.bytes_min.min(bytes);
+        now >= self.until || bytes - self.bytes_min > growth_bytes_max
     }
 }
 
@@ -174,7 +169,7 @@ mod tests {
         let now = Instant::now();
         let mut pause = ScanPause {
             until: now + Duration::from_secs(1),
-            database_bytes_min: 100,
+            bytes_min: 100,
         };
         let is_over = [110, 50, 60, 61].map(|bytes| pause.is_over(now, bytes, 10));
         assert_eq!(is_over, [false, false, false, true]);

@@ -13,7 +13,7 @@ use rocksdb::WriteBatch;
 use super::audit_retention::AuditUsage;
 use super::audit_shares::RecordSize;
 use super::group_state::{GroupState, decode, get};
-use super::guard_records::Records;
+use super::guard_records::StateIterator;
 use super::records::{AuditEntry, AuditLogBounds, StoredAuditRecord};
 use super::state_db::total_order;
 use crate::error::OdgmError;
@@ -217,7 +217,7 @@ fn quota_is_full(initiator: &Initiator) -> Problem {
 
 /// Reads records of the audit log in the order of their numbers, or in reverse order.
 struct AuditRecords<'d> {
-    stored: Records<'d>,
+    stored: StateIterator<'d>,
     newest_first: bool,
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rocksdb::ReadOptions;
 use self_cell::self_cell;
 
-use super::guard_records::Records;
+use super::guard_records::StateIterator;
 use super::state_db::StateDb;
 
 type Borrowed<'db> = rocksdb::Snapshot<'db>;
@@ -31,8 +31,8 @@ impl DatabaseSnapshot {
     }
 
     /// An iterator over the records of the snapshot.
-    pub(crate) fn records(&self, options: ReadOptions) -> Records<'_> {
-        Records::new(&self.db().db, Some(self.view()), options)
+    pub(crate) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
+        StateIterator::new(&self.db().db, Some(self.view()), options)
     }
 
     /// The database's own snapshot, for reads.

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::event_notify::EventWaiter;
 use super::group_state::{GroupState, get};
-use super::guard_records::Records;
+use super::guard_records::StateIterator;
 use super::read_meter;
 use super::state_db::scan_through;
 use super::state_key::StateKey;
@@ -172,7 +172,7 @@ impl GroupState {
     }
 
     /// The stored events from `first` to `last`. Newer ones belong to the next page.
-    fn scan_events(&self, first: u64, last: u64) -> Records<'_> {
+    fn scan_events(&self, first: u64, last: u64) -> StateIterator<'_> {
         let space = self.space();
         let mut stored = self.db.records(scan_through(space.event(last)));
         stored.seek(space.event(first));

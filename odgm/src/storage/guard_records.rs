@@ -5,7 +5,7 @@
 //! stores empty *guard records* directly before each large one, and searches end there. There are two, because `RocksDB` counts the
 //! size of a large value only when it adds the next record. So a file that becomes too large ends after the first guard record.
 //!
-//! Guard records are not part of the replicated state. [`StateDb::write`] and [`StateDb::ingest`] add them, and [`Records`] hides
+//! Guard records are not part of the replicated state. [`StateDb::write`] and [`StateDb::ingest`] add them, and [`StateIterator`] hides
 //! them. So a missing or leftover one changes no result.
 //!
 //! [`StateDb::write`]: super::StateDb::write
@@ -108,9 +108,9 @@ fn take_bytes<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
 }
 
 /// An iterator over the state database that passes over guard records. Its methods are those of `RocksDB`.
-pub(crate) struct Records<'db>(DBRawIteratorWithThreadMode<'db, DB>);
+pub(crate) struct StateIterator<'db>(DBRawIteratorWithThreadMode<'db, DB>);
 
-impl<'db> Records<'db> {
+impl<'db> StateIterator<'db> {
     /// Reads the newest state, or that of `snapshot`. The iterator has no position yet.
     #[expect(clippy::disallowed_methods)]
     pub(super) fn new(

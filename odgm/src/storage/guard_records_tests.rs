@@ -169,7 +169,7 @@ fn iterators_pass_over_guard_records_in_both_directions() {
     let names = ["a", "b", "c"];
     write(db, &names.map(|name| (name, Some(MIB))));
     let mut records = db.records(total_order());
-    let key = |records: &Records<'_>| records.key().map(<[u8]>::to_vec);
+    let key = |records: &StateIterator<'_>| records.key().map(<[u8]>::to_vec);
     records.seek_to_first();
     for name in names {
         assert_eq!(key(&records), Some(field(name)));

@@ -9,7 +9,7 @@ use std::ops::{Deref, Range};
 use rocksdb::{ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
-use super::guard_records::Records;
+use super::guard_records::StateIterator;
 use super::key_encoding::prefix_end;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
 use super::state_db::{StateDb, scan_through};
@@ -17,7 +17,7 @@ use super::state_db::{StateDb, scan_through};
 /// A positioned iterator. It has no `DerefMut`, so each move is counted.
 pub(super) struct Scan<'db> {
     db: &'db StateDb,
-    records: Records<'db>,
+    records: StateIterator<'db>,
     range: Range<Vec<u8>>,
     is_reversed: bool,
     skipped_keys: u64,
@@ -67,7 +67,7 @@ impl<'db> ScanSource<'db> {
             // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
             options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
         }
-        let records = Records::new(&self.db.db, self.snapshot, options);
+        let records = StateIterator::new(&self.db.db, self.snapshot, options);
         let mut scan = Scan {
             db: self.db,
             records,
@@ -118,7 +118,7 @@ impl Scan<'_> {
 }
 
 impl<'db> Deref for Scan<'db> {
-    type Target = Records<'db>;
+    type Target = StateIterator<'db>;
 
     fn deref(&self) -> &Self::Target {
         &self.records

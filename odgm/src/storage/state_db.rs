@@ -18,7 +18,7 @@ use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
-use super::guard_records::{self, Records, UNGUARDED_BYTES_MAX, guard_keys};
+use super::guard_records::{self, StateIterator, UNGUARDED_BYTES_MAX, guard_keys};
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
 use super::object_cache::ObjectCache;
@@ -195,8 +195,8 @@ impl StateDb {
     }
 
     /// An iterator over the newest state.
-    pub(super) fn records(&self, options: ReadOptions) -> Records<'_> {
-        Records::new(&self.db, None, options)
+    pub(super) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
+        StateIterator::new(&self.db, None, options)
     }
 
     /// Reads of blocks since the database was opened.

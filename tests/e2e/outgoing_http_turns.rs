@@ -161,20 +161,24 @@ async fn requests_have_keys(server: Server) {
         panic!("{keys:?}")
     };
     assert!(first.starts_with("oprc-") && first != second, "{keys:?}");
-    // calls of a function with the same key and other arguments get other keys
-    for body in ["a", "b", "a"] {
-        let mut requests = request("POST", origin.url() + "/named");
-        requests["wish"]["body"] = json!(body);
-        class
-            .function("fetch")
-            .json(&requests)
-            .header("idempotency-key", "order-1")
-            .send()
-            .await
-            .expect(200);
+    // only a deterministic function gets its keys again, and only for the same arguments
+    let deterministic = deploy(&server, "deterministic = [\"fetch\"]", &[origin.url()]).await;
+    for (class, path, has_same_key) in [(&class, "/anew", false), (&deterministic, "/same", true)] {
+        for body in ["a", "b", "a"] {
+            let mut requests = request("POST", origin.url() + path);
+            requests["wish"]["body"] = json!(body);
+            class
+                .function("fetch")
+                .json(&requests)
+                .header("idempotency-key", "order-1")
+                .send()
+                .await
+                .expect(200);
+        }
+        let named: Vec<_> = origin.received(path).iter().map(key).collect();
+        assert_ne!(named[0], named[1]);
+        assert_eq!(named[0] == named[2], has_same_key, "{named:?}");
     }
-    let named: Vec<_> = origin.received("/named").iter().map(key).collect();
-    assert!(named[0] == named[2] && named[0] != named[1], "{named:?}");
     assert_eq!(key(&origin.received("/own")[0]).unwrap(), "mine");
 }
 

@@ -272,7 +272,7 @@ async fn deploy(http: &Http) {
         ("prober", guests::prober(), LIMITS),
         ("large", guests::prober(), ""),
         ("brief", guests::prober(), "[class.limits]\nwall_ms = 1000"),
-        ("caller", guests::caller(), ""),
+        ("caller", guests::caller(), "deterministic = [\"roll\"]"),
         ("hasty", guests::caller(), "[class.limits]\nwall_ms = 1000"),
         ("slow", guests::caller(), "[class.limits]\nwall_ms = 60000"),
     ] {

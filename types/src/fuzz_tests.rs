@@ -39,6 +39,7 @@ fn manifest() -> impl Strategy<Value = String> {
         "grid",
         "readonly",
         "atomic",
+        "deterministic",
         "colocate",
         "expire_after_hours",
         "instances",

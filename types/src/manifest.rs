@@ -81,6 +81,8 @@ struct ClassTable {
     readonly: Vec<String>,
     #[serde(default)]
     atomic: Vec<String>,
+    #[serde(default)]
+    deterministic: Vec<String>,
     colocate: Option<ColocationSetting>,
     expire_after_hours: Option<u32>,
     #[serde(default, deserialize_with = "instance_policy")]
@@ -207,6 +209,7 @@ impl Manifest {
             settings: ClassSettings {
                 readonly,
                 atomic,
+                deterministic: check_methods("deterministic", class.deterministic)?,
                 colocate: class
                     .colocate
                     .map_or(Colocation::None, |_| Colocation::Prefix)

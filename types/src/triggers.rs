@@ -116,10 +116,15 @@ pub fn check_against_methods(
     let wrong =
         |detail: String| Err(Problem::new(Code::InvalidComponent, detail).on("deploy", class));
     let is_exported = |name: &String| generic || methods.iter().any(|method| method.name == *name);
-    if let Some(absent) = settings.atomic.iter().find(|name| !is_exported(name)) {
-        return wrong(format!(
-            "the manifest lists `{absent}` as atomic, but there is no such method"
-        ));
+    for (key, names) in [
+        ("atomic", &settings.atomic),
+        ("deterministic", &settings.deterministic),
+    ] {
+        if let Some(absent) = names.iter().find(|name| !is_exported(name)) {
+            return wrong(format!(
+                "the manifest lists `{absent}` as {key}, but there is no such method"
+            ));
+        }
     }
     for (trigger, number) in settings.triggers.iter().zip(1..) {
         let subject = &trigger.subject;

@@ -21,6 +21,7 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         "unauthenticated" if names_rest(server_hint) => {
             "pass an API key with --key-file or OPRC_KEY; an administrator creates one with `oprc key create`"
         }
+        _ if server_hint.contains("`deterministic`") => server_hint, // a retry is not safe
         "idempotency-mismatch" => "use another --idempotency-key for another call",
         "call-timeout" => "try again with the same --idempotency-key",
         "overloaded" => "try again in a moment, with fewer concurrent calls",
@@ -99,6 +100,12 @@ mod tests {
             ),
             ""
         );
+    }
+
+    #[test]
+    fn function_that_repeats_its_calls_gets_no_advice_to_retry() {
+        let warning = "list it in `deterministic`";
+        assert_eq!(hint("call-timeout", "A.f", warning), warning);
     }
 
     #[test]

@@ -129,6 +129,7 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
     let number = |number: u32| Some(number.to_string()).filter(|_| number > 0);
     let others = [
         ("readonly", lines(settings.readonly.clone())),
+        ("deterministic", lines(settings.deterministic.clone())),
         (
             "triggers",
             lines(settings.triggers.iter().map(trigger_text).collect()),

@@ -337,7 +337,8 @@ fn in_headers() -> Vec<Parameter> {
             "Idempotency-Key",
             json!({ "type": "string", "pattern": "^[!-~]{1,256}$" }),
             "Identifies the call. Calls with the same key take effect once; repetitions return the stored \
-             outcome. By default the gateway generates a key.",
+             outcome. By default the gateway generates a key. A function stores no outcome: it runs again, and \
+             repeats its calls unless the manifest lists it in `deterministic`.",
         ),
         Parameter::header(
             "Prefer",

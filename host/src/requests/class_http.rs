@@ -145,6 +145,7 @@ fn context(
         form: PayloadForm::Raw,
         accept: PayloadForm::Raw,
         invocation: request.invocation.clone(),
+        run_id: None,
         caller: request.caller.clone(),
         headers: request.context_headers.clone(),
         limits: class.class.settings.limits,

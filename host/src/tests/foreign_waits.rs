@@ -55,6 +55,7 @@ async fn host_with_caller(atomic: &[&str]) -> TestHost {
     let mut settings = Manifest::default().settings;
     settings.limits.wall_ms = WALL_MS.cap;
     settings.atomic = atomic.iter().map(|&method| method.into()).collect();
+    settings.deterministic = vec!["call-all".into()];
     settings.access = ClassSettings::of_team("A*").access;
     let reach = settings.access.as_mut().unwrap().reach.as_mut().unwrap();
     reach.callable.patterns.push("C".into());

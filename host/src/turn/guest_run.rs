@@ -133,6 +133,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         form: invoke.form(),
         accept: invoke.result_form(),
         invocation: invoke.invocation.clone(),
+        run_id: None,
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,

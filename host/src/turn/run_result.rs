@@ -97,6 +97,15 @@ fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
     }
 }
 
+/// The failure of an interrupted run of a message, if each further run repeats its effects. It counts as an attempt, so that the
+/// repetitions end.
+pub(super) fn failed_attempt(problem: Problem) -> Problem {
+    Problem {
+        counts_as_attempt: true,
+        ..Problem::new(Code::CallTimeout, problem.detail)
+    }
+}
+
 /// The failure of a run that commits nothing and that the host does not repeat.
 pub(super) fn final_failure(effects: ExternalEffects, problem: Problem) -> Problem {
     let problem = undecided_if_late(effects, problem);

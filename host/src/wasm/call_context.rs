@@ -33,6 +33,8 @@ pub(crate) struct CallContext {
     pub(crate) accept: PayloadForm,
     /// The id of the invocation.
     pub(crate) invocation: String,
+    /// A random id, if this run must not share the ids of its effects with other runs of the invocation.
+    pub(crate) run_id: Option<String>,
     /// The authenticated caller. Empty without one.
     pub(crate) caller: String,
     /// Request headers that the guest may read.
@@ -85,6 +87,7 @@ impl CallContext {
             form: PayloadForm::Json,
             accept: PayloadForm::Json,
             invocation: String::new(),
+            run_id: None,
             caller: String::new(),
             headers: Vec::new(),
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
@@ -100,6 +103,11 @@ impl CallContext {
             reuse: None,
             log: GuestLogContext::default(),
         })
+    }
+
+    /// Returns the id that the ids of nested calls and the keys of HTTP requests are derived from.
+    pub(crate) fn effects_id(&self) -> &str {
+        self.run_id.as_deref().unwrap_or(&self.invocation)
     }
 
     /// Returns the class or team that the call's places and memory count for.

@@ -53,6 +53,9 @@ pub struct ClassSettings {
     /// Whether a host may run several turns in one instance. A host that does not know this setting uses fresh ones.
     #[prost(enumeration = "InstancePolicy", tag = "35")]
     pub instances: i32,
+    /// Functions whose calls and HTTP requests depend only on their arguments, sorted. Their runs share the ids of these.
+    #[prost(string, repeated, tag = "36")]
+    pub deterministic: Vec<String>,
     /// Origins that the class may send HTTP requests to, in the form of
     /// [`crate::egress::EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
@@ -246,6 +249,13 @@ impl ClassSettings {
     pub fn is_atomic(&self, method: &str) -> bool {
         self.atomic
             .binary_search_by(|name| name.as_str().cmp(method))
+            .is_ok()
+    }
+
+    /// Whether the calls and HTTP requests of a function depend only on its arguments.
+    pub fn is_deterministic(&self, function: &str) -> bool {
+        self.deterministic
+            .binary_search_by(|name| name.as_str().cmp(function))
             .is_ok()
     }
 }

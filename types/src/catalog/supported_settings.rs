@@ -24,6 +24,8 @@ pub const SOCKETS_VERSION: u32 = 8;
 pub const SUSPENSIONS_VERSION: u32 = 8;
 /// The version of log entries whose hosts know [`crate::limits::UPLOAD_MIB`].
 const UPLOADS_VERSION: u32 = 8;
+/// The version of log entries whose hosts know [`ClassSettings::deterministic`].
+const DETERMINISTIC_VERSION: u32 = 11;
 
 impl CatalogView {
     /// Checks that every host knows the settings of a class.
@@ -65,6 +67,9 @@ impl CatalogView {
         }
         if settings.limits.upload_mib > 0 {
             self.check_version(UPLOADS_VERSION, "for uploads")?;
+        }
+        if !settings.deterministic.is_empty() {
+            self.check_version(DETERMINISTIC_VERSION, "for the setting `deterministic`")?;
         }
         if settings.config.is_empty() {
             Ok(())
@@ -219,7 +224,13 @@ mod tests {
             }],
             ..CatalogView::default()
         };
-        for (settings, version) in settings_with_first_versions() {
+        let deterministic = ClassSettings {
+            deterministic: vec!["transfer".into()],
+            ..ClassSettings::default()
+        };
+        let mut cases = settings_with_first_versions();
+        cases.push((deterministic, DETERMINISTIC_VERSION));
+        for (settings, version) in cases {
             assert!(
                 view(version).check_settings(&settings).is_ok(),
                 "{settings:?}"

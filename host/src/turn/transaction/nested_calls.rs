@@ -245,7 +245,7 @@ impl CallingRun<'_> {
                 .any(|reach| own_team.is_none() || reach.deployable.as_ref() != own_team)
     }
 
-    /// The call's id. It is the same if the run is repeated.
+    /// The call's id. It is the same if the run is repeated, unless the run has a [`CallContext::run_id`].
     fn invocation(&self) -> String {
         let call = self.call;
         // Older builds derive the same id for a nested function. Its own digest covers the one that is left out here.
@@ -255,7 +255,7 @@ impl CallingRun<'_> {
             call.class.as_str().as_bytes(),
             self.object.map_or("", ObjectId::as_str).as_bytes(),
             call.method.as_str().as_bytes(),
-            older_id.unwrap_or(&call.invocation).as_bytes(),
+            older_id.unwrap_or(call.effects_id()).as_bytes(),
             &call.attempts.to_le_bytes(),
             &self.number.to_le_bytes(),
         ])

@@ -340,7 +340,7 @@ fn hash_call(call: &CallContext, object: &str) -> Sha256 {
         call.class.as_str(),
         object,
         call.method.as_str(),
-        &call.invocation,
+        call.effects_id(),
         &call.caller,
     ];
     for part in names.map(str::as_bytes).into_iter().chain([&*call.payload]) {

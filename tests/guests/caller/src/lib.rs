@@ -152,6 +152,12 @@ impl Guest for Caller {
         call(&class, &id, &method, &payload)
     }
 
+    fn pay(class: String) -> String {
+        call(&class, "payer", "add", "[-1]");
+        let choice = call(&class, "choice", "value", "");
+        call(&class, &format!("payee-{choice}"), "add", "[1]")
+    }
+
     fn configured(name: String) -> (Option<String>, Option<String>) {
         (
             store::get(&name).expect("the configuration can be read"),

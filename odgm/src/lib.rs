@@ -28,6 +28,7 @@ mod group_metrics;
 mod leadership_drain;
 mod load_statistics;
 mod maintenance;
+mod measured_team;
 mod metrics;
 mod node;
 mod outbox_relay;

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oprc_types::access::{ClassPattern, ClassPatterns, Team};
+use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
-use oprc_types::limits::MIB_U64;
 use oprc_types::wire::TeamStorage;
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -16,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
+use crate::measured_team::{MeasuredTeam, StoredPartition};
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
 use crate::storage::guard_records::GUARD_RECORDS_VERSION;
 use crate::storage::team_quota::{TeamUploads, TeamUsage};
-use crate::storage::team_usage::{KeyRange, distinct_patterns};
 use crate::storage::uncompressed_usage::{COUNTED_RATIO_MAX, ScanPause, ScanPauses};
-use crate::storage::{GroupState, StateDb, Store, StoredLogVersion, compaction};
+use crate::storage::{StateDb, Store, StoredLogVersion, compaction};
 
 /// The shortest pause between two measurements.
 const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -41,24 +40,8 @@ const SCAN_PAUSE_MAX: Duration = Duration::from_mins(1);
 /// A measurement does not wait for the end of its pause if the disk has lost this part of the quota. It also begins with a
 /// flush if more than this is only in memory.
 const UNMEASURED_DIVISOR: u64 = 16;
-/// One message of an outbox stands for this part of the quota, and for at least 1 MiB.
-const OUTBOX_SAMPLE_DIVISOR: u64 = 256;
 /// A smaller component counts as this large, so that the quota also limits the number of files.
 const COMPONENT_BYTES_MIN: u64 = 64 * 1024;
-
-/// A team, with everything that counts for it.
-struct MeasuredTeam {
-    id: Team,
-    /// The classes that its key can deploy. No pattern covers another one.
-    patterns: Vec<ClassPattern>,
-    classes: TeamClasses,
-}
-
-/// A partition on this host.
-struct StoredPartition {
-    state: Arc<GroupState>,
-    grid: String,
-}
 
 /// The last scan of the teams' timers. A scan reads a record for each object with timers, so it has a pause of its own.
 #[derive(Default)]
@@ -92,7 +75,6 @@ impl Odgm {
         component_bytes: impl Fn(&Digest) -> u64 + Clone + Send + 'static,
         stop: CancellationToken,
     ) {
-        self.state_db().teams.follow(self.catalog.watch());
         // Separate loops, because a compaction or scan can take minutes.
         let measurements = async {
             let timers = Arc::new(Mutex::new(TimerScan::default()));
@@ -318,12 +300,7 @@ impl Odgm {
         for (team, deployable) in self.state_db().teams.exceeded() {
             teams.entry(team).or_insert(TeamClasses::new(deployable));
         }
-        let team = |(id, classes): (Team, TeamClasses)| MeasuredTeam {
-            id,
-            patterns: distinct_patterns(&classes.deployable),
-            classes,
-        };
-        teams.into_iter().map(team).collect()
+        MeasuredTeam::all(teams)
     }
 
     fn stored_partitions(&self) -> Vec<StoredPartition> {
@@ -336,57 +313,6 @@ impl Odgm {
             })
         });
         stored.collect()
-    }
-}
-
-impl StoredPartition {
-    fn classes<'t>(&self, team: &'t MeasuredTeam) -> &'t [u64] {
-        let classes = team.classes.by_grid.get(&self.grid);
-        classes.map_or(&[], Vec::as_slice)
-    }
-
-    fn ranges(&self, team: &MeasuredTeam) -> Vec<KeyRange> {
-        let classes = self.classes(team).iter();
-        let of_classes = classes.flat_map(|class| self.state.class_ranges(*class));
-        let patterns = team.patterns.iter();
-        let of_messages = patterns.flat_map(|pattern| self.state.message_ranges(pattern));
-        of_classes.chain(of_messages).collect()
-    }
-
-    /// The size of a team's records before compression, except for timers, which count in full anyway.
-    fn count_uncompressed(
-        &self,
-        team: &MeasuredTeam,
-        stop: &CancellationToken,
-    ) -> Result<u64, OdgmError> {
-        let state = &self.state;
-        let mut bytes = state.count_uncompressed_outboxes(&team.patterns, stop)?;
-        for range in self.ranges(team) {
-            bytes += state.db().count_uncompressed(range, |_| true, stop)?;
-        }
-        Ok(bytes)
-    }
-
-    /// Adds what each team uses in this partition, except for timers, to its element of `bytes`.
-    fn add_usage(
-        &self,
-        teams: &[MeasuredTeam],
-        quota_bytes: u64,
-        bytes: &mut [u64],
-    ) -> Result<(), OdgmError> {
-        let sample_bytes = (quota_bytes / OUTBOX_SAMPLE_DIVISOR).max(MIB_U64);
-        let outboxes = self.state.outbox_bytes(sample_bytes)?;
-        for (team, bytes) in teams.iter().zip(bytes) {
-            for range in self.ranges(team) {
-                *bytes += self.state.db().estimate_bytes(&range);
-            }
-            for (sender, sent_bytes) in &outboxes {
-                if team.patterns.iter().any(|pattern| pattern.matches(sender)) {
-                    *bytes += sent_bytes;
-                }
-            }
-        }
-        Ok(())
     }
 }
 

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used)]
 use std::cell::Cell;
 
+use oprc_types::access::ClassPattern;
+
 use super::*;
 use crate::testing::TestDataDir;
 

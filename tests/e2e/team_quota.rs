@@ -5,6 +5,7 @@ use oprc_tests::metrics::Metrics;
 use oprc_tests::values::large_fields;
 use oprc_tests::{Class, Http, Kind, Server, eventually, guests};
 use oprc_types::error::Code;
+use oprc_types::id::Digest;
 use serde_json::json;
 
 use crate::authorization::close;
@@ -108,6 +109,35 @@ async fn dry_runs_count_for_their_team(root: &Http, blue: &Class) {
     Class::deploy(&blue.http, "Blue", guests::counter(), "").await;
 }
 
+async fn messages_to_classes_without_a_team_are_limited(root: &Http, blue: &Class) {
+    let key = json!({ "name": "gray", "scopes": ["deploy:Gray*", "invoke:Gray*", "read:Gray*", "invoke:Audit*"] });
+    let made = root.post("/api/v1/keys").json(&key).send().await;
+    let gray = root.with_key(made.expect(201).json()["token"].as_str().unwrap());
+    let audit = Class::deploy(root, "Audit", guests::counter(), "").await;
+    let mailer = Class::deploy(&gray, "Gray", guests::mailer(), "").await;
+    let random = |number: u32| Digest::of(&number.to_be_bytes()).to_string();
+    let payload: String = (0..6_000).map(random).collect();
+    let send = async |class: &str| {
+        let message = json!({ "class": class, "function": "nope", "payload": payload });
+        mailer.object("o").invoke("send-to-function", message).await
+    };
+    let call_later = async |caller: &Http| {
+        let class = audit.through(caller);
+        let call = class.object("o").method("increment");
+        let call = call.json(&json!({ "by": 1 }));
+        call.header("prefer", "respond-async").send().await.status
+    };
+    // All in one attempt, because a compaction can make room for further messages.
+    eventually("only the team's messages are refused", || async {
+        let to_absent = send("AuditAbsent").await.status;
+        let to_deployed = send(&audit.name).await.status;
+        assert_eq!(call_later(root).await, 202);
+        ([to_absent, to_deployed, call_later(&gray).await] == [507; 3]).then_some(())
+    })
+    .await;
+    assert_eq!(increment(blue).await, 200);
+}
+
 #[test]
 fn team_past_its_quota_stops_only_itself() {
     oprc_tests::run(async {
@@ -118,5 +148,6 @@ fn team_past_its_quota_stops_only_itself() {
         let blue = Class::deploy(&blue, "Blue", guests::counter(), "").await;
         data_past_the_quota_stops_only_its_team(&server, &root, &blue).await;
         dry_runs_count_for_their_team(&root, &blue).await;
+        messages_to_classes_without_a_team_are_limited(&root, &blue).await;
     });
 }

@@ -99,7 +99,8 @@ impl Invocations {
         } = request;
         let call = ParsedCall::parse(message.call)?;
         let mut request = call.authorize(&headers, &caller)?;
-        let submitted = async_invocations::submit(&self.0, deadline.at, &mut request).await;
+        let submitted =
+            async_invocations::submit(&self.0, &caller, deadline.at, &mut request).await;
         let (id, invocation) = submitted.map_err(|error| error.on("invoke", request.address))?;
         let replayed = invocation.replayed;
         let invocation = Some(invocation_message(&id, invocation));

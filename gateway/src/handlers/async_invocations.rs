@@ -53,6 +53,7 @@ pub(crate) fn prefers_async(headers: &HeaderMap) -> bool {
 /// Submits a call and returns its id and state once it is durable. Only the caller can use the id.
 pub(crate) async fn submit(
     state: &GatewayState,
+    caller: &Caller,
     deadline: Instant,
     request: &mut InvocationRequest<'_>,
 ) -> Result<(AsyncInvocationId, Invocation), ApiError> {
@@ -61,8 +62,11 @@ pub(crate) async fn submit(
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
     let target = Target::Invocation(class, object, id);
+    let deployable = caller.deployable_classes();
+    let is_from_team = deployable.is_some_and(|classes| !classes.patterns.is_empty());
     let operation = |revision| {
         Op::Submit(Submit {
+            is_from_team,
             invoke: request.invoke(None, Consistency::Lease, revision),
         })
     };
@@ -84,7 +88,13 @@ pub(crate) async fn respond_accepted(
     context: &RequestContext<'_>,
     mut request: InvocationRequest<'_>,
 ) -> Result<ApiResponse, ApiError> {
-    let (id, invocation) = submit(context.state, context.deadline.at, &mut request).await?;
+    let (id, invocation) = submit(
+        context.state,
+        context.caller,
+        context.deadline.at,
+        &mut request,
+    )
+    .await?;
     let id = id.to_string();
     let response = json(StatusCode::OK, &InvocationDocument::new(&id, &invocation))?;
     let response = into_accepted(response, format!("/api/v1/invocations/{id}"))?;

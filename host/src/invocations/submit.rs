@@ -21,7 +21,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 /// Accepts an invocation. Once this returns, it is durable and will run.
 ///
 /// # Errors
-/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `overloaded`, `not-leader`, `no-quorum`.
+/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `overloaded`, `disk-full`, `not-leader`, `no-quorum`.
 pub(crate) async fn submit(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -62,7 +62,12 @@ pub(crate) async fn submit(
     let message = message(&invoke, &key, location.key.class);
     match location
         .partition
-        .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
+        .enqueue_invocation(
+            message,
+            submit.is_from_team,
+            PENDING_ASYNC_CALLS_MAX,
+            PENDING_ASYNC_BYTES_MAX,
+        )
         .await?
     {
         EnqueueResult::Accepted => Ok(accepted()),

@@ -203,9 +203,17 @@ async fn stalled_message_becomes_a_dead_letter_that_a_retry_of_all_leaves_out() 
             ..Invoke::default()
         };
         let running = RunningInvocations::default();
-        submit(&host.turns, &running, Submit { invoke }, soon())
-            .await
-            .unwrap();
+        submit(
+            &host.turns,
+            &running,
+            Submit {
+                invoke,
+                is_from_team: false,
+            },
+            soon(),
+        )
+        .await
+        .unwrap();
         let letter = || {
             let (letters, _) = partition.dead_letters("A", None, 2, 1 << 20).unwrap();
             letters

@@ -1,4 +1,4 @@
-//! The teams of classes, by the numbers that commits and timers name their classes with.
+//! The teams of classes, by the numbers that commits and timers use, and by the names that messages use.
 
 use std::collections::HashMap;
 
@@ -8,32 +8,45 @@ use oprc_types::catalog::Class;
 /// The teams of one revision of the catalog.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ClassTeams {
-    by_class: HashMap<u64, Team>,
+    /// All classes that are not purged.
+    by_class: HashMap<u64, Option<Team>>,
+    /// Only classes with a team.
+    by_name: HashMap<String, Team>,
     patterns: HashMap<Team, ClassPatterns>,
 }
 
 impl ClassTeams {
-    /// `classes` has the newest version of each class. Removed classes count, because their timers still fire.
+    /// `classes` has the newest version of each class. Removed classes count, because their timers still fire and their
+    /// held turns still commit.
     pub(crate) fn new<'c>(classes: impl Iterator<Item = &'c Class>) -> Self {
         let mut teams = Self::default();
         for class in classes {
-            teams.set(class.id, class.settings.team_classes());
+            teams.put(class);
         }
         teams
     }
 
-    /// Sets the team of a class by the classes that the team can deploy. `None` for no team, or a purged class.
-    pub(super) fn set(&mut self, class: u64, patterns: Option<&ClassPatterns>) {
-        let before = self.by_class.remove(&class);
-        if let Some(patterns) = patterns {
-            let team = Team::of(patterns);
-            self.by_class.insert(class, team);
+    /// Adds a class, or replaces its earlier version.
+    pub(super) fn put(&mut self, class: &Class) {
+        let team = class.settings.team();
+        if self.by_class.get(&class.id) == Some(&team) {
+            return;
+        }
+        self.purge(class.id, &class.name);
+        self.by_class.insert(class.id, team);
+        if let Some((team, patterns)) = team.zip(class.settings.team_classes()) {
+            self.by_name.insert(class.name.clone(), team);
             self.patterns
                 .entry(team)
                 .or_insert_with(|| patterns.clone());
         }
-        if let Some(before) = before.filter(|before| self.of(class) != Some(*before))
-            && !self.by_class.values().any(|team| *team == before)
+    }
+
+    /// Forgets a class.
+    pub(super) fn purge(&mut self, class: u64, name: &str) {
+        self.by_name.remove(name);
+        if let Some(Some(before)) = self.by_class.remove(&class)
+            && !self.by_name.values().any(|team| *team == before)
         {
             self.patterns.remove(&before);
         }
@@ -41,7 +54,17 @@ impl ClassTeams {
 
     /// The team of a class, if it has one.
     pub(crate) fn of(&self, class: u64) -> Option<Team> {
-        self.by_class.get(&class).copied()
+        *self.by_class.get(&class)?
+    }
+
+    /// The team of the class with this name, if it has one.
+    pub(crate) fn of_name(&self, class: &str) -> Option<Team> {
+        self.by_name.get(class).copied()
+    }
+
+    /// Whether a class has a team, or may have had one before its purge. Its running turns can still commit then.
+    pub(crate) fn may_have_team(&self, class: u64) -> bool {
+        self.by_class.get(&class) != Some(&None)
     }
 
     /// The classes that a team can deploy.
@@ -51,6 +74,6 @@ impl ClassTeams {
 
     /// Whether no class has a team.
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_class.is_empty()
+        self.patterns.is_empty()
     }
 }

@@ -104,25 +104,33 @@ impl SharedCatalog {
         let before = self.view();
         let mut state = self.state.write();
         let known = changed.iter().filter_map(|name| state.classes.get(name));
-        let numbers: Vec<u64> = known.map(|entry| entry.record.id).collect();
+        let mut purged: Vec<_> = known
+            .map(|entry| (entry.record.id, entry.record.name.clone()))
+            .collect();
         for write in writes {
             state.apply(write);
         }
         let view = Arc::new(state.view_after(&before, &changed));
+        purged.retain(|(class, _)| state.is_purged(*class));
         // first, so that a turn that sees a class also sees its team
-        self.update_teams(&state, &changed, &state.purged(numbers));
+        self.update_teams(&state, &changed, &purged);
         drop(state);
         self.view.send_replace(view);
     }
 
-    fn update_teams(&self, state: &CatalogState, changed: &BTreeSet<String>, purged: &[u64]) {
+    fn update_teams(
+        &self,
+        state: &CatalogState,
+        changed: &BTreeSet<String>,
+        purged: &[(u64, String)],
+    ) {
         let mut teams = self.teams.write();
-        for class in purged {
-            Arc::make_mut(&mut teams).set(*class, None);
+        for (class, name) in purged {
+            Arc::make_mut(&mut teams).purge(*class, name);
         }
         let newest = |name| state.classes.get::<String>(name)?.versions.last();
         for class in changed.iter().filter_map(newest) {
-            Arc::make_mut(&mut teams).set(class.id, class.settings.team_classes());
+            Arc::make_mut(&mut teams).put(class);
         }
     }
 

@@ -11,6 +11,7 @@ use crate::state_machine::messaging::{
     EnqueueInvocation, EnqueueResult, Message, MessageOperation, MessageReply, SettleMessage,
 };
 use crate::storage::PendingInvocation;
+use crate::storage::commit_growth::Growth;
 use crate::storage::records::CommitRecord;
 
 /// Attempts to settle a call while the class is deployed again and again.
@@ -18,18 +19,21 @@ const ATTEMPTS_MAX: usize = 16;
 
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
-    /// for the object.
+    /// for the object. `is_from_team` says whether the caller's key belongs to a team.
     ///
     /// # Errors
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    /// `disk-full`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn enqueue_invocation(
         &self,
         message: Message,
+        is_from_team: bool,
         calls_max: u64,
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
-        let class = message.async_invocation.as_ref().map(|call| call.class);
-        self.check_class_space(class.unwrap_or_default())?;
+        self.check_space()?;
+        self.check_quotas(|quotas| {
+            quotas.check_receiver(&message.class, is_from_team, Growth::Data)
+        })?;
         let call = EnqueueInvocation {
             message,
             calls_max,

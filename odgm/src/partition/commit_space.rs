@@ -4,6 +4,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::MIB;
 
 use super::handle::Partition;
+use crate::commit::Commit;
 use crate::storage::commit_growth::{Growth, growth, omit_details};
 use crate::storage::records::CommitRecord;
 
@@ -38,9 +39,21 @@ impl Partition {
             && let Some(largest) = largest
             && let Some(ready) = self.state().ready_entries(settle.key, 1)?.pop()
         {
-            db.teams.check_receiver(ready.class.as_str(), largest)?;
+            self.check_quotas(|quotas| {
+                quotas.check_receiver(ready.class.as_str(), false, largest)
+            })?;
         }
-        db.teams.check_commit(commit)
+        self.check_quotas(|quotas| quotas.check_commit(commit))
+    }
+
+    /// Checks that the receivers of a commit's messages may store them. A transaction needs this before it prepares the commit,
+    /// because [`Self::submit_prepared`] checks nothing.
+    ///
+    /// # Errors
+    /// `disk-full`
+    pub fn check_receiver_quotas(&self, commit: &Commit) -> Result<(), Problem> {
+        let sends = &commit.messages.sends;
+        self.check_quotas(|quotas| quotas.check_sends(commit.class, sends, Growth::Data))
     }
 
     /// Returns the size of a commit in the log, with the `other_bytes` of its parts in other partitions.

@@ -18,6 +18,8 @@ use super::send_limits::SendLimits;
 use super::work_shares::ClosedShare;
 use crate::error::OdgmError;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
+use crate::storage::commit_growth::Growth;
+use crate::storage::team_quota::QuotaChecks;
 use crate::storage::{EventFilter, EventWaiter, GroupState, QueryReader, Reader};
 
 /// One partition's replica on this host. It accepts commits while it leads, and reads at any time.
@@ -249,7 +251,16 @@ impl Partition {
     /// `disk-full`
     pub(crate) fn check_class_space(&self, class: u64) -> Result<(), Problem> {
         self.check_space()?;
-        self.state.db().teams.check_class(class)
+        self.check_quotas(|quotas| quotas.check_class(class, Growth::Data))
+    }
+
+    /// Runs `check` if any team exceeds its storage quota.
+    pub(super) fn check_quotas(
+        &self,
+        check: impl FnOnce(QuotaChecks<'_>) -> Result<(), Problem>,
+    ) -> Result<(), Problem> {
+        let checks = self.state.db().teams.checks(|| self.log.catalog.teams());
+        checks.map_or(Ok(()), check)
     }
 
     /// The team of the class with this number, if it has one.

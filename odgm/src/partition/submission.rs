@@ -270,12 +270,7 @@ impl Partition {
             return self.team_of(commit.class);
         };
         let ready = self.state().ready_entries(settle.key, 1).ok()?.pop()?;
-        self.log
-            .catalog
-            .view()
-            .class(ready.class.as_str())?
-            .settings
-            .team()
+        self.log.catalog.teams().of_name(ready.class.as_str())
     }
 
     fn work(&self) -> CommitWork<'_> {

@@ -2,25 +2,33 @@
 //!
 //! The classes that keys with the same `deploy` scopes have deployed are a team. `team_storage.rs` measures teams in the
 //! background, so `apply` counts nothing, and hosts need not agree. While no team exceeds its quota, a check reads one flag.
+//!
+//! Messages count for the teams that can deploy their receiver. All other messages have one quota together, as a team that can
+//! deploy nothing. Beyond it, only teams are refused, and only if they send such a message.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use oprc_types::access::{ClassPatterns, Team};
-use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 use oprc_types::wire::TeamStorage;
-use parking_lot::Mutex;
-use tokio::sync::watch;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::commit_growth::{Growth, growth};
 use super::records::CommitRecord;
+use crate::catalog::ClassTeams;
 use crate::commit::Change;
+use crate::state_machine::messaging::{OutgoingMessage, SettleAction};
 
 /// Beyond this multiple of the quota, a host refuses every [`Growth`].
 const CLEANUP_FACTOR: u64 = 2;
+
+/// Stands for the names that no team can deploy. Only their messages count.
+pub(crate) fn unowned_names() -> Team {
+    Team::of(&ClassPatterns::default())
+}
 
 /// The disk space that a team uses.
 #[derive(Debug)]
@@ -33,7 +41,10 @@ pub(crate) struct TeamUsage {
 impl TeamUsage {
     /// How errors, logs and metrics name the team.
     fn name(&self) -> String {
-        self.deployable.patterns.join(",")
+        match self.deployable.patterns.as_slice() {
+            [] => "(none)".to_owned(),
+            patterns => patterns.join(","),
+        }
     }
 }
 
@@ -52,8 +63,6 @@ pub(crate) struct TeamQuotas {
     /// See [`Self::deletions`].
     deletions: AtomicU64,
     usage: Mutex<Usage>,
-    /// A check reads the teams of classes from the catalog. Otherwise a new class would be free until the next measurement.
-    catalog: OnceLock<watch::Receiver<Arc<CatalogView>>>,
     uploads: Mutex<BTreeMap<Team, TeamUploads>>,
     /// The least that each team uses because of its size before compression: see `uncompressed_usage.rs`.
     pub(crate) used_bytes_min: Mutex<BTreeMap<Team, u64>>,
@@ -64,18 +73,16 @@ struct Usage {
     /// `None` before the first measurement.
     quota_bytes: Option<u64>,
     by_team: BTreeMap<Team, TeamUsage>,
-    /// The revision of the catalog that the next two fields are from.
-    revision: u64,
-    team_by_class: HashMap<u64, Team>,
-    class_by_name: HashMap<String, u64>,
+}
+
+/// Checks writes against the last measurement, which is locked meanwhile. Each check fails with `disk-full`, with usage and quota.
+pub(crate) struct QuotaChecks<'q> {
+    classes: Arc<ClassTeams>,
+    usage: MutexGuard<'q, Usage>,
+    quotas: &'q TeamQuotas,
 }
 
 impl TeamQuotas {
-    /// Sets the source of the classes. Until then, no class has a team.
-    pub(crate) fn follow(&self, catalog: watch::Receiver<Arc<CatalogView>>) {
-        self.catalog.get_or_init(|| catalog);
-    }
-
     /// Replaces the last measurement.
     pub(crate) fn set_usage(&self, quota_bytes: u64, teams: impl IntoIterator<Item = TeamUsage>) {
         let by_team: BTreeMap<Team, TeamUsage> = teams
@@ -175,40 +182,17 @@ impl TeamQuotas {
         self.usage.lock().check_team(team, growth)
     }
 
-    /// Checks that a class may store new data.
-    ///
-    /// # Errors
-    /// `disk-full`, with usage and quota.
-    pub(crate) fn check_class(&self, class: u64) -> Result<(), Problem> {
-        self.check(|usage| usage.check_class(class, Growth::Data))
-    }
-
-    /// Checks that the class with this name may use more space for its messages.
-    ///
-    /// # Errors
-    /// `disk-full`, with usage and quota.
-    pub(crate) fn check_receiver(&self, name: &str, growth: Growth) -> Result<(), Problem> {
-        self.check(|usage| {
-            let class = usage.class_by_name.get(name);
-            class.map_or(Ok(()), |class| usage.check_class(*class, growth))
-        })
-    }
-
-    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
-    ///
-    /// # Errors
-    /// `disk-full`, with usage and quota.
-    pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        self.check(|usage| {
-            let mut commits = commit.linked.iter().chain([commit]);
-            commits.try_for_each(|commit| {
-                usage.check_commit(commit)?;
-                let team = usage.team_by_class.get(&commit.class);
-                if deletes_data(commit) && team.is_some_and(|team| usage.is_exceeded(*team)) {
-                    self.count_deletion();
-                }
-                Ok(())
-            })
+    /// Returns the checks of writes; `None` while no team exceeds its quota. `classes` returns the current teams. Otherwise a new
+    /// class would be free until the next measurement.
+    pub(crate) fn checks(
+        &self,
+        classes: impl FnOnce() -> Arc<ClassTeams>,
+    ) -> Option<QuotaChecks<'_>> {
+        let is_any_exceeded = self.is_any_exceeded.load(Ordering::Relaxed);
+        is_any_exceeded.then(|| QuotaChecks {
+            classes: classes(),
+            usage: self.usage.lock(),
+            quotas: self,
         })
     }
 
@@ -221,17 +205,59 @@ impl TeamQuotas {
     pub(crate) fn count_deletion(&self) {
         self.deletions.fetch_add(1, Ordering::Relaxed);
     }
+}
 
-    fn check(&self, check: impl FnOnce(&Usage) -> Result<(), Problem>) -> Result<(), Problem> {
-        if !self.is_any_exceeded.load(Ordering::Relaxed) {
-            return Ok(());
+impl QuotaChecks<'_> {
+    /// Checks that a class may use more space.
+    pub(crate) fn check_class(&self, class: u64, growth: Growth) -> Result<(), Problem> {
+        let team = self.classes.of(class);
+        team.map_or(Ok(()), |team| self.usage.check_team(team, growth))
+    }
+
+    /// Checks that the messages for a name may use more space. If no class of a team has the name, only teams are refused.
+    pub(crate) fn check_receiver(
+        &self,
+        name: &str,
+        is_from_team: bool,
+        growth: Growth,
+    ) -> Result<(), Problem> {
+        match self.classes.of_name(name) {
+            Some(team) => self.usage.check_team(team, growth),
+            None if is_from_team => self.usage.check_name(name, growth),
+            None => Ok(()),
         }
-        let mut usage = self.usage.lock();
-        if let Some(catalog) = self.catalog.get() {
-            let view = catalog.borrow().clone();
-            usage.read_classes(&view);
+    }
+
+    /// Checks that the receivers of the messages of a class may store them.
+    pub(crate) fn check_sends(
+        &self,
+        class: u64,
+        sends: &[OutgoingMessage],
+        growth: Growth,
+    ) -> Result<(), Problem> {
+        let is_from_team = self.classes.may_have_team(class);
+        let names: BTreeSet<_> = sends.iter().map(|sent| &sent.message.class).collect();
+        names
+            .into_iter()
+            .try_for_each(|name| self.check_receiver(name, is_from_team, growth))
+    }
+
+    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
+    pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        for commit in commit.with_linked() {
+            if let Some(growth) = growth(commit) {
+                self.check_class(commit.class, growth)?;
+                self.check_sends(commit.class, &commit.sends, growth)?;
+            }
+            let relieved = match self.classes.of(commit.class) {
+                Some(team) => deletes_data(commit).then_some(team),
+                None => consumes_message(commit).then(unowned_names),
+            };
+            if relieved.is_some_and(|team| self.usage.is_exceeded(team)) {
+                self.quotas.count_deletion();
+            }
         }
-        check(&usage)
+        Ok(())
     }
 }
 
@@ -249,36 +275,24 @@ impl Usage {
         self.get(team).is_some_and(|storage| storage.is_exceeded())
     }
 
-    fn read_classes(&mut self, view: &CatalogView) {
-        if self.revision == view.revision {
-            return;
+    /// Checks the quotas that the messages for a name count for, if no class of a team has this name.
+    fn check_name(&self, name: &str, growth: Growth) -> Result<(), Problem> {
+        let teams = self.by_team.iter();
+        let mut owners = teams
+            .filter(|(_, used)| used.deployable.contain(name))
+            .peekable();
+        if owners.peek().is_some() {
+            return owners.try_for_each(|(team, _)| self.check_team(*team, growth));
         }
-        self.revision = view.revision;
-        self.team_by_class.clear();
-        self.class_by_name.clear();
-        for class in view.classes.iter() {
-            if let Some(team) = class.settings.team() {
-                self.team_by_class.insert(class.id, team);
-                self.class_by_name.insert(class.name.clone(), class.id);
-            }
-        }
-    }
-
-    fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        let Some(growth) = growth(commit) else {
-            return Ok(());
-        };
-        let receivers = commit
-            .sends
-            .iter()
-            .filter_map(|outgoing| self.class_by_name.get(&outgoing.message.class));
-        let mut classes = [&commit.class].into_iter().chain(receivers);
-        classes.try_for_each(|class| self.check_class(*class, growth))
-    }
-
-    fn check_class(&self, class: u64, growth: Growth) -> Result<(), Problem> {
-        let team = self.team_by_class.get(&class);
-        team.map_or(Ok(()), |team| self.check_team(*team, growth))
+        self.check_team(unowned_names(), growth).map_err(|problem| {
+            let detail = format!(
+                "class {name} has no team, and the waiting messages and dead letters of such classes exceed their storage quota \
+                 on this host"
+            );
+            Problem { detail, ..problem }.hint(
+                "an administrator can delete dead letters (oprc dead-letters purge CLASS), or raise --team-quota-mib on the hosts",
+            )
+        })
     }
 
     fn check_team(&self, team: Team, growth: Growth) -> Result<(), Problem> {
@@ -306,6 +320,11 @@ impl Usage {
 fn deletes_data(commit: &CommitRecord) -> bool {
     let changes_object = commit.base.version > 0 && commit.change() != Change::Keep;
     changes_object || commit.settle.is_some() || !commit.cancels.is_empty()
+}
+
+fn consumes_message(commit: &CommitRecord) -> bool {
+    let settle = commit.settle.as_ref();
+    settle.is_some_and(|settle| settle.action() == SettleAction::Consumed)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::{CommitOutcome, StoredResult};
 use crate::state_machine::holds::{HoldChange, NewInputs};
-use crate::state_machine::messaging::{OutgoingMessage, SettleMessage};
+use crate::state_machine::messaging::SettleMessage;
 use crate::testing::commit;
 
 const QUOTA: u64 = 10 * MIB_U64;
@@ -38,32 +38,38 @@ fn deployable(pattern: &str) -> ClassPatterns {
     }
 }
 
-/// Class 1 is of the team `Shop*`, which uses `bytes`. Class 2 is of another team, and class 3 of none.
-fn quotas(bytes: u64) -> (TeamQuotas, watch::Sender<Arc<CatalogView>>) {
-    let catalog = watch::Sender::new(Arc::new(CatalogView {
-        revision: 1,
-        classes: [
-            class(1, "ShopOrder", "deploy:Shop*"),
-            class(2, "PayAccount", "deploy:Pay*"),
-            class(3, "ShopAudit", "deploy"),
-        ]
-        .into(),
-        ..CatalogView::default()
-    }));
+fn using(usage: &[(ClassPatterns, u64)]) -> TeamQuotas {
     let quotas = TeamQuotas::default();
-    quotas.follow(catalog.subscribe());
-    let usage = [("Shop*", bytes), ("Pay*", 0)].map(|(pattern, bytes)| TeamUsage {
-        deployable: deployable(pattern),
-        bytes,
-    });
-    quotas.set_usage(QUOTA, usage);
-    (quotas, catalog)
+    let usage = usage.iter().cloned();
+    quotas.set_usage(
+        QUOTA,
+        usage.map(|(deployable, bytes)| TeamUsage { deployable, bytes }),
+    );
+    quotas
 }
 
-/// Whether the commit is accepted at the quota, one byte past it, at twice the quota, and one byte past that.
+/// The team `Shop*` uses `bytes`.
+fn quotas(bytes: u64) -> TeamQuotas {
+    using(&[(deployable("Shop*"), bytes), (deployable("Pay*"), 0)])
+}
+
+/// Class 1 is of the team `Shop*`. Class 2 is of another team, and class 3 of none. All others are purged.
+fn check(quotas: &TeamQuotas, commit: &CommitRecord) -> Result<(), Problem> {
+    let classes = [
+        class(1, "ShopOrder", "deploy:Shop*"),
+        class(2, "PayAccount", "deploy:Pay*"),
+        class(3, "ShopAudit", "deploy"),
+    ];
+    let checks = quotas.checks(|| Arc::new(ClassTeams::new(classes.iter())));
+    checks.map_or(Ok(()), |checks| checks.check_commit(commit))
+}
+
+/// At the quota, one byte past it, at twice the quota, and one byte past that.
+const USAGES: [u64; 4] = [QUOTA, QUOTA + 1, 2 * QUOTA, 2 * QUOTA + 1];
+
+/// Whether the commit is accepted at each of the [`USAGES`] of `Shop*`.
 fn accepted(commit: &CommitRecord) -> [bool; 4] {
-    [QUOTA, QUOTA + 1, 2 * QUOTA, 2 * QUOTA + 1]
-        .map(|bytes| quotas(bytes).0.check_commit(commit).is_ok())
+    USAGES.map(|bytes| check(&quotas(bytes), commit).is_ok())
 }
 
 const DATA: [bool; 4] = [true, false, false, false];
@@ -95,7 +101,7 @@ fn sending(mut commit: CommitRecord, receiver: &str) -> CommitRecord {
 fn new_data_is_refused_past_the_quota() {
     assert_eq!(accepted(&write(1)), DATA);
     assert_eq!(accepted(&call(Tag::default(), Change::Merge, &[])), DATA);
-    let problem = quotas(QUOTA + 1).0.check_class(1).unwrap_err();
+    let problem = check(&quotas(QUOTA + 1), &write(1)).unwrap_err();
     assert_eq!(problem.kind(), Code::DiskFull);
     let expected = "team Shop* uses 11 MiB of its storage quota of 10 MiB";
     assert!(problem.detail.starts_with(expected), "{problem}");
@@ -166,7 +172,7 @@ fn calls_are_withdrawn_and_cancelled_past_twice_the_quota() {
 
 #[test]
 fn only_deletions_of_a_team_past_its_quota_are_counted() {
-    let (quotas, _catalog) = quotas(QUOTA + 1);
+    let quotas = quotas(QUOTA + 1);
     let deletion = call(EXISTING, Change::Delete, &[]);
     let commits = [
         write(1),
@@ -176,7 +182,7 @@ fn only_deletions_of_a_team_past_its_quota_are_counted() {
         call(EXISTING, Change::Merge, &[("k", None)]),
     ];
     let counted = commits.map(|commit| {
-        let _ = quotas.check_commit(&commit);
+        let _ = check(&quotas, &commit);
         quotas.deletions()
     });
     assert_eq!(counted, [0, 0, 0, 1, 2]);
@@ -196,20 +202,34 @@ fn other_classes_are_refused_only_if_they_add_to_the_team() {
 }
 
 #[test]
-fn new_class_is_refused_before_the_next_measurement() {
-    let (quotas, catalog) = quotas(QUOTA + 1);
-    assert!(quotas.check_class(4).is_ok());
-    catalog.send_replace(Arc::new(CatalogView {
-        revision: 2,
-        classes: [class(4, "ShopNew", "deploy:Shop*")].into(),
-        ..CatalogView::default()
-    }));
-    assert!(quotas.check_class(4).is_err());
+fn team_cannot_send_to_other_names_of_a_full_team() {
+    for name in ["ShopAbsent", "ShopAudit"] {
+        assert_eq!(accepted(&sending(write(2), name)), DATA);
+        assert_eq!(accepted(&sending(write(3), name)), ALWAYS);
+    }
+}
+
+#[test]
+fn messages_for_unowned_names_stop_only_teams_that_send_more() {
+    let accepted = |commit: CommitRecord| {
+        USAGES.map(|bytes| {
+            let usage = [(ClassPatterns::default(), bytes), (deployable("Shop*"), 0)];
+            check(&using(&usage), &commit).is_ok()
+        })
+    };
+    let purged = 4;
+    for class in [1, purged] {
+        assert_eq!(accepted(sending(write(class), "Audit")), DATA);
+    }
+    assert_eq!(accepted(sending(write(3), "Audit")), ALWAYS);
+    for name in ["ShopOrder", "ShopAbsent", "PayAccount"] {
+        assert_eq!(accepted(sending(write(1), name)), ALWAYS);
+    }
 }
 
 #[test]
 fn upload_counts_at_once_and_until_it_is_deleted() {
-    let (quotas, _catalog) = quotas(0);
+    let quotas = quotas(0);
     let shop = deployable("Shop*");
     let check = || quotas.check_team(Team::of(&shop), Growth::Cleanup);
     let first = Digest::of(b"first");

@@ -73,6 +73,32 @@ impl GroupState {
         })
     }
 
+    /// The waiting messages and the dead letters for all names that none of the patterns matches.
+    pub(crate) fn message_ranges_except(&self, receivers: &[ClassPattern]) -> Vec<KeyRange> {
+        let mut excluded: Vec<_> = receivers
+            .iter()
+            .flat_map(|pattern| self.message_ranges(pattern))
+            .collect();
+        excluded.sort_by(|one, other| one.start.cmp(&other.start));
+        let prefixes = [
+            message_keys::queued_messages_prefix(),
+            message_keys::dead_letters_prefix(),
+        ];
+        let kinds = prefixes.map(|prefix| prefix_range(self.space().message_record(&prefix)));
+        let mut ranges = Vec::new();
+        for all in kinds.into_iter().flatten() {
+            let mut start = &all.start;
+            for gap in excluded.iter().filter(|gap| all.contains(&gap.start)) {
+                if *start < gap.start {
+                    ranges.push(start.clone()..gap.start.clone());
+                }
+                start = start.max(&gap.end);
+            }
+            ranges.push(start.clone()..all.end.clone());
+        }
+        ranges
+    }
+
     /// Estimates the size of the timers of all classes. This reads no records.
     pub(crate) fn estimate_timers(&self) -> u64 {
         let prefix = self.space().message_record(&message_keys::timers_prefix());
@@ -227,6 +253,20 @@ mod tests {
             large_messages(ranges.map(|range| group.db.estimate_bytes(&range)).sum())
         });
         assert_eq!(counted, [3, 2, 1]);
+        let excluded: [&[&str]; 4] = [&[], &["Shop"], &["Shop*", "Shop"], &["S*", "Shop", "Pay"]];
+        let others = excluded.map(|patterns| {
+            let patterns = patterns
+                .iter()
+                .map(|text| ClassPattern::parse(text).unwrap());
+            let ranges = group.message_ranges_except(&patterns.collect::<Vec<_>>());
+            large_messages(
+                ranges
+                    .iter()
+                    .map(|range| group.db.estimate_bytes(range))
+                    .sum(),
+            )
+        });
+        assert_eq!(others, [4, 2, 1, 0]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{commit, committed, open, operation, revision, write};
+use crate::common::{class, commit, committed, open, operation, revision, write};
 
 const ERROR_BYTES: usize = 4_000;
 
@@ -45,9 +45,9 @@ async fn stored_error_bytes(partition: &Partition) -> usize {
     problem.error.len()
 }
 
-async fn wait_for_exceeded_teams(host: &Odgm, count: usize) {
+async fn wait_for_team(host: &Odgm, name: &str, is_exceeded: bool) {
     let reached = async {
-        while host.exceeded_teams().len() != count {
+        while host.exceeded_teams().iter().any(|used| used.team == name) != is_exceeded {
             sleep(Duration::from_millis(10)).await;
         }
     };
@@ -110,10 +110,61 @@ async fn dead_letter_counts_for_the_team_of_its_receiver() {
     // The component alone exceeds the quota.
     let stop = CancellationToken::new();
     let watch = tokio::spawn(host.clone().watch_team_storage(|_| 1, stop.clone()));
-    wait_for_exceeded_teams(&host, 1).await;
+    wait_for_team(&host, "R*", true).await;
     assert_eq!(stored_error_bytes(&partition).await, "null".len());
     stop.cancel();
     watch.await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_applies_to_new_and_removed_classes() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig {
+        team_quota_bytes: Some(1),
+        ..OdgmConfig::new(dir.path())
+    };
+    let host = Odgm::open(config).await.unwrap();
+    let partition = host.partitions().remove(0);
+    let deploy = async |name| {
+        let class = NewRevision {
+            settings: ClassSettings::of_team("R*"),
+            ..revision(name, "one")
+        };
+        host.catalog().deploy(class, &operation()).await.unwrap();
+    };
+    deploy("R").await;
+    let begin = HoldChange::Begin(BeginHold::default());
+    committed(&partition, holding(&partition, begin)).await;
+    // The component alone exceeds twice the quota.
+    let stop = CancellationToken::new();
+    let watch = tokio::spawn(host.clone().watch_team_storage(|_| 1, stop.clone()));
+    wait_for_team(&host, "R*", true).await;
+    stop.cancel();
+    watch.await.unwrap();
+
+    deploy("RNew").await;
+    host.catalog()
+        .remove(&class("R"), false, &operation())
+        .await
+        .unwrap();
+    let of_class = |class, messages| Commit {
+        class,
+        ..with(&partition, "s", messages)
+    };
+    let large_end = Commit {
+        change: Change::Merge,
+        writes: vec![write("k", Some(&"v".repeat(MIB / 2)))],
+        ..holding(&partition, HoldChange::End(0))
+    };
+    let of_new_class = of_class(2, sending(Vec::new()));
+    let to_removed = of_class(3, sending(vec![outgoing("s", "r", partition.group(), "")]));
+    assert!(partition.check_receiver_quotas(&to_removed).is_err());
+    for refused in [large_end, of_new_class, to_removed] {
+        let problem = partition.commit(refused).await.unwrap_err();
+        assert_eq!(problem.kind(), Code::DiskFull);
+    }
+    committed(&partition, holding(&partition, HoldChange::End(0))).await;
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 
@@ -143,12 +194,12 @@ async fn compressible_fields_count_for_their_team_until_they_are_deleted() {
 
     let stop = CancellationToken::new();
     let watch = tokio::spawn(host.clone().watch_team_storage(|_| 1, stop.clone()));
-    wait_for_exceeded_teams(&host, 1).await;
-    let exceeded = host.exceeded_teams().remove(0);
-    assert_eq!(exceeded.team, "Red");
-    assert_eq!(exceeded.used_bytes * 8 / MIB_U64, 9);
+    wait_for_team(&host, "Red", true).await;
+    let exceeded = host.exceeded_teams();
+    assert_eq!(exceeded.len(), 1);
+    assert_eq!(exceeded[0].used_bytes * 8 / MIB_U64, 9);
     set_fields(tag, 4, None).await;
-    wait_for_exceeded_teams(&host, 0).await;
+    wait_for_team(&host, "Red", false).await;
     stop.cancel();
     watch.await.unwrap();
     timeout(TIMEOUT, host.shutdown()).await.unwrap();

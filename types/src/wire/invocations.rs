@@ -12,6 +12,9 @@ pub struct Submit {
     /// with a client's key. For a function, the id determines the partition that stores the call.
     #[prost(message, required, tag = "1")]
     pub invoke: Invoke,
+    /// The caller can deploy some classes, but not all. The storage quota then also limits calls of a class without a team.
+    #[prost(bool, tag = "2")]
+    pub is_from_team: bool,
 }
 
 /// Reads the state of an asynchronous call.

@@ -1,0 +1,110 @@
+//! Decides which records of a partition count for a team, for `team_storage.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use oprc_types::access::{ClassPattern, Team};
+use oprc_types::limits::MIB_U64;
+use tokio_util::sync::CancellationToken;
+
+use crate::catalog::teams::TeamClasses;
+use crate::error::OdgmError;
+use crate::storage::GroupState;
+use crate::storage::team_quota::unowned_names;
+use crate::storage::team_usage::{KeyRange, distinct_patterns};
+
+/// One message of an outbox stands for this part of the quota, and for at least 1 MiB.
+const OUTBOX_SAMPLE_DIVISOR: u64 = 256;
+
+/// A team, with everything that counts for it.
+pub(crate) struct MeasuredTeam {
+    pub(crate) id: Team,
+    /// The classes that its key can deploy. No pattern covers another one.
+    patterns: Vec<ClassPattern>,
+    pub(crate) classes: TeamClasses,
+    /// Only for [`unowned_names`]: the patterns of all teams. The messages for all other names count.
+    owned_names: Option<Vec<ClassPattern>>,
+}
+
+/// A partition on this host.
+pub(crate) struct StoredPartition {
+    pub(crate) state: Arc<GroupState>,
+    pub(crate) grid: String,
+}
+
+impl MeasuredTeam {
+    /// These teams and, unless there is none, [`unowned_names`].
+    pub(crate) fn all(mut teams: BTreeMap<Team, TeamClasses>) -> Vec<Self> {
+        let unowned = unowned_names();
+        if !teams.is_empty() {
+            teams.entry(unowned).or_default();
+        }
+        let owned: Vec<_> = teams
+            .values()
+            .flat_map(|classes| distinct_patterns(&classes.deployable))
+            .collect();
+        let team = |(id, classes): (Team, TeamClasses)| Self {
+            id,
+            patterns: distinct_patterns(&classes.deployable),
+            classes,
+            owned_names: (id == unowned).then(|| owned.clone()),
+        };
+        teams.into_iter().map(team).collect()
+    }
+}
+
+impl StoredPartition {
+    /// The numbers of a team's classes in the grid of this partition.
+    pub(crate) fn classes<'t>(&self, team: &'t MeasuredTeam) -> &'t [u64] {
+        let classes = team.classes.by_grid.get(&self.grid);
+        classes.map_or(&[], Vec::as_slice)
+    }
+
+    /// The records of a team, except for timers and outboxes.
+    pub(crate) fn ranges(&self, team: &MeasuredTeam) -> Vec<KeyRange> {
+        if let Some(owned) = &team.owned_names {
+            return self.state.message_ranges_except(owned);
+        }
+        let classes = self.classes(team).iter();
+        let of_classes = classes.flat_map(|class| self.state.class_ranges(*class));
+        let patterns = team.patterns.iter();
+        let of_messages = patterns.flat_map(|pattern| self.state.message_ranges(pattern));
+        of_classes.chain(of_messages).collect()
+    }
+
+    /// The size of a team's records before compression, except for timers, which count in full anyway.
+    pub(crate) fn count_uncompressed(
+        &self,
+        team: &MeasuredTeam,
+        stop: &CancellationToken,
+    ) -> Result<u64, OdgmError> {
+        let state = &self.state;
+        let mut bytes = state.count_uncompressed_outboxes(&team.patterns, stop)?;
+        for range in self.ranges(team) {
+            bytes += state.db().count_uncompressed(range, |_| true, stop)?;
+        }
+        Ok(bytes)
+    }
+
+    /// Adds what each team uses in this partition, except for timers, to its element of `bytes`.
+    pub(crate) fn add_usage(
+        &self,
+        teams: &[MeasuredTeam],
+        quota_bytes: u64,
+        bytes: &mut [u64],
+    ) -> Result<(), OdgmError> {
+        let sample_bytes = (quota_bytes / OUTBOX_SAMPLE_DIVISOR).max(MIB_U64);
+        let outboxes = self.state.outbox_bytes(sample_bytes)?;
+        for (team, bytes) in teams.iter().zip(bytes) {
+            for range in self.ranges(team) {
+                *bytes += self.state.db().estimate_bytes(&range);
+            }
+            for (sender, sent_bytes) in &outboxes {
+                if team.patterns.iter().any(|pattern| pattern.matches(sender)) {
+                    *bytes += sent_bytes;
+                }
+            }
+        }
+        Ok(())
+    }
+}

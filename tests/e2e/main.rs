@@ -22,6 +22,7 @@ mod backup;
 mod backup_s3;
 mod bank;
 mod call_listings;
+mod caller_influence;
 mod caller_isolation;
 mod canary_lifecycle;
 mod canary_routing;

@@ -130,6 +130,7 @@ mod tests {
         TurnSource::AsyncInvocation {
             delivery: delivery(attempts),
             revived: 0,
+            accepted_ms: 0,
         }
     }
 

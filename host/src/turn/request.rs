@@ -80,6 +80,8 @@ pub(crate) enum TurnSource {
         delivery: Delivery,
         /// How often it was a dead letter that was retried. Each time the attempts begin at 0 again.
         revived: u32,
+        /// When the partition accepted it.
+        accepted_ms: u64,
     },
 }
 
@@ -252,6 +254,7 @@ impl TurnSource {
             Some(_) => Self::AsyncInvocation {
                 delivery,
                 revived: message.dead_letter_retries,
+                accepted_ms: message.sent_ms,
             },
             None => Self::Message {
                 delivery,
@@ -276,9 +279,9 @@ impl TurnSource {
         match self {
             Self::Caller => None,
             Self::Message { delivery, .. } => Some(u64::from(delivery.attempts)),
-            Self::AsyncInvocation { delivery, revived } => {
-                Some(u64::from(revived) << 32 | u64::from(delivery.attempts))
-            }
+            Self::AsyncInvocation {
+                delivery, revived, ..
+            } => Some(u64::from(revived) << 32 | u64::from(delivery.attempts)),
         }
     }
 

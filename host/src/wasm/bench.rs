@@ -237,6 +237,7 @@ impl ObjectAccess for MapObject {
         OutgoingContext {
             permission,
             requests_sent: Arc::default(),
+            key_salt: Bytes::new(),
             gate,
         }
     }

@@ -1,18 +1,12 @@
 //! Implements the nested calls of `oprc:odgm/objects`.
 
-use std::time::Duration;
-
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, IdError, MethodName, ObjectId};
-use oprc_types::limits::NESTED_CALL_MS_MAX;
-use tokio::time::Instant;
 
 use super::bindings::oprc::odgm::objects;
+use super::call_deadline::call_deadline;
 use super::grid_access::{CallOutcome, Callee};
 use super::store_data::StoreData;
-
-/// The most time that a turn keeps for itself while it waits for a call.
-const RESERVE_MAX: Duration = Duration::from_millis(500);
 
 /// The result of a nested call in WIT. The outer `wasmtime::Result` fails if the call ends the turn.
 pub(super) type NestedCallResult = Result<Vec<u8>, objects::Error>;
@@ -36,7 +30,7 @@ impl StoreData {
             payload: payload.into(),
         };
         self.count_buffers(callee.payload.len())?;
-        let deadline = call_deadline(Instant::now(), self.deadline);
+        let deadline = call_deadline(self.deadline);
         // if the turn reaches its deadline meanwhile, the timeout's message names the callee
         self.pending_callee = Some(callee.to_string());
         let outcome = self.access.call(&self.call, callee, deadline).await;
@@ -52,13 +46,6 @@ impl StoreData {
             }
         })
     }
-}
-
-/// When a call ends that begins now, in a turn with this deadline. The turn keeps some time, to withdraw the call and to go on.
-fn call_deadline(now: Instant, turn_deadline: Instant) -> Instant {
-    let left = turn_deadline.saturating_duration_since(now);
-    let usable = left.saturating_sub((left / 8).min(RESERVE_MAX));
-    now + usable.min(Duration::from_millis(NESTED_CALL_MS_MAX))
 }
 
 /// Converts the problem of a nested call to its WIT type.

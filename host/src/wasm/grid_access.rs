@@ -102,6 +102,7 @@ pub(crate) trait ObjectAccess: Any + Send {
     }
 
     /// Makes the next nested call of the run of `call`. It ends by `deadline`. An error ends the run.
+    /// If the deadline of `call` ends the wait earlier, the result is an error.
     fn call(
         &mut self,
         call: &CallContext,
@@ -252,6 +253,8 @@ pub(crate) struct OutgoingContext {
     pub(crate) permission: EffectPermission,
     /// Number of requests that the run has sent.
     pub(crate) requests_sent: Arc<AtomicU64>,
+    /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id. Can be empty.
+    pub(crate) key_salt: Bytes,
     /// Every request passes this before it leaves.
     pub(crate) gate: OutputGateCheck,
 }

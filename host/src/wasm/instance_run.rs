@@ -66,7 +66,7 @@ pub(super) struct InstanceRun<'p> {
     /// Dropped after the store, so that the pool has room for the next turn that gets the place.
     place: Share,
     pub(super) execution_time: Arc<ExecutionTime>,
-    /// The earlier of `wall_deadline` and the caller's deadline.
+    /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
     pub(super) deadline: Instant,
     /// The end of the class's `wall_ms`.
     wall_deadline: Instant,
@@ -120,7 +120,7 @@ impl<'p> InstanceRun<'p> {
             &limits.http_client,
             Arc::clone(&call),
             access,
-            deadline,
+            wall_deadline,
             &execution_time,
             share,
         );

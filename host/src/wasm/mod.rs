@@ -16,6 +16,7 @@ pub mod bench;
 mod bindings;
 mod buffer_memory;
 mod call_context;
+mod call_deadline;
 mod call_imports;
 mod compiled_cache;
 mod compiler;
@@ -61,6 +62,7 @@ mod total_memory;
 
 pub(crate) use buffer_memory::BufferMemory;
 pub(crate) use call_context::{CallContext, ClassRevision};
+pub(crate) use call_deadline::call_deadline;
 pub(crate) use compiler::{CodePeers, LoadPurpose};
 pub use compiler::{CompilerConfig, CompilerProgram, run_as_compiler};
 pub(crate) use component::LoadedComponent;

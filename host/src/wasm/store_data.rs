@@ -56,7 +56,7 @@ pub(super) struct StoreData {
     /// The grid as the turn sees it.
     pub(super) access: Box<dyn ObjectAccess>,
     pub(super) call: Arc<CallContext>,
-    /// The latest end of the turn.
+    /// The end of the class's `wall_ms`. The guest's timeouts depend only on this: a caller must not choose what fails.
     pub(super) deadline: Instant,
     pub(super) memory: MemoryLimiter,
     pub(super) buffers: BufferMemory,

@@ -15,6 +15,11 @@ use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::turn::trigger_depth::TriggerDepth;
 use crate::wasm::CallContext;
 
+/// The log version from which on the calls of each turn have ids of their own.
+const CALL_SEED_VERSION: u32 = 8;
+/// The log version from which on each host that may finish a turn knows [`HeldCall::key_salt`].
+const KEY_SALT_VERSION: u32 = 11;
+
 /// The stored form of a turn.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct HeldCall {
@@ -43,6 +48,9 @@ pub(crate) struct HeldCall {
     /// The limits of teams on answers and on the depth of calls apply. A turn of an older build may have exceeded them.
     #[prost(bool, tag = "10")]
     pub(super) has_team_limits: bool,
+    /// The idempotency keys of the turn's HTTP requests depend on [`Self::key_salt`]. Older builds did not store this.
+    #[prost(bool, tag = "11")]
+    pub(super) salts_keys: bool,
 }
 
 /// The secrets that a class had while the code of a turn was deployed. Copies would take up to 64 KiB in each hold.
@@ -104,6 +112,9 @@ pub(super) struct HeldDelivery {
     /// From log version 9 on.
     #[prost(uint32, tag = "5")]
     restarts: u32,
+    /// Only for asynchronous invocations. Older builds did not store this.
+    #[prost(uint64, tag = "6")]
+    accepted_ms: u64,
 }
 
 impl HeldCall {
@@ -144,6 +155,31 @@ impl HeldCall {
             seeds_calls: false,
             secrets: Some(HeldSecrets::of(&call.config)),
             has_team_limits: true,
+            salts_keys: false,
+        }
+    }
+
+    /// Enables the derivations of ids that all hosts with this log version know. Any of them may have to finish the turn.
+    pub(super) fn for_version(self, log_version: u32) -> Self {
+        Self {
+            seeds_calls: log_version >= CALL_SEED_VERSION,
+            salts_keys: log_version >= KEY_SALT_VERSION,
+            ..self
+        }
+    }
+
+    /// Returns what distinguishes the turn's HTTP requests from those of an earlier call with the same invocation id.
+    ///
+    /// A client can use its key again after the outcome has expired. With the old keys, a payment provider would replay its
+    /// success for a new turn. A retry needs no equal salt: no request leaves before the hold, whose end stores the outcome.
+    pub(super) fn key_salt(&self) -> Bytes {
+        match self.source() {
+            TurnSource::Caller if self.salts_keys => self.seed.clone(),
+            // Not the seed: a dead letter has no outcome, and its retry must keep the keys.
+            TurnSource::AsyncInvocation { accepted_ms, .. } if self.salts_keys => {
+                Bytes::copy_from_slice(&accepted_ms.to_le_bytes())
+            }
+            _ => Bytes::new(), // the id of a message is unique
         }
     }
 
@@ -166,6 +202,7 @@ impl HeldCall {
             seeds_calls: false,
             secrets: None,
             has_team_limits: false,
+            salts_keys: false,
         }
     }
 
@@ -218,13 +255,18 @@ impl HeldCall {
             revived,
             triggers,
             restarts,
+            accepted_ms,
         }) = self.delivery
         else {
             return TurnSource::Caller;
         };
         let delivery = Delivery { ready, attempts };
         match revived {
-            Some(revived) => TurnSource::AsyncInvocation { delivery, revived },
+            Some(revived) => TurnSource::AsyncInvocation {
+                delivery,
+                revived,
+                accepted_ms,
+            },
             None => TurnSource::Message {
                 delivery,
                 trigger_depth: TriggerDepth { triggers, restarts },
@@ -255,16 +297,19 @@ impl HeldDelivery {
                 revived: None,
                 triggers: trigger_depth.triggers,
                 restarts: trigger_depth.restarts,
+                accepted_ms: 0,
             }),
             TurnSource::AsyncInvocation {
                 delivery: Delivery { ready, attempts },
                 revived,
+                accepted_ms,
             } => Some(Self {
                 ready,
                 attempts,
                 revived: Some(revived),
                 triggers: 0,
                 restarts: 0,
+                accepted_ms,
             }),
         }
     }
@@ -302,6 +347,7 @@ mod tests {
             TurnSource::AsyncInvocation {
                 delivery,
                 revived: 0,
+                accepted_ms: 7,
             },
         ] {
             let object = ObjectId::parse("o").unwrap();
@@ -316,6 +362,30 @@ mod tests {
             );
             let read = HeldCall::read(&stored.encode_to_vec().into()).unwrap();
             assert_eq!((read.source(), &read), (source, &stored));
+        }
+    }
+
+    #[test]
+    fn key_salt_differs_only_between_calls_and_only_if_all_hosts_know_it() {
+        let salt = |source, seed, log_version| {
+            let object = ObjectId::parse("o").unwrap();
+            let context = call("C", "m").unwrap();
+            let age = TurnAge::default();
+            let held = HeldCall::new(&Class::default(), &object, &context, source, age, &[seed]);
+            let stored = held.for_version(log_version).encode_to_vec();
+            HeldCall::read(&stored.into()).unwrap().key_salt()
+        };
+        let accepted = |accepted_ms, revived| TurnSource::AsyncInvocation {
+            delivery: Delivery::default(),
+            revived,
+            accepted_ms,
+        };
+        let new = |source, seed| salt(source, seed, KEY_SALT_VERSION);
+        assert_ne!(new(TurnSource::Caller, 1), new(TurnSource::Caller, 2));
+        assert_ne!(new(accepted(1, 0), 1), new(accepted(2, 0), 1));
+        assert_eq!(new(accepted(1, 0), 1), new(accepted(1, 1), 2));
+        for source in [TurnSource::Caller, accepted(1, 0)] {
+            assert!(salt(source, 1, KEY_SALT_VERSION - 1).is_empty());
         }
     }
 

@@ -33,9 +33,6 @@ use crate::wasm::CallContext;
 /// The version of log entries that has holds: see `oprc_types::catalog::CatalogView::log_version`.
 const LOG_VERSION: u32 = 1;
 
-/// The version from which on the calls of each turn have ids of their own: see [`TurnHold::call_seed`].
-const CALL_SEED_VERSION: u32 = 8;
-
 /// Runs of a held turn that may each use all of the class's `wall_ms`. After them, the turn has failed.
 const SLOW_RUNS_MAX: u32 = 3;
 
@@ -59,6 +56,8 @@ pub(crate) struct TurnHold {
     log_version: u32,
     /// The ids of the turn's calls depend on its seed.
     seeds_calls: bool,
+    /// See [`HeldCall::key_salt`].
+    pub(in crate::turn) key_salt: Bytes,
     /// See [`HeldCall::has_team_limits`].
     pub(in crate::turn) has_team_limits: bool,
     /// An earlier run of the turn has begun the hold.
@@ -91,11 +90,8 @@ impl TurnHold {
         journal: Arc<Journal>,
     ) -> Self {
         let seed = journal.seed();
-        let seeds_calls = snapshot.location.catalog.log_version() >= CALL_SEED_VERSION;
-        let held_call = HeldCall {
-            seeds_calls,
-            ..HeldCall::new(class, &snapshot.object, call, source, age, &seed)
-        };
+        let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &seed)
+            .for_version(snapshot.location.catalog.log_version());
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();
         let mut new = Self::with(
@@ -107,7 +103,8 @@ impl TurnHold {
             turn,
             journal,
         );
-        new.seeds_calls = seeds_calls;
+        new.seeds_calls = held_call.seeds_calls;
+        new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {
             new.outcome = planned_outcome(&held_call.invoke, &snapshot.location.limits);
         }
@@ -134,6 +131,7 @@ impl TurnHold {
         let age = call.invoke.age.unwrap_or_default();
         let mut new = Self::with(context, snapshot, age, invocation, message, turn, journal);
         new.seeds_calls = call.seeds_calls;
+        new.key_salt = call.key_salt();
         new.has_team_limits = call.has_team_limits;
         new.id = AtomicU64::new(id);
         new.is_resumed = true;
@@ -173,6 +171,7 @@ impl TurnHold {
             journal,
             log_version: location.catalog.log_version(),
             seeds_calls: false,
+            key_salt: Bytes::new(),
             has_team_limits: true,
             is_resumed: false,
             slow_runs: 0,

@@ -29,6 +29,7 @@ pub(super) async fn call(
     if !outgoing.has_same_owner {
         scope.add_foreign_call(&outgoing.callee.class);
     }
+    let until = until.min(outgoing.caller_limit); // a timeout ends the run
     let OutgoingCall { callee, invoke, .. } = outgoing;
     let invoke = Invoke {
         age: Some(scope.transaction.age),
@@ -123,6 +124,14 @@ fn rolled_back(subject: &str, problem: Problem) -> Problem {
     {
         return problem;
     }
+    // A caller's deadline can cause a timeout, so it must not become an outcome that a guest sees.
+    if matches!(problem.kind(), Code::CallTimeout | Code::Deadline) {
+        let detail = format!("{subject} gave no answer: {problem}");
+        return Problem {
+            busy: problem.busy,
+            ..Problem::new(Code::CallTimeout, detail)
+        };
+    }
     let detail = format!(
         "{subject} failed after it had changed other objects, so the atomic method was rolled back: {problem}"
     );
@@ -136,12 +145,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rollback_for_lack_of_memory_is_not_a_conflict() {
+    fn rollback_for_lack_of_memory_or_time_is_not_a_conflict() {
         let kind = |code| {
             let problem = Problem::new(code, "x").with_execution(Execution::NotRun);
             rolled_back("C/o.m", problem).kind()
         };
         assert_eq!(kind(Code::Overloaded), Code::Overloaded);
+        assert_eq!(kind(Code::Deadline), Code::CallTimeout);
+        assert_eq!(kind(Code::CallTimeout), Code::CallTimeout);
         assert_eq!(kind(Code::Trap), Code::Conflict);
     }
 }

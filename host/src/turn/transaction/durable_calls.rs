@@ -2,7 +2,7 @@
 //!
 //! Before a call that may change something, the turn holds its object. If the call gives no answer, it is withdrawn: then
 //! it certainly never takes effect, and the guest can go on. Answers that no callee stores are recorded in the turn's
-//! journal.
+//! journal. A call that only the caller's deadline has cut short is not withdrawn: the run ends, and the turn runs again.
 //!
 //! A call that has effects of its own cannot be withdrawn. The turn runs again until the call has ended, but it does not wait
 //! forever for the code of another owner: see [`crate::turn::foreign_waits`].
@@ -165,6 +165,7 @@ async fn call_method(
     hold.before_effect(can_yield, until).await?;
     let outgoing = with_age(outgoing, hold, can_yield);
     let withdrawal = Withdrawal::of(&outgoing);
+    let is_shortened = outgoing.caller_limit < until;
     hold.add_effect(); // before the call leaves: the run may be dropped while it waits
     let outcome = send(client.clone(), outgoing, until).await;
     let has_yielded = |problem: &Problem| {
@@ -182,6 +183,9 @@ async fn call_method(
                 busy: None,
                 ..problem
             };
+            if is_shortened {
+                return Err(unanswered); // the recovery repeats the call with all of its time
+            }
             let outcome = withdrawal.run(&client, unanswered).await?;
             Ok(outcome.unwrap_or_else(|| CallOutcome::Failed(withdrawn(&subject))))
         }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_odgm::failpoint;
@@ -238,12 +239,14 @@ impl ExternalAccess {
         OutgoingContext {
             permission: self.permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
+            key_salt: Bytes::new(),
             gate: pass,
         }
     }
 
     /// How the run's HTTP requests leave the cluster. Before one that may change something, `hold` holds the object.
     pub(super) fn outgoing_http(&self, hold: Option<Arc<TurnHold>>) -> OutgoingContext {
+        let key_salt = hold.as_ref().map(|hold| hold.key_salt.clone());
         let pass: OutputGateCheck = Box::new(move |effect, until| {
             let Some(hold) = hold.clone() else {
                 return std::future::ready(Ok(())).boxed();
@@ -263,6 +266,7 @@ impl ExternalAccess {
         OutgoingContext {
             permission: self.permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
+            key_salt: key_salt.unwrap_or_default(),
             gate: pass,
         }
     }

@@ -23,6 +23,7 @@ pub(super) struct GuestReads {
     client: Arc<ObjectClient>,
     class: ClassName,
     access: Arc<ClassAccess>,
+    caller_deadline: Instant,
     /// Records what the turn was told. `None` if it never runs again.
     journal: Option<Arc<Journal>>,
     foreign_waits: Arc<ForeignWaits>,
@@ -40,6 +41,7 @@ impl GuestReads {
             client,
             class: call.class.clone(),
             access: call.access.clone(),
+            caller_deadline: call.deadline,
             journal,
             foreign_waits,
         }
@@ -104,6 +106,7 @@ impl GuestReads {
         {
             return read().await;
         }
+        let until = until.min(self.caller_deadline); // a timeout ends the run
         let read = timeout_at(wait_deadline(until), Box::pin(read())).map(|read| {
             read.unwrap_or_else(|_| {
                 let detail = format!("{class} could not be read in time");

@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::remote_objects::ObjectClient;
 use crate::turn::idempotency::{ARGUMENTS_SEPARATOR, fingerprint, without_arguments};
 use crate::value::is_json;
-use crate::wasm::{CallContext, CallOutcome, Callee};
+use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
@@ -83,6 +83,9 @@ pub(super) struct OutgoingCall {
     pub(super) invoke: Invoke,
     /// The class of the callee has the same owner as the calling class.
     pub(super) has_same_owner: bool,
+    /// The end of the wait that the deadline of the run's caller allows. If it comes before the call's own deadline, a timeout
+    /// ends the run. The guest must not see it, because the caller could then choose which call fails.
+    pub(super) caller_limit: Instant,
 }
 
 impl OutgoingCall {
@@ -232,6 +235,7 @@ impl CallingRun<'_> {
             callee,
             invoke,
             has_same_owner,
+            caller_limit: call_deadline(self.call.deadline),
         }
     }
 
@@ -288,6 +292,8 @@ pub(super) async fn send(
 ) -> Result<CallOutcome, Problem> {
     let subject = outgoing.callee.to_string();
     let reads_only = outgoing.reads_only();
+    let is_shortened = outgoing.caller_limit < until;
+    let until = until.min(outgoing.caller_limit);
     match request(
         async move { send_until_accepted(&client, outgoing, until).await },
         until,
@@ -303,6 +309,10 @@ pub(super) async fn send(
         )),
         // It changes nothing, so this is certain without a withdrawal.
         Err(problem) if reads_only && problem.kind() == Code::Deadline => {
+            if is_shortened {
+                let detail = format!("{subject} did not respond within the caller's deadline");
+                return Err(Problem::new(Code::Deadline, detail));
+            }
             Ok(CallOutcome::Failed(withdrawn(&subject)))
         }
         Err(problem) => failure(&subject, problem),

@@ -259,9 +259,9 @@ impl OutgoingRequests {
 
     /// Returns the key of the turn's request `number`: the same in every run, and different for every other request.
     fn idempotency_key(&mut self, number: u64) -> HeaderValue {
-        let key_hash = self
-            .key_hash
-            .get_or_insert_with(|| hash_call(&self.call, &self.object));
+        let key_hash = self.key_hash.get_or_insert_with(|| {
+            hash_call(&self.call, &self.object).chain_update(&self.context.key_salt)
+        });
         let prefix = key_hash
             .clone()
             .chain_update(number.to_le_bytes())

@@ -86,6 +86,7 @@ mod held_turn_effects;
 mod held_turns;
 mod host_fairness;
 mod hot_swap;
+mod http2_memory;
 mod http_protocol;
 mod http_response_replay;
 mod idempotency_keys;

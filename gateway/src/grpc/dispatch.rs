@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use http_body_util::Full;
-use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, Uri, Version};
@@ -31,6 +30,7 @@ use crate::http::api_error::ApiError;
 use crate::http::client_address::ConnectionEnds;
 use crate::http::csrf_protection;
 use crate::http::request::body::{RequestBody, read_to_end};
+use crate::http::request::incoming_body::IncomingBody;
 use crate::http::response::{ApiResponse, rpc};
 use crate::metrics::{RequestOutcome, grpc_operation};
 use crate::shared_state::GatewayState;
@@ -55,7 +55,7 @@ pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
 pub(crate) async fn handle_request(
     state: &Arc<GatewayState>,
     ends: &ConnectionEnds,
-    request: Request<Incoming>,
+    request: Request<IncomingBody>,
 ) -> ApiResponse {
     let (parts, body) = request.into_parts();
     let bytes_per_s_min = state.config.bytes_per_s_min;

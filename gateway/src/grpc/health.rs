@@ -64,7 +64,6 @@ async fn read_and_call(
     request: hyper::Request<Body>,
 ) -> Result<hyper::Response<Body>, Status> {
     let (parts, mut body) = request.into_parts();
-    // `Limited` with `collect` would keep each frame, and a frame of one byte can hold a whole read buffer
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let data = frame?.into_data().unwrap_or_default();

@@ -95,8 +95,8 @@ pub(super) async fn handle_request(
     }
 }
 
-/// Copies the frames of `body` as they arrive, and ends it beyond [`BACKLOG_BYTES_MAX`]. tonic stops reading while the client reads no
-/// responses, and each unread frame would keep a read buffer of h2 allocated.
+/// Reads the frames of `body` as they arrive, and ends it beyond [`BACKLOG_BYTES_MAX`]. tonic stops reading while the client reads no
+/// responses. A client without a key could so use up the flow-control window of a connection that a proxy shares with others.
 fn read_ahead(mut body: Body, tasks: &TaskTracker) -> Body {
     let (sender, backlog) = mpsc::unbounded();
     let reader = AbortOnDropHandle::new(tasks.spawn(async move {
@@ -107,10 +107,7 @@ fn read_ahead(mut body: Body, tasks: &TaskTracker) -> Body {
             let Ok(permit) = free_bytes.clone().try_acquire_many_owned(bytes) else {
                 return;
             };
-            if sender
-                .unbounded_send((Bytes::copy_from_slice(&data), permit))
-                .is_err()
-            {
+            if sender.unbounded_send((data, permit)).is_err() {
                 return;
             }
         }

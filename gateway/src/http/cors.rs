@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use hyper::body::Incoming;
 use hyper::header::{
     ACCESS_CONTROL_REQUEST_METHOD, ETAG, HeaderName, HeaderValue, LOCATION, ORIGIN, RETRY_AFTER,
 };
@@ -14,6 +13,7 @@ use hyper::{Method, Request, Uri};
 use tower::{Layer as _, Service as _, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
+use crate::http::request::incoming_body::IncomingBody;
 use crate::http::response::ApiResponse;
 
 /// Time for which browsers may cache the response to a preflight request.
@@ -135,8 +135,8 @@ fn parse_origin(text: &str) -> Result<HeaderValue, OriginError> {
 /// Handles a request with `handler` and adds the CORS headers. Answers a preflight request itself.
 pub(crate) async fn apply<F: Future<Output = ApiResponse>>(
     cors: Option<&CorsLayer>,
-    request: Request<Incoming>,
-    mut handler: impl FnMut(Request<Incoming>) -> F,
+    request: Request<IncomingBody>,
+    mut handler: impl FnMut(Request<IncomingBody>) -> F,
 ) -> ApiResponse {
     let Some(cors) = cors.filter(|_| !is_plain_options(&request)) else {
         return handler(request).await;

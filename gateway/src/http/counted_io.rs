@@ -1,14 +1,13 @@
-//! Counts the bytes of a connection as they pass, detects HTTP/2, and applies the [`TrailerFilter`] to it.
+//! Counts the bytes of a connection as they pass, and detects HTTP/2.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use super::trailer_filter::TrailerFilter;
+use bytes::Bytes;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 /// The client connection preface of HTTP/2 (RFC 9113, section 3.4). No HTTP/1 request starts with it.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -22,9 +21,7 @@ pub(crate) struct ByteCounts {
     was_write_blocked: AtomicBool,
     /// The last write was blocked.
     is_write_blocked: AtomicBool,
-    /// Bytes of [`PREFACE`] that have been received, if the connection started with them.
-    preface: AtomicUsize,
-    rejected_trailers: AtomicUsize,
+    is_http2: AtomicBool,
 }
 
 impl ByteCounts {
@@ -36,13 +33,8 @@ impl ByteCounts {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// The requests that the [`TrailerFilter`] has rejected.
-    pub(crate) fn rejected_trailers(&self) -> usize {
-        self.rejected_trailers.load(Ordering::Relaxed)
-    }
-
     pub(crate) fn is_http2(&self) -> bool {
-        self.preface.load(Ordering::Relaxed) == PREFACE.len()
+        self.is_http2.load(Ordering::Relaxed)
     }
 
     /// Returns whether the client has left data unread, so that a write was blocked, since the last call.
@@ -50,21 +42,6 @@ impl ByteCounts {
         // a write that is still blocked belongs to the next period too
         let is_blocked = self.is_write_blocked.load(Ordering::Relaxed);
         self.was_write_blocked.swap(is_blocked, Ordering::Relaxed) || is_blocked
-    }
-
-    /// Returns where the HTTP/2 frames begin in `bytes`, or `None` unless the connection uses HTTP/2.
-    fn record_read(&self, bytes: &[u8]) -> Option<usize> {
-        let read_before = self.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        let matched = self.preface.load(Ordering::Relaxed);
-        if matched as u64 == read_before && matched < PREFACE.len() {
-            let equal = bytes
-                .iter()
-                .zip(&PREFACE[matched..])
-                .take_while(|(byte, expected)| byte == expected);
-            self.preface
-                .store(matched + equal.count(), Ordering::Relaxed);
-        }
-        self.is_http2().then(|| PREFACE.len() - matched)
     }
 
     fn record_write(&self, polled: &Poll<io::Result<usize>>) {
@@ -86,16 +63,37 @@ impl ByteCounts {
 pub(crate) struct CountedIo<S> {
     stream: S,
     counts: Arc<ByteCounts>,
-    trailers: TrailerFilter,
+    /// What [`Self::detect_http2`] has read. The next read returns it again.
+    first_bytes: Bytes,
 }
 
-impl<S> CountedIo<S> {
+impl<S: AsyncRead + Unpin> CountedIo<S> {
     pub(crate) fn new(stream: S, counts: Arc<ByteCounts>) -> Self {
         Self {
             stream,
             counts,
-            trailers: TrailerFilter::default(),
+            first_bytes: Bytes::new(),
         }
+    }
+
+    pub(crate) fn counts(&self) -> &Arc<ByteCounts> {
+        &self.counts
+    }
+
+    /// Returns whether the client begins with the preface of HTTP/2. Call this before the first read.
+    pub(crate) async fn detect_http2(&mut self) -> io::Result<bool> {
+        let mut bytes = [0; PREFACE.len()];
+        let mut length = 0;
+        while length < PREFACE.len() && PREFACE.starts_with(&bytes[..length]) {
+            match self.read(&mut bytes[length..]).await? {
+                0 => break,
+                read => length += read,
+            }
+        }
+        self.first_bytes = Bytes::copy_from_slice(&bytes[..length]);
+        let is_http2 = self.first_bytes == PREFACE;
+        self.counts.is_http2.store(is_http2, Ordering::Relaxed);
+        Ok(is_http2)
     }
 }
 
@@ -105,17 +103,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.first_bytes.is_empty() {
+            let length = self.first_bytes.len().min(buffer.remaining());
+            buffer.put_slice(&self.first_bytes.split_to(length));
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        let bytes = &mut buffer.filled_mut()[before..];
-        if !bytes.is_empty()
-            && let Some(start) = self.counts.record_read(bytes)
-        {
-            let filtered = self.trailers.filter(&mut bytes[start..]);
-            let rejected = filtered.inspect_err(|_| buffer.set_filled(before))?;
-            let count = &self.counts.rejected_trailers;
-            count.fetch_add(rejected, Ordering::Relaxed);
-        }
+        let bytes = buffer.filled().len() - before;
+        self.counts.read.fetch_add(bytes as u64, Ordering::Relaxed);
         polled
     }
 }
@@ -158,7 +154,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CountedIo<S> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+    use tokio::io::{AsyncWriteExt as _, duplex};
 
     #[tokio::test]
     async fn passing_bytes_and_blocked_writes_are_counted() {
@@ -187,31 +183,30 @@ mod tests {
         );
     }
 
-    #[test]
-    fn frames_begin_after_the_preface() {
-        let counts = ByteCounts::default();
-        assert_eq!(counts.record_read(&PREFACE[..20]), None);
-        assert_eq!(counts.record_read(b"\r\n\r\nframe"), Some(4));
-        assert_eq!(counts.record_read(b"frame"), Some(0));
-    }
-
-    #[test]
-    fn http2_is_detected_by_its_complete_preface() {
-        let is_http2 = |pieces: &[&[u8]]| {
-            let counts = ByteCounts::default();
-            for piece in pieces {
-                counts.record_read(piece);
-            }
-            counts.is_http2()
-        };
+    #[tokio::test]
+    async fn http2_is_detected_by_its_complete_preface_and_no_byte_is_lost() {
         let longer = [PREFACE, b"more"].concat();
-        assert!(is_http2(&[PREFACE]) && is_http2(&[&longer]) && is_http2(&[&longer, b"and more"]));
-        assert!(
-            is_http2(&[b"P", &PREFACE[1..7], &longer[7..]]),
-            "it may arrive in pieces"
-        );
-        assert!(!is_http2(&[&PREFACE[..23]]));
-        assert!(!is_http2(&[b"PRIX / HTTP/1.1\r\n", PREFACE]));
-        assert!(!is_http2(&[b"PRI ", b"* HTTP/1.1\r\n", &PREFACE[4..]]));
+        let cases: [(&[u8], bool); 5] = [
+            (PREFACE, true),
+            (&longer, true),
+            (&PREFACE[..23], false),
+            (b"PRI * HTTP/1.1\r\nhost: example.com\r\n", false),
+            (b"", false),
+        ];
+        for (sent, is_http2) in cases {
+            for split in 0..=sent.len() {
+                let pieces = sent[..split].chain(&sent[split..]);
+                let mut stream = CountedIo::new(pieces, Arc::default());
+                assert_eq!(stream.detect_http2().await.unwrap(), is_http2);
+                let mut received = Vec::new();
+                stream.read_to_end(&mut received).await.unwrap();
+                assert_eq!(received, sent);
+                let counts = stream.counts();
+                assert_eq!(
+                    (counts.read(), counts.is_http2()),
+                    (sent.len() as u64, is_http2)
+                );
+            }
+        }
     }
 }

@@ -5,7 +5,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode, Uri};
 use oprc_telemetry::metrics::OVERFLOW;
@@ -30,6 +29,7 @@ use crate::http::client_address::ConnectionEnds;
 use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
+use crate::http::request::incoming_body::IncomingBody;
 use crate::http::request::media_type::expect_no_encoding;
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, without_body};
@@ -46,7 +46,7 @@ const PATH_CHARS_SHOWN_MAX: usize = 256;
 pub(crate) async fn handle_request(
     state: &Arc<GatewayState>,
     ends: &ConnectionEnds,
-    request: Request<Incoming>,
+    request: Request<IncomingBody>,
 ) -> ApiResponse {
     // a gRPC request with too long a path gets 414, too
     if grpc::is_grpc(&request) && !is_too_long(request.uri()) {

@@ -12,5 +12,4 @@ pub(crate) mod request_context;
 pub(crate) mod request_spans;
 pub(crate) mod response;
 pub(crate) mod router;
-mod trailer_filter;
 pub(crate) mod upgraded_sessions;

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use hyper::body::Incoming;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request};
 use oprc_telemetry::trace;
@@ -16,6 +15,7 @@ use crate::grpc::is_grpc;
 use crate::http::api_error::ApiError;
 use crate::http::client_address::ConnectionEnds;
 use crate::http::dispatch::handle_request;
+use crate::http::request::incoming_body::IncomingBody;
 use crate::http::response::ApiResponse;
 use crate::http::router::{Resource, parse_path};
 use crate::shared_state::GatewayState;
@@ -31,7 +31,7 @@ const RPC_NAME_BYTES_MAX: usize = 64;
 pub(crate) async fn handle_traced(
     state: &Arc<GatewayState>,
     ends: &ConnectionEnds,
-    request: Request<Incoming>,
+    request: Request<IncomingBody>,
 ) -> ApiResponse {
     let (span, labels) = match begin_span(&request) {
         Some((span, labels)) => (span, Some(labels)),
@@ -161,7 +161,7 @@ fn incoming_context(headers: &HeaderMap) -> trace::TraceParent {
 async fn handle_in_span(
     state: &Arc<GatewayState>,
     ends: &ConnectionEnds,
-    request: Request<Incoming>,
+    request: Request<IncomingBody>,
     span: Span,
     labels: Option<RequestLabels>,
 ) -> ApiResponse {

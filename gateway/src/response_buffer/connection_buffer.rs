@@ -1,5 +1,5 @@
 //! The response bytes that one connection holds. [`CountedBytes`] counts as memory until it is dropped,
-//! wherever hyper keeps it.
+//! wherever hyper or h2 keeps it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use super::pending_responses::PendingResponses;
 use super::progress::ResponseProgress;
 
 /// Approximate memory of a response besides its bytes: stream, task and headers.
-pub(super) const RESPONSE_OVERHEAD_BYTES: usize = 2 * 1024;
+pub(super) const RESPONSE_OVERHEAD_BYTES: usize = 4 * 1024;
 /// Approximate memory of each further piece besides its bytes.
 pub(super) const PIECE_OVERHEAD_BYTES: usize = 512;
 /// Headers or trailers up to this size do not count, so that they cost small calls no time. The number of streams limits them.
@@ -78,9 +78,11 @@ impl ConnectionBuffer {
         };
         let memory_bytes = match owner {
             MemoryOwner::Response => bytes.len() + overhead,
+            MemoryOwner::Other if previous.is_none() => overhead,
             MemoryOwner::Other => 0,
         };
-        let charge = self.charge(bytes.len(), memory_bytes, caller)?;
+        let own_bytes = memory_bytes.saturating_sub(overhead);
+        let charge = self.charge(own_bytes, memory_bytes, caller)?;
         Ok(self.add_piece(bytes, charge, previous))
     }
 
@@ -103,7 +105,7 @@ impl ConnectionBuffer {
             return Ok(());
         }
         let charge = self.charge(bytes, bytes + RESPONSE_OVERHEAD_BYTES, caller)?;
-        // hyper does not report when it has sent headers, but it drops them then: so one value owns the charge
+        // hyper and h2 do not report when they have sent headers, but drop them then: so one value owns the charge
         let value = headers.values_mut().max_by_key(|value| value.len());
         let text = value
             .as_deref()

@@ -49,7 +49,7 @@ pub(crate) struct BufferMemory {
 pub(crate) enum MemoryOwner {
     /// The response.
     Response,
-    /// Something else: the bytes are static, or counted elsewhere.
+    /// Something else: the bytes are static, or counted elsewhere. The response pays only for its stream and task.
     Other,
 }
 

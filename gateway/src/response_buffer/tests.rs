@@ -76,15 +76,16 @@ fn response_counts_until_its_last_byte_is_dropped() {
 }
 
 #[test]
-fn bytes_with_another_owner_use_no_memory() {
+fn bytes_with_another_owner_count_only_for_their_stream() {
     let memory = BufferMemory::new(1_000 * KIB);
     let buffer = ConnectionBuffer::new(&memory);
     let shared = buffer
         .add(response(10), MemoryOwner::Other, None, None)
         .unwrap();
     assert!(!buffer.is_empty(), "it is pending");
-    assert_eq!(memory.bytes(), 0);
-    drop(shared);
+    let next = buffer.add(response(10), MemoryOwner::Other, None, shared.progress());
+    assert_eq!(memory.bytes(), RESPONSE_OVERHEAD_BYTES);
+    drop((shared, next));
     assert!(buffer.is_empty());
 }
 

@@ -3,5 +3,8 @@
 pub(crate) mod connection;
 mod connection_monitor;
 mod connection_timeouts;
+mod http2;
+mod http2_response;
 pub(crate) mod listener;
+mod responder;
 pub(crate) mod tls;

@@ -1,4 +1,4 @@
-//! h2 keeps no parts of a request that the gateway does not read.
+//! Parts of a request that no handler reads block neither their connection nor other calls.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -59,35 +59,16 @@ async fn exceed_window(writer: &UnboundedSender<Piece>, pattern: &[u8]) {
 }
 
 #[tokio::test]
-async fn trailers_reset_only_their_stream() {
+async fn trailers_are_ignored() {
     let server = start().await;
     let mut client = connect(&server).await;
     let url = format!("http://{}{OBJECT}/invoke/echo", server.address);
-    let field = HeaderMap::from_iter([(ETAG, HeaderValue::from_static("a"))]);
-    for trailers in [field, HeaderMap::new()] {
-        let is_accepted = trailers.is_empty();
-        let (writer, response) = send(&mut client, Request::post(&url));
-        let frame = Frame::trailers(trailers);
-        writer.unbounded_send(Ok(frame)).unwrap();
-        let response = timeout(Duration::from_mins(1), response).await.unwrap();
-        assert_eq!(response.is_ok(), is_accepted, "{response:?}");
-    }
-}
-
-#[tokio::test]
-async fn many_trailers_end_a_connection_after_its_other_requests() {
-    let server = start().await;
-    let mut client = connect(&server).await;
-    let url = format!("http://{}{OBJECT}/invoke/echo", server.address);
-    let (slow_writer, slow_response) = send(&mut client, Request::post(&url));
-    let field = HeaderMap::from_iter([(ETAG, HeaderValue::from_static("a"))]);
-    for _ in 0..1_100 {
-        let (writer, response) = send(&mut client, Request::post(&url));
-        let _ = writer.unbounded_send(Ok(Frame::trailers(field.clone())));
-        assert!(response.await.is_err());
-    }
-    drop(slow_writer);
-    slow_response.await.unwrap();
+    let (writer, response) = send(&mut client, Request::post(&url));
+    let trailers = HeaderMap::from_iter([(ETAG, HeaderValue::from_static("a"))]);
+    let frame = Frame::trailers(trailers);
+    writer.unbounded_send(Ok(frame)).unwrap();
+    let response = timeout(Duration::from_mins(1), response).await.unwrap();
+    assert!(response.unwrap().status().is_success());
 }
 
 #[tokio::test]

@@ -1,7 +1,4 @@
 //! Request bodies: read completely within limits of size, time and memory, or chunk by chunk.
-//!
-//! No request should wait with an unread body. Each unread HTTP/2 frame keeps a whole read buffer of h2 allocated, so the 1 MiB that
-//! flow control allows can occupy several GiB.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,14 +8,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, BodyStream};
-use hyper::Version;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::EXPECT;
 use hyper::http::request::Parts;
 use oprc_types::error::{Code, Execution};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
+use super::incoming_body::{BodyAborted, IncomingBody};
 use super::min_data_rate::{DataRateCheck, RATE_WINDOW_MS};
 use crate::admission::{Admission, CallerShare, WaitingRoom};
 use crate::http::api_error::ApiError;
@@ -45,7 +42,7 @@ impl BodyDiscarder {
         Arc::new(Self { tasks, room })
     }
 
-    fn start(&self, body: Incoming) {
+    fn start(&self, body: IncomingBody) {
         let room = self.room.clone();
         let discarded = timeout(Duration::from_millis(DISCARD_MS), discard(body));
         self.tasks.spawn(async move { room.wait(discarded).await });
@@ -54,12 +51,9 @@ impl BodyDiscarder {
 
 /// The body of a request in progress.
 pub(crate) struct RequestBody {
-    body: Option<Incoming>,
+    body: Option<IncomingBody>,
     /// The client waits for `100 Continue`, and sends no body if it gets an error instead.
     expects_continue: bool,
-    is_http2: bool,
-    /// The client has reset its HTTP/2 stream with `NO_ERROR`. hyper then ends the body without an error.
-    is_truncated: bool,
     discarder: Arc<BodyDiscarder>,
     pub(crate) data_rate: DataRateCheck,
 }
@@ -67,7 +61,7 @@ pub(crate) struct RequestBody {
 impl RequestBody {
     /// Wraps the body of a request with this head. `discarder` gets what remains unread.
     pub(crate) fn new(
-        body: Incoming,
+        body: IncomingBody,
         head: &Parts,
         discarder: &Arc<BodyDiscarder>,
         bytes_per_s_min: u64,
@@ -75,8 +69,6 @@ impl RequestBody {
         Self {
             body: Some(body),
             expects_continue: head.headers.contains_key(EXPECT),
-            is_http2: head.version == Version::HTTP_2,
-            is_truncated: false,
             discarder: discarder.clone(),
             data_rate: DataRateCheck::new(bytes_per_s_min, Instant::now()),
         }
@@ -117,11 +109,6 @@ impl RequestBody {
             }
             let frame = match frame {
                 Ok(Some(frame)) => frame.map_err(|error| aborted(&error))?,
-                Ok(None) if self.is_truncated => {
-                    return Err(ApiError::invalid(
-                        "the body is incomplete: the client has reset the stream",
-                    ));
-                }
                 Ok(None) => return Ok(None),
                 Err(_) if window_end < deadline => continue,
                 Err(_) => return Err(timed_out()),
@@ -136,22 +123,19 @@ impl RequestBody {
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyAborted;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
         let Some(body) = &mut self.body else {
             return Poll::Ready(None);
         };
-        let polled = Pin::new(&mut *body).poll_frame(cx);
+        let polled = Pin::new(body).poll_frame(cx);
         match &polled {
             // nothing is left to discard
-            Poll::Ready(None | Some(Err(_))) => {
-                self.is_truncated = !body.is_end_stream() && self.is_http2;
-                self.body = None;
-            }
+            Poll::Ready(None | Some(Err(_))) => self.body = None,
             Poll::Ready(Some(Ok(_))) => self.expects_continue = false,
             Poll::Pending => {}
         }
@@ -159,13 +143,13 @@ impl Body for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.as_ref().is_none_or(Incoming::is_end_stream)
+        self.body.as_ref().is_none_or(IncomingBody::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
         self.body
             .as_ref()
-            .map_or_else(|| SizeHint::with_exact(0), Incoming::size_hint)
+            .map_or_else(|| SizeHint::with_exact(0), IncomingBody::size_hint)
     }
 }
 
@@ -175,7 +159,7 @@ impl Drop for RequestBody {
     }
 }
 
-async fn discard(body: Incoming) {
+async fn discard(body: IncomingBody) {
     let mut frames = BodyStream::new(body);
     let mut bytes = 0;
     while let Some(Ok(frame)) = frames.next().await {
@@ -276,6 +260,6 @@ pub(crate) fn timed_out() -> ApiError {
         .execution(Execution::NotRun)
 }
 
-fn aborted(error: &hyper::Error) -> ApiError {
+fn aborted(error: &BodyAborted) -> ApiError {
     ApiError::invalid(format!("the body is incomplete: {error}")).execution(Execution::NotRun)
 }

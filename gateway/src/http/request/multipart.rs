@@ -20,6 +20,7 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use crate::http::api_error::ApiError;
 use crate::http::request::body::{RequestBody, timed_out};
+use crate::http::request::incoming_body::BodyAborted;
 
 /// Bytes of a body that may be preamble, boundaries and part headers. The parser searches all that it holds of them again
 /// after each frame, and a frame can have one byte.
@@ -203,7 +204,7 @@ enum PacedError {
     #[error("the body arrives too slowly")]
     Slow,
     #[error(transparent)]
-    Body(#[from] hyper::Error),
+    Body(#[from] BodyAborted),
 }
 
 impl PacedBody {

@@ -1,0 +1,163 @@
+//! Serves an HTTP/2 connection with h2. Each request runs in a task of its own.
+//!
+//! hyper's server is deliberately not used. It hides flow control, so unread frames would stay in h2, where no limit counts their
+//! memory: see [`OpenBodies`].
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::{AbortHandle, Abortable};
+use h2::server::{Builder, Connection, SendResponse};
+use h2::{Ping, PingPong, RecvStream};
+use hyper::header::CONTENT_LENGTH;
+use hyper::{Request, StatusCode};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::http::counted_io::{ByteCounts, CountedIo};
+use crate::http::request::http2_body::OpenBodies;
+use crate::http::request::incoming_body::IncomingBody;
+use crate::response_buffer::{CountedBytes, STREAM};
+use crate::server::http2_response;
+use crate::server::responder::{HEAD_BYTES_MAX, Responder};
+
+/// Headers of a request; one more gets 431, as from hyper for HTTP/1.1. h2 limits only their bytes, but a header can take one byte
+/// on the wire and about 90 in memory.
+const HEADERS_MAX: usize = 100;
+/// Concurrent streams of one connection; further ones are refused.
+const STREAMS_MAX: u32 = 256;
+/// Streams that a client opened and reset before the gateway accepted them (CVE-2023-44487); one more closes
+/// the connection.
+const PENDING_RESETS_MAX: usize = 20;
+/// Streams that the gateway reset because of protocol errors of the client; one more closes the connection.
+const ERROR_RESETS_MAX: usize = 1024;
+/// Unread data of all requests of a connection. One request can use all of it.
+const WINDOW_BYTES: u32 = 1024 * 1024;
+/// A stream takes no further piece of its response while this much waits in its queue.
+const SEND_QUEUE_BYTES: usize = 400 * 1024;
+/// Interval of pings on a silent connection, and the timeout for their acknowledgement.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Starts the requests of one connection.
+pub(super) struct Http2Server {
+    pub(super) responder: Responder,
+    /// Gets the tasks of the streams, so that shutdown waits for them.
+    pub(super) tasks: TaskTracker,
+    /// Ends these tasks at once when cancelled.
+    pub(super) abort: CancellationToken,
+}
+
+impl Http2Server {
+    /// Serves the connection until it ends. After `close` was cancelled, it accepts no further requests.
+    ///
+    /// # Errors
+    /// The socket has failed, or the client has violated the protocol or a limit.
+    pub(super) async fn serve(
+        self,
+        stream: CountedIo<impl AsyncRead + AsyncWrite + Unpin>,
+        close: &CancellationToken,
+    ) -> Result<(), h2::Error> {
+        let byte_counts = stream.counts().clone();
+        let mut connection = builder().handshake(stream).await?;
+        let mut bodies = OpenBodies::default();
+        let mut silence = pin!(silence(connection.ping_pong(), &byte_counts));
+        let mut is_closing = false;
+        loop {
+            tokio::select! {
+                biased;
+                () = close.cancelled(), if !is_closing => {
+                    is_closing = true;
+                    connection.graceful_shutdown();
+                }
+                result = poll_fn(|cx| self.poll_connection(&mut connection, &mut bodies, cx)) => return result,
+                () = &mut silence => {
+                    tracing::debug!("connection closed: the client does not answer pings");
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// Reads and writes frames. Afterwards, h2 has no part of a request left.
+    fn poll_connection(
+        &self,
+        connection: &mut Connection<impl AsyncRead + AsyncWrite + Unpin, CountedBytes>,
+        bodies: &mut OpenBodies,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), h2::Error>> {
+        while let Poll::Ready(accepted) = connection.poll_accept(cx) {
+            let Some((request, stream)) = accepted.transpose()? else {
+                return Poll::Ready(Ok(()));
+            };
+            self.start(request, stream, bodies);
+        }
+        bodies.receive();
+        Poll::Pending
+    }
+
+    fn start(
+        &self,
+        request: Request<RecvStream>,
+        stream: SendResponse<CountedBytes>,
+        bodies: &mut OpenBodies,
+    ) {
+        // not in a task, which would keep the headers while it waits for a worker
+        if request.headers().len() > HEADERS_MAX {
+            return http2_response::reject(stream, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
+        }
+        let (head, body) = request.into_parts();
+        let (body, receive_guard) = if body.is_end_stream() {
+            (IncomingBody::Empty, None)
+        } else {
+            let length = head.headers.get(CONTENT_LENGTH);
+            let declared_bytes = length.and_then(|length| length.to_str().ok()?.parse().ok());
+            let (body, guard) = bodies.add(body, declared_bytes);
+            (IncomingBody::Http2(body), Some(guard))
+        };
+        // boxed, so that the large future of the handler is freed while the response waits for the client
+        let request = Request::from_parts(head, body);
+        let response = Box::pin(self.responder.clone().respond(request));
+        let task = async move {
+            let _receive_guard = receive_guard;
+            http2_response::send(stream, response).await;
+        };
+        let (handle, registration) = AbortHandle::new_pair();
+        let task = STREAM.scope(handle, Abortable::new(task, registration));
+        self.tasks
+            .spawn(self.abort.clone().run_until_cancelled_owned(task));
+    }
+}
+
+fn builder() -> Builder {
+    let mut builder = Builder::new();
+    builder
+        .initial_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_send_buffer_size(SEND_QUEUE_BYTES)
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEAD_BYTES_MAX as u32)
+        .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+        .max_local_error_reset_streams(Some(ERROR_RESETS_MAX));
+    builder
+}
+
+/// Returns when a silent client does not acknowledge a ping. Its machine may be gone, and an event stream would stay open for ever.
+async fn silence(pings: Option<PingPong>, byte_counts: &ByteCounts) {
+    let Some(mut pings) = pings else {
+        return std::future::pending().await;
+    };
+    loop {
+        let read_before = byte_counts.read();
+        sleep(PING_INTERVAL).await;
+        if byte_counts.read() == read_before {
+            let pong = timeout(PING_INTERVAL, pings.ping(Ping::opaque())).await;
+            if !matches!(pong, Ok(Ok(_))) {
+                return;
+            }
+        }
+    }
+}

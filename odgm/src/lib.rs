@@ -45,6 +45,7 @@ mod storage;
 mod team_storage;
 #[cfg(test)]
 mod testing;
+mod usage_reports;
 mod wrong_clock_handover;
 
 pub use catalog::client::Catalog;

@@ -153,6 +153,7 @@ impl OpenedDataDir {
                 catalog_group: catalog_group.clone(),
                 partitions: partitions.clone(),
                 rpc: context.rpc.clone(),
+                store: context.store.clone(),
                 last_foreign_host: AtomicU64::new(0),
             },
             backup: HostBackup::new(context.rpc.clone()),

@@ -22,6 +22,7 @@ use crate::storage::guard_records::GUARD_RECORDS_VERSION;
 use crate::storage::team_quota::{TeamUploads, TeamUsage};
 use crate::storage::uncompressed_usage::{COUNTED_RATIO_MAX, ScanPause, ScanPauses};
 use crate::storage::{StateDb, Store, StoredLogVersion, compaction};
+use crate::usage_reports::exchange_usage_reports;
 
 /// The shortest pause between two measurements.
 const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -112,7 +113,9 @@ impl Odgm {
                     .await;
             }
         };
-        tokio::join!(measurements, compactions, scans);
+        let reports = exchange_usage_reports(&self.state_db().teams, &self.bootstrap.peers);
+        let reports = stop.run_until_cancelled(reports);
+        tokio::join!(measurements, compactions, scans, reports);
     }
 
     /// The usage of the team of a class; `None` if the class has no team, or the team was not measured yet.

@@ -5,25 +5,32 @@
 //!
 //! Messages count for the teams that can deploy their receiver. All other messages have one quota together, as a team that can
 //! deploy nothing. Beyond it, only teams are refused, and only if they send such a message.
+//!
+//! A message can go to any host, so it must also fit into the quotas that other hosts report: see `usage_reports.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::Digest;
-use oprc_types::wire::TeamStorage;
+use oprc_types::id::{Digest, NodeId};
+use oprc_types::wire::{ReportedTeam, TeamStorage, UsageReport};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
 use super::commit_growth::{Growth, growth};
 use super::records::CommitRecord;
 use crate::catalog::ClassTeams;
 use crate::commit::Change;
+use crate::state_machine::holds::HoldChange;
 use crate::state_machine::messaging::{OutgoingMessage, SettleAction};
 
 /// Beyond this multiple of the quota, a host refuses every [`Growth`].
 const CLEANUP_FACTOR: u64 = 2;
+/// The report of another host counts for this time, so that a failed host stops no messages.
+pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Stands for the names that no team can deploy. Only their messages count.
 pub(crate) fn unowned_names() -> Team {
@@ -59,10 +66,13 @@ pub(crate) struct TeamUploads {
 /// The usage of all teams on this host.
 #[derive(Default)]
 pub(crate) struct TeamQuotas {
+    /// On this host, or in one of the `reports`.
     is_any_exceeded: AtomicBool,
     /// See [`Self::deletions`].
     deletions: AtomicU64,
     usage: Mutex<Usage>,
+    /// Of the other hosts on which a team exceeds its quota. Locked after `usage`.
+    reports: Mutex<BTreeMap<NodeId, Report>>,
     uploads: Mutex<BTreeMap<Team, TeamUploads>>,
     /// The least that each team uses because of its size before compression: see `uncompressed_usage.rs`.
     pub(crate) used_bytes_min: Mutex<BTreeMap<Team, u64>>,
@@ -70,25 +80,30 @@ pub(crate) struct TeamQuotas {
 
 #[derive(Default)]
 struct Usage {
+    /// `None` for this host.
+    host: Option<NodeId>,
     /// `None` before the first measurement.
     quota_bytes: Option<u64>,
     by_team: BTreeMap<Team, TeamUsage>,
+}
+
+struct Report {
+    usage: Usage,
+    expires: Instant,
 }
 
 /// Checks writes against the last measurement, which is locked meanwhile. Each check fails with `disk-full`, with usage and quota.
 pub(crate) struct QuotaChecks<'q> {
     classes: Arc<ClassTeams>,
     usage: MutexGuard<'q, Usage>,
+    reports: MutexGuard<'q, BTreeMap<NodeId, Report>>,
     quotas: &'q TeamQuotas,
 }
 
 impl TeamQuotas {
     /// Replaces the last measurement.
     pub(crate) fn set_usage(&self, quota_bytes: u64, teams: impl IntoIterator<Item = TeamUsage>) {
-        let by_team: BTreeMap<Team, TeamUsage> = teams
-            .into_iter()
-            .map(|used| (Team::of(&used.deployable), used))
-            .collect();
+        let by_team = by_team(teams);
         let mut usage = self.usage.lock();
         let is_exceeded = |used: &TeamUsage| used.bytes > quota_bytes;
         for (team, used) in &by_team {
@@ -107,9 +122,58 @@ impl TeamQuotas {
                 _ => {}
             }
         }
-        let is_any_exceeded = by_team.values().any(is_exceeded);
         usage.quota_bytes = Some(quota_bytes);
         usage.by_team = by_team;
+        self.update_flag(&usage);
+    }
+
+    /// The last measurement, for other hosts. It is empty while no team exceeds its quota.
+    pub(crate) fn report(&self) -> UsageReport {
+        let usage = self.usage.lock();
+        if !usage.is_any_exceeded() {
+            return UsageReport::default();
+        }
+        let teams = usage.by_team.values().map(|used| ReportedTeam {
+            patterns: used.deployable.patterns.clone(),
+            bytes: used.bytes,
+        });
+        UsageReport {
+            quota_bytes: usage.quota_bytes.unwrap_or_default(),
+            teams: teams.collect(),
+        }
+    }
+
+    /// Replaces the last report of another host.
+    pub(crate) fn record_report(&self, host: NodeId, report: UsageReport, now: Instant) {
+        let teams = report.teams.into_iter().map(|team| TeamUsage {
+            deployable: ClassPatterns {
+                patterns: team.patterns,
+            },
+            bytes: team.bytes,
+        });
+        let usage = Usage {
+            host: Some(host),
+            quota_bytes: Some(report.quota_bytes),
+            by_team: by_team(teams),
+        };
+        if usage.is_any_exceeded() {
+            let expires = now + REPORT_LIFETIME;
+            self.reports.lock().insert(host, Report { usage, expires });
+        } else {
+            self.reports.lock().remove(&host);
+        }
+        self.update_flag(&self.usage.lock());
+    }
+
+    /// Forgets the reports that have reached their [`REPORT_LIFETIME`].
+    pub(crate) fn expire_reports(&self, now: Instant) {
+        self.reports.lock().retain(|_, report| now < report.expires);
+        self.update_flag(&self.usage.lock());
+    }
+
+    /// The lock of `usage` orders concurrent updates.
+    fn update_flag(&self, usage: &Usage) {
+        let is_any_exceeded = usage.is_any_exceeded() || !self.reports.lock().is_empty();
         self.is_any_exceeded
             .store(is_any_exceeded, Ordering::Relaxed);
     }
@@ -192,6 +256,7 @@ impl TeamQuotas {
         is_any_exceeded.then(|| QuotaChecks {
             classes: classes(),
             usage: self.usage.lock(),
+            reports: self.reports.lock(),
             quotas: self,
         })
     }
@@ -214,21 +279,32 @@ impl QuotaChecks<'_> {
         team.map_or(Ok(()), |team| self.usage.check_team(team, growth))
     }
 
-    /// Checks that the messages for a name may use more space. If no class of a team has the name, only teams are refused.
+    /// Checks that the messages for a name may use more space on this host.
     pub(crate) fn check_receiver(
         &self,
         name: &str,
         is_from_team: bool,
         growth: Growth,
     ) -> Result<(), Problem> {
+        self.check_receiver_in(&self.usage, name, is_from_team, growth)
+    }
+
+    /// If no class of a team has the name, only teams are refused.
+    fn check_receiver_in(
+        &self,
+        usage: &Usage,
+        name: &str,
+        is_from_team: bool,
+        growth: Growth,
+    ) -> Result<(), Problem> {
         match self.classes.of_name(name) {
-            Some(team) => self.usage.check_team(team, growth),
-            None if is_from_team => self.usage.check_name(name, growth),
+            Some(team) => usage.check_team(team, growth),
+            None if is_from_team => usage.check_name(name, growth),
             None => Ok(()),
         }
     }
 
-    /// Checks that the receivers of the messages of a class may store them.
+    /// Checks that the receivers of the messages of a class may store them, on all hosts.
     pub(crate) fn check_sends(
         &self,
         class: u64,
@@ -237,9 +313,17 @@ impl QuotaChecks<'_> {
     ) -> Result<(), Problem> {
         let is_from_team = self.classes.may_have_team(class);
         let names: BTreeSet<_> = sends.iter().map(|sent| &sent.message.class).collect();
-        names
-            .into_iter()
-            .try_for_each(|name| self.check_receiver(name, is_from_team, growth))
+        for usage in self.all_hosts() {
+            for name in &names {
+                self.check_receiver_in(usage, name, is_from_team, growth)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn all_hosts(&self) -> impl Iterator<Item = &Usage> {
+        let others = self.reports.values().map(|report| &report.usage);
+        std::iter::once(&*self.usage).chain(others)
     }
 
     /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
@@ -248,6 +332,13 @@ impl QuotaChecks<'_> {
             if let Some(growth) = growth(commit) {
                 self.check_class(commit.class, growth)?;
                 self.check_sends(commit.class, &commit.sends, growth)?;
+            }
+            // The end of a held turn can send small messages without a check.
+            if matches!(commit.hold, Some(HoldChange::Begin(_)))
+                && let Some(team) = self.classes.of(commit.class)
+            {
+                self.all_hosts()
+                    .try_for_each(|usage| usage.check_team(team, Growth::Data))?;
             }
             let relieved = match self.classes.of(commit.class) {
                 Some(team) => deletes_data(commit).then_some(team),
@@ -275,6 +366,18 @@ impl Usage {
         self.get(team).is_some_and(|storage| storage.is_exceeded())
     }
 
+    fn is_any_exceeded(&self) -> bool {
+        let mut teams = self.by_team.values();
+        self.quota_bytes
+            .is_some_and(|quota_bytes| teams.any(|used| used.bytes > quota_bytes))
+    }
+
+    /// How errors name the host.
+    fn host_name(&self) -> String {
+        self.host
+            .map_or_else(|| "this host".to_owned(), |host| format!("host {host}"))
+    }
+
     /// Checks the quotas that the messages for a name count for, if no class of a team has this name.
     fn check_name(&self, name: &str, growth: Growth) -> Result<(), Problem> {
         let teams = self.by_team.iter();
@@ -287,7 +390,8 @@ impl Usage {
         self.check_team(unowned_names(), growth).map_err(|problem| {
             let detail = format!(
                 "class {name} has no team, and the waiting messages and dead letters of such classes exceed their storage quota \
-                 on this host"
+                 on {}",
+                self.host_name()
             );
             Problem { detail, ..problem }.hint(
                 "an administrator can delete dead letters (oprc dead-letters purge CLASS), or raise --team-quota-mib on the hosts",
@@ -306,7 +410,8 @@ impl Usage {
         } else {
             return Ok(());
         };
-        let detail = format!("{storage} on this host, which accepts only {accepted} from it");
+        let host = self.host_name();
+        let detail = format!("{storage} on {host}, which accepts only {accepted} from it");
         Err(Problem::new(Code::DiskFull, detail)
             .with_execution(Execution::NotRun)
             .hint(
@@ -314,6 +419,11 @@ impl Usage {
                  about an hour; an operator can raise --team-quota-mib on the hosts",
             ))
     }
+}
+
+fn by_team(teams: impl IntoIterator<Item = TeamUsage>) -> BTreeMap<Team, TeamUsage> {
+    let with_id = |used: TeamUsage| (Team::of(&used.deployable), used);
+    teams.into_iter().map(with_id).collect()
 }
 
 /// Whether a commit that adds no data deletes an object, fields, timers or a message.

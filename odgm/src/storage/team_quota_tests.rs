@@ -228,6 +228,31 @@ fn messages_for_unowned_names_stop_only_teams_that_send_more() {
 }
 
 #[test]
+fn report_of_another_host_stops_messages_until_it_is_replaced_or_expires() {
+    let own = quotas(0);
+    let now = Instant::now();
+    let record = |bytes| own.record_report(NodeId(7), quotas(bytes).report(), now);
+    let send = |name| check(&own, &sending(write(2), name));
+    record(QUOTA + 1);
+    own.set_usage(QUOTA, []);
+    for name in ["ShopOrder", "ShopAbsent"] {
+        let detail = send(name).unwrap_err().detail;
+        assert!(detail.contains(&format!("on host {}", NodeId(7))));
+    }
+    assert!(send("PayAccount").is_ok());
+    assert!(check(&own, &write(1)).is_ok());
+    assert!(own.report().teams.is_empty(), "reports are not passed on");
+    record(QUOTA);
+    assert!(send("ShopOrder").is_ok());
+
+    record(QUOTA + 1);
+    own.expire_reports(now + REPORT_LIFETIME / 2);
+    assert!(send("ShopOrder").is_err());
+    own.expire_reports(now + REPORT_LIFETIME);
+    assert!(send("ShopOrder").is_ok());
+}
+
+#[test]
 fn upload_counts_at_once_and_until_it_is_deleted() {
     let quotas = quotas(0);
     let shop = deployable("Shop*");

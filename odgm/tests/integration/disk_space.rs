@@ -1,10 +1,14 @@
 //! Without space on the disk or in the quota, messages drain and held turns end, and neither stores much.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::join_all;
+use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    BeginHold, Change, Commit, HoldChange, NewInputs, NewRevision, Odgm, OdgmConfig, Partition,
-    ReadyKey, SettleAction, SettleMessage,
+    BeginHold, Change, Commit, HoldChange, JoinConfig, NewInputs, NewRevision, Odgm, OdgmConfig,
+    Partition, ReadyKey, SettleAction, SettleMessage,
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
@@ -13,7 +17,7 @@ use oprc_types::wire::Tag;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::common::hosts::TIMEOUT;
+use crate::common::hosts::{self, TIMEOUT};
 use crate::common::messages::{outgoing, sending, with};
 use crate::common::{class, commit, committed, open, operation, revision, write};
 
@@ -166,6 +170,81 @@ async fn quota_applies_to_new_and_removed_classes() {
     }
     committed(&partition, holding(&partition, HoldChange::End(0))).await;
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_on_the_host_of_the_receiver_stops_messages_from_other_hosts() {
+    let network = LocalNetwork::new(1);
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let started = dirs.iter().map(|dir| {
+        let config = OdgmConfig {
+            joining: JoinConfig::Expect(2),
+            replicas: 1,
+            team_quota_bytes: Some(MIB_U64),
+            ..OdgmConfig::new(dir.path())
+        };
+        hosts::start(&network, config)
+    });
+    let all = join_all(started).await;
+    let ready = join_all(all.iter().map(|host| host.ready()));
+    for ready in timeout(TIMEOUT, ready).await.unwrap() {
+        ready.unwrap();
+    }
+    let sender = &all[0];
+    let receiver = &all[1];
+    let class = NewRevision {
+        settings: ClassSettings::of_team("R*"),
+        ..revision("R", "one")
+    };
+    sender.catalog().deploy(class, &operation()).await.unwrap();
+    let group_without = |host: &Odgm| {
+        let view = sender.catalog().view();
+        let mut partitions = view.partitions();
+        let found = partitions.find(|info| !info.may_have_replica(host.node_id()));
+        found.unwrap().group
+    };
+    let partition = hosts::leader(&all, group_without(receiver)).await;
+    let to_group = group_without(sender);
+    let send = || {
+        with(
+            &partition,
+            "s",
+            sending(vec![outgoing("s", "r", to_group, "")]),
+        )
+    };
+    let wait_for_refusal = async |is_refused| {
+        let reached = async {
+            while partition.check_receiver_quotas(&send()).is_err() != is_refused {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(TIMEOUT, reached).await.unwrap();
+    };
+
+    // The component stands for the receiver's data. The sender does not watch yet, so no report expires.
+    let stop = CancellationToken::new();
+    let used_bytes = Arc::new(AtomicU64::new(2 * MIB_U64));
+    let measured = used_bytes.clone();
+    let watch = receiver
+        .clone()
+        .watch_team_storage(move |_| measured.load(Ordering::Relaxed), stop.clone());
+    let receiver_watch = tokio::spawn(watch);
+    wait_for_refusal(true).await;
+    let begin = holding(&partition, HoldChange::Begin(BeginHold::default()));
+    for refused in [send(), begin] {
+        let problem = partition.commit(refused).await.unwrap_err();
+        assert_eq!(problem.kind(), Code::DiskFull);
+    }
+    committed(&partition, with(&partition, "s", sending(Vec::new()))).await;
+
+    let sender_watch = tokio::spawn(sender.clone().watch_team_storage(|_| 0, stop.clone()));
+    used_bytes.store(0, Ordering::Relaxed);
+    wait_for_team(receiver, "R*", false).await;
+    wait_for_refusal(false).await;
+    stop.cancel();
+    receiver_watch.await.unwrap();
+    sender_watch.await.unwrap();
+    join_all(all.into_iter().map(|host| hosts::stop(&network, host))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -68,7 +68,7 @@ pub use held_turns::{
 };
 pub use host_to_host::{
     Deliver, Delivered, FounderPledge, Greeting, LeaveGroup, PeerOperation, PeerRequest,
-    PeerResponse, PeerResult, Propose, Proposed,
+    PeerResponse, PeerResult, Propose, Proposed, ReportedTeam, UsageReport,
 };
 pub use http::{
     HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest, UploadState,

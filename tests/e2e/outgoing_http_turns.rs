@@ -1,9 +1,10 @@
 //! Outgoing HTTP requests and their turns: timeouts, failures, retries and idempotency keys. A request that was sent stays
 //! sent, even if its turn fails.
 
-use oprc_tests::{Class, HttpOrigin, Object, Server, both, eventually, guests};
+use oprc_tests::{Call, Class, HttpOrigin, Object, Server, both, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
+use tokio::net::TcpListener;
 
 use crate::outgoing_http::{deploy, fetch, request};
 
@@ -14,6 +15,7 @@ both!(
     failed_turn_leaves_its_object_unchanged,
     call_with_a_key_sends_its_request_once,
     requests_have_keys,
+    repeated_request_never_fails_as_unsent,
     read_only_method_sends_only_safe_requests
 );
 
@@ -139,6 +141,30 @@ async fn call_with_a_key_sends_its_request_once(server: Server) {
         assert_eq!(again.header("idempotency-replayed"), Some("true"));
         assert_eq!(origin.received(&path).len(), 1, "{method}");
     }
+}
+
+/// Otherwise the guest would refund a payout that the server has got.
+async fn repeated_request_never_fails_as_unsent(server: Server) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let origins = [url.clone()];
+    let class = deploy(&server, "[class.limits]\nwall_ms = 60000", &origins).await;
+    let payout = request("POST", url + "/");
+    let method = class.object("o").method("fetch-and-count").json(&payout);
+    let keyed = method.clone().header("idempotency-key", "k");
+    // The server stops listening, and then the client disconnects.
+    let _connection = tokio::select! {
+        reply = keyed.clone().send() => panic!("{reply:?}"),
+        accepted = async move { listener.accept().await } => accepted.unwrap(),
+    };
+    let result = async |call: Call| call.send().await.expect(200).json();
+    assert_eq!(result(keyed).await, "ConnectionTerminated");
+    assert_eq!(result(method).await, "ConnectionRefused", "a first run");
+    let class = deploy(&server, "deterministic = [\"fetch\"]", &origins).await;
+    let function = class.function("fetch").json(&payout);
+    let keyed = function.clone().header("idempotency-key", "k");
+    assert_eq!(result(keyed).await, "ConnectionTerminated");
+    assert_eq!(result(function).await, "ConnectionRefused", "no retry");
 }
 
 async fn requests_have_keys(server: Server) {

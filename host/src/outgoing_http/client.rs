@@ -60,11 +60,17 @@ impl HttpClient {
         Self::new(Arc::new(StepPermits::new(1)))
     }
 
+    /// Takes all places that `holder` can get.
+    #[cfg(test)]
+    pub(crate) fn take_places(&self, holder: &Shareholder) -> Vec<crate::fairness::Share> {
+        std::iter::from_fn(|| self.0.places.take(holder).ok()).collect()
+    }
+
     /// Sends a request, and returns once the head of the response is there.
     ///
     /// # Errors
     /// The error code of `wasi:http` for the phase that failed. `ConnectionLimitReached` if the class has its share of
-    /// [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight.
+    /// [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight, or gets no place for the DNS lookup in time.
     pub(crate) async fn send(
         &self,
         request: Request<WasiBody>,

@@ -35,7 +35,7 @@ impl DnsResolver {
     ) -> Result<Vec<SocketAddr>, Error> {
         let place = timeout_at(deadline, self.0.wait(holder))
             .await
-            .map_err(|_| Error::DnsTimeout)?;
+            .map_err(|_| Error::ConnectionLimitReached)?;
         let name = name.to_owned();
         let lookup = tokio::spawn(async move {
             let addresses = lookup_host((name, port)).await.map(Iterator::collect);
@@ -205,7 +205,7 @@ mod tests {
         let soon = Instant::now() + Duration::from_millis(50);
         assert!(matches!(
             resolver.resolve("localhost", 80, &class, soon).await,
-            Err(Error::DnsTimeout)
+            Err(Error::ConnectionLimitReached)
         ));
         drop(all);
         assert!(

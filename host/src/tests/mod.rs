@@ -11,4 +11,5 @@ mod nested_calls;
 mod old_values;
 mod output_gate;
 mod reads;
+mod refused_calls;
 mod test_host;

@@ -238,6 +238,7 @@ impl ObjectAccess for MapObject {
             permission,
             requests_sent: Arc::default(),
             key_salt: Bytes::new(),
+            may_be_rerun: false,
             gate,
         }
     }

@@ -255,6 +255,8 @@ pub(crate) struct OutgoingContext {
     pub(crate) requests_sent: Arc<AtomicU64>,
     /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id. Can be empty.
     pub(crate) key_salt: Bytes,
+    /// An earlier run may have sent this run's requests, with the same keys.
+    pub(crate) may_be_rerun: bool,
     /// Every request passes this before it leaves.
     pub(crate) gate: OutputGateCheck,
 }

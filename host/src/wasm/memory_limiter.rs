@@ -3,6 +3,7 @@
 use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiter;
 
+use super::overload::no_memory;
 use crate::fairness::{Share, ShareReached};
 
 /// Elements of one table.
@@ -86,6 +87,15 @@ impl MemoryLimiter {
         }
         true
     }
+
+    /// Ends the run if other turns use the class's share. A guest could handle a failed growth, and commit a result that another
+    /// client has caused.
+    fn check_share(&self) -> wasmtime::Result<()> {
+        match &self.exhausted {
+            Some(reached) => Err(no_memory(reached).into()),
+            None => Ok(()),
+        }
+    }
 }
 
 impl ResourceLimiter for MemoryLimiter {
@@ -95,7 +105,9 @@ impl ResourceLimiter for MemoryLimiter {
         desired: usize,
         _: Option<usize>,
     ) -> wasmtime::Result<bool> {
-        Ok(self.grow(desired.saturating_sub(current)))
+        let is_granted = self.grow(desired.saturating_sub(current));
+        self.check_share()?;
+        Ok(is_granted)
     }
 
     /// Called if the growth was granted, but exceeds the memory's own maximum or fails in the system.
@@ -114,6 +126,27 @@ impl ResourceLimiter for MemoryLimiter {
         if desired > maximum.unwrap_or(usize::MAX).min(TABLE_ELEMENTS_MAX) {
             return Ok(false);
         }
-        Ok(self.grow_overhead(desired.saturating_sub(current) * TABLE_ELEMENT_BYTES))
+        let is_granted = self.grow_overhead(desired.saturating_sub(current) * TABLE_ELEMENT_BYTES);
+        self.check_share()?;
+        Ok(is_granted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fairness::{FairPool, Shareholder};
+
+    #[test]
+    fn guest_sees_its_own_limit_but_not_the_share_of_its_class() {
+        let pool = FairPool::new(64 * KIB);
+        let limiter = || MemoryLimiter::new(MIB, pool.share(Shareholder::class("A"), 0));
+        assert!(!limiter().memory_growing(0, MIB + 1, None).unwrap());
+        assert!(limiter().memory_growing(0, MIB, None).is_err());
+        assert!(
+            limiter()
+                .table_growing(0, TABLE_ELEMENTS_MAX, None)
+                .is_err()
+        );
     }
 }

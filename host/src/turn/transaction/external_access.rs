@@ -240,12 +240,23 @@ impl ExternalAccess {
             permission: self.permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
             key_salt: Bytes::new(),
+            may_be_rerun: false,
             gate: pass,
         }
     }
 
     /// How the run's HTTP requests leave the cluster. Before one that may change something, `hold` holds the object.
-    pub(super) fn outgoing_http(&self, hold: Option<Arc<TurnHold>>) -> OutgoingContext {
+    pub(super) fn outgoing_http(
+        &self,
+        call: &CallContext,
+        hold: Option<Arc<TurnHold>>,
+    ) -> OutgoingContext {
+        let may_be_rerun = match &hold {
+            // The retry of an asynchronous call's dead letter has a new hold, but the same keys.
+            Some(hold) => hold.is_resumed() || call.attempts > 0,
+            // A function does not know whether its caller has run before.
+            None => call.keyed || call.chain.iter().any(|caller| caller.object.is_some()),
+        };
         let key_salt = hold.as_ref().map(|hold| hold.key_salt.clone());
         let pass: OutputGateCheck = Box::new(move |effect, until| {
             let Some(hold) = hold.clone() else {
@@ -267,6 +278,7 @@ impl ExternalAccess {
             permission: self.permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
             key_salt: key_salt.unwrap_or_default(),
+            may_be_rerun,
             gate: pass,
         }
     }

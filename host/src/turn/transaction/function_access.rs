@@ -135,8 +135,8 @@ impl ObjectAccess for FunctionAccess {
         }
     }
 
-    fn outgoing_http(&self, _: &CallContext) -> OutgoingContext {
-        self.external.outgoing_http(None)
+    fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
+        self.external.outgoing_http(call, None)
     }
 
     fn instance_reuse(&self) -> InstanceReuse {

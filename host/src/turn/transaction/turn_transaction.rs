@@ -354,7 +354,7 @@ impl ObjectAccess for TurnTransaction {
         if let RunMode::Atomic { .. } = &self.mode {
             return self.external.outgoing_reads(OutputGate::of(&self.snapshot));
         }
-        self.external.outgoing_http(self.hold(call))
+        self.external.outgoing_http(call, self.hold(call))
     }
 
     fn journal(&self) -> Option<Arc<Journal>> {

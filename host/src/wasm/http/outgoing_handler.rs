@@ -2,11 +2,12 @@
 //!
 //! A turn may run again after a crash or a rejected commit. Then its journal answers the requests whose responses are stored,
 //! and the others are sent again. The host gives each request the same `Idempotency-Key` in every run, so that the server can
-//! detect the repetition.
+//! detect the repetition. If such a request fails, the guest must not conclude that the server has not got it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::TryFutureExt as _;
 use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::{PathAndQuery, Scheme as UriScheme};
 use hyper::{Method, Request, Uri};
@@ -31,6 +32,7 @@ use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
 use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::grid_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
+use crate::wasm::overload::busy;
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -196,7 +198,9 @@ impl OutgoingRequests {
         let holder = self.call.shareholder();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
-        self.open.count_connection(async move {
+        let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_rerun;
+        let rerun_journal = self.journal.clone().filter(|_| may_be_resent);
+        let response = async move {
             let options = SendOptions {
                 holder,
                 destination,
@@ -210,6 +214,12 @@ impl OutgoingRequests {
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
             let response = client.send(request, options).await;
             failpoint("after-request");
+            // Other calls use the places, so a client could choose this failure. A later run gets the server's response.
+            if let (Some(journal), Err(Error::ConnectionLimitReached)) = (rerun_journal, &response)
+            {
+                let detail = "the class uses its fair share of the HTTP requests or DNS lookups on this host";
+                journal.responses().fail_run(busy(detail));
+            }
             // Any other status does not tell whether the server has changed something.
             if let (Some(listed), Ok((head, _))) = (listed, &response)
                 && head.status().is_success()
@@ -217,7 +227,14 @@ impl OutgoingRequests {
                 listed.set_state(EffectState::Done);
             }
             response
-        })
+        };
+        self.open.count_connection(response.map_err(move |error| {
+            if may_be_resent {
+                as_possibly_sent(error)
+            } else {
+                error
+            }
+        }))
     }
 
     fn check_method(&mut self, method: &Method) -> Result<(), Error> {
@@ -329,6 +346,20 @@ impl Drop for OutgoingRequests {
         if let Some(journal) = &self.journal {
             journal.responses().end_run();
         }
+    }
+}
+
+/// Replaces an error that implies an unsent request, for a request that an earlier run may have sent.
+fn as_possibly_sent(error: Error) -> Error {
+    match error {
+        Error::ConnectionReadTimeout
+        | Error::HttpRequestBodySize(_)
+        | Error::HttpResponseIncomplete
+        | Error::HttpResponseHeaderSectionSize(_)
+        | Error::HttpResponseBodySize(_)
+        | Error::HttpUpgradeFailed
+        | Error::HttpProtocolError => error,
+        _ => Error::ConnectionTerminated,
     }
 }
 

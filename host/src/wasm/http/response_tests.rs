@@ -39,6 +39,7 @@ const SEED: [u8; 32] = [7; 32];
 struct HeldObject {
     object: MapObject,
     journal: Arc<Journal>,
+    may_be_rerun: bool,
 }
 
 impl ObjectAccess for HeldObject {
@@ -52,7 +53,10 @@ impl ObjectAccess for HeldObject {
     }
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
-        self.object.outgoing_http(call)
+        OutgoingContext {
+            may_be_rerun: self.may_be_rerun,
+            ..self.object.outgoing_http(call)
+        }
     }
 
     fn journal(&self) -> Option<Arc<Journal>> {
@@ -117,6 +121,10 @@ struct Run {
 
 impl Run {
     fn new(origin: &Origin, journal: Journal) -> Self {
+        Self::with(origin, journal, HttpClient::for_tests(), false)
+    }
+
+    fn with(origin: &Origin, journal: Journal, client: HttpClient, may_be_rerun: bool) -> Self {
         let journal = Arc::new(journal);
         let egress = Arc::new(EgressPolicy::parse(std::slice::from_ref(&origin.url), &[]).unwrap());
         let call = Arc::new(CallContext {
@@ -126,11 +134,11 @@ impl Run {
         let access = HeldObject {
             object: MapObject::default(),
             journal: journal.clone(),
+            may_be_rerun,
         };
         let turn_end = Instant::now() + Duration::from_mins(1);
         let buffers = BufferMemory::new(guest_memory().share(call.shareholder(), 0));
-        let requests =
-            OutgoingRequests::new(HttpClient::for_tests(), call, &access, turn_end, buffers);
+        let requests = OutgoingRequests::new(client, call, &access, turn_end, buffers);
         Self {
             journal,
             requests,
@@ -227,6 +235,23 @@ async fn rerun_that_sends_another_request_has_no_further_effects() {
     );
     let until = Instant::now() + Duration::from_mins(1);
     assert!(second.journal.before_effect(until).await.is_err());
+}
+
+#[tokio::test]
+async fn rerun_without_a_place_for_its_request_is_overloaded() {
+    let origin = Origin::start(|_| Some("paid".into())).await;
+    let client = HttpClient::for_tests();
+    let _places = client.take_places(&call("C", "m").unwrap().shareholder());
+    let mut first = Run::with(&origin, Journal::new(SEED), client.clone(), false);
+    let error = first.post("x").await.unwrap_err();
+    assert!(matches!(error, Error::ConnectionLimitReached), "{error:?}");
+    assert_eq!(first.failure(), None);
+    let mut rerun = Run::with(&origin, Journal::new(SEED), client, true);
+    let error = rerun.post("x").await.unwrap_err();
+    assert!(matches!(error, Error::ConnectionTerminated), "{error:?}");
+    assert_eq!(rerun.failure(), Some(Code::Overloaded));
+    let refund = rerun.journal.before_effect(Instant::now()).await;
+    assert!(refund.is_err(), "it has no further effects");
 }
 
 /// Larger than the journal.

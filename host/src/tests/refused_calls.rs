@@ -1,0 +1,74 @@
+//! The host of a callee refuses the repetition of a call that has taken effect.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+use oprc_mesh::OperationHandler;
+use oprc_odgm::NewRevision;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::limits::WALL_MS;
+use oprc_types::manifest::Manifest;
+use oprc_types::wire::{Answer, Invoke, Invoked, Op, WithdrawnCall, WithdrawnState};
+use tokio::time::Instant;
+
+use super::test_host::{TestHost, deploy_revision, new_revision, soon};
+use crate::requests::invoke::invoke;
+use crate::wasm::bench::upload;
+use crate::wasm::tests::guest;
+
+/// Gives no answers at first. Then it cannot load its class, but has the outcome of the call.
+#[derive(Default)]
+struct RefusingCallee {
+    is_reachable: AtomicBool,
+}
+
+impl OperationHandler for RefusingCallee {
+    fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        let answer = match (op, self.is_reachable.load(Ordering::Acquire)) {
+            (Op::Invoke(_), true) => {
+                Err(Problem::new(Code::Denied, "not loaded").with_execution(Execution::NotRun))
+            }
+            (Op::WithdrawCall(_), true) => Ok(Answer::CallWithdrawn(WithdrawnCall {
+                state: WithdrawnState::Done as i32,
+                invoked: Some(Invoked::default()),
+                ..WithdrawnCall::default()
+            })),
+            _ => Err(Problem::new(Code::CallTimeout, "no answer")),
+        };
+        ready(answer).boxed()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rerun_gets_the_outcome_of_a_call_that_is_refused_now() {
+    let host = TestHost::new().await;
+    let callee = Arc::new(RefusingCallee::default());
+    host.mesh.serve(callee.clone()).await.unwrap();
+    let component = guest("guest_handler");
+    let digest = upload(&host.runtime, &component).await.unwrap();
+    let mut settings = Manifest::default().settings;
+    settings.limits.wall_ms = WALL_MS.cap;
+    let revision = NewRevision {
+        generic: true,
+        ..new_revision("A", digest, settings)
+    };
+    let call = Invoke {
+        class: "A".into(),
+        object: Some("o".into()),
+        method: "call-all".into(),
+        payload: "put x ".into(),
+        invocation: "k".into(),
+        keyed: true,
+        revision: deploy_revision(&host.odgm, revision).await,
+        ..Invoke::default()
+    };
+    let first = invoke(&host.turns, call.clone(), soon()).await.unwrap_err();
+    assert_eq!(first.kind(), Code::CallTimeout, "{first}");
+    callee.is_reachable.store(true, Ordering::Release);
+    invoke(&host.turns, call, soon()).await.unwrap();
+    host.odgm.shutdown().await;
+}

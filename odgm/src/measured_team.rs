@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
 use crate::storage::GroupState;
-use crate::storage::team_quota::unowned_names;
+use crate::storage::quota_usage::unowned_names;
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
 
 /// One message of an outbox stands for this part of the quota, and for at least 1 MiB.

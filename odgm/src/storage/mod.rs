@@ -53,6 +53,8 @@ mod partition_states;
 mod query;
 mod query_rows;
 mod queue_depths;
+mod quota_overdrafts;
+pub(crate) mod quota_usage;
 mod range_deletion;
 #[cfg(test)]
 mod range_deletion_tests;

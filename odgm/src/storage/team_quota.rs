@@ -14,46 +14,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use oprc_types::access::{ClassPatterns, Team};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{ReportedTeam, TeamStorage, UsageReport};
 use parking_lot::{Mutex, MutexGuard};
+use prost::Message as _;
 use tokio::time::Instant;
 
 use super::commit_growth::{Growth, growth};
+use super::quota_overdrafts::Overdrafts;
+use super::quota_usage::{TeamUsage, Usage, by_team, unowned_names};
 use super::records::CommitRecord;
 use crate::catalog::ClassTeams;
 use crate::commit::Change;
 use crate::state_machine::holds::HoldChange;
 use crate::state_machine::messaging::{OutgoingMessage, SettleAction};
 
-/// Beyond this multiple of the quota, a host refuses every [`Growth`].
-const CLEANUP_FACTOR: u64 = 2;
 /// The report of another host counts for this time, so that a failed host stops no messages.
 pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
-
-/// Stands for the names that no team can deploy. Only their messages count.
-pub(crate) fn unowned_names() -> Team {
-    Team::of(&ClassPatterns::default())
-}
-
-/// The disk space that a team uses.
-#[derive(Debug)]
-pub(crate) struct TeamUsage {
-    /// The classes that its keys can deploy.
-    pub(crate) deployable: ClassPatterns,
-    pub(crate) bytes: u64,
-}
-
-impl TeamUsage {
-    /// How errors, logs and metrics name the team.
-    fn name(&self) -> String {
-        match self.deployable.patterns.as_slice() {
-            [] => "(none)".to_owned(),
-            patterns => patterns.join(","),
-        }
-    }
-}
 
 /// The stored components that a team has uploaded since the start, whether or not a class uses them.
 #[derive(Debug, Clone)]
@@ -73,18 +51,11 @@ pub(crate) struct TeamQuotas {
     usage: Mutex<Usage>,
     /// Of the other hosts on which a team exceeds its quota. Locked after `usage`.
     reports: Mutex<BTreeMap<NodeId, Report>>,
+    /// Locked after `reports`.
+    overdrafts: Mutex<Overdrafts>,
     uploads: Mutex<BTreeMap<Team, TeamUploads>>,
     /// The least that each team uses because of its size before compression: see `uncompressed_usage.rs`.
     pub(crate) used_bytes_min: Mutex<BTreeMap<Team, u64>>,
-}
-
-#[derive(Default)]
-struct Usage {
-    /// `None` for this host.
-    host: Option<NodeId>,
-    /// `None` before the first measurement.
-    quota_bytes: Option<u64>,
-    by_team: BTreeMap<Team, TeamUsage>,
 }
 
 struct Report {
@@ -124,7 +95,7 @@ impl TeamQuotas {
         }
         usage.quota_bytes = Some(quota_bytes);
         usage.by_team = by_team;
-        self.update_flag(&usage);
+        self.update_exceeded(&usage);
     }
 
     /// The last measurement, for other hosts. It is empty while no team exceeds its quota.
@@ -162,20 +133,24 @@ impl TeamQuotas {
         } else {
             self.reports.lock().remove(&host);
         }
-        self.update_flag(&self.usage.lock());
+        self.update_exceeded(&self.usage.lock());
     }
 
     /// Forgets the reports that have reached their [`REPORT_LIFETIME`].
     pub(crate) fn expire_reports(&self, now: Instant) {
         self.reports.lock().retain(|_, report| now < report.expires);
-        self.update_flag(&self.usage.lock());
+        self.update_exceeded(&self.usage.lock());
     }
 
     /// The lock of `usage` orders concurrent updates.
-    fn update_flag(&self, usage: &Usage) {
-        let is_any_exceeded = usage.is_any_exceeded() || !self.reports.lock().is_empty();
+    fn update_exceeded(&self, usage: &Usage) {
+        let reports = self.reports.lock();
+        let is_any_exceeded = usage.is_any_exceeded() || !reports.is_empty();
         self.is_any_exceeded
             .store(is_any_exceeded, Ordering::Relaxed);
+        self.overdrafts.lock().retain_receivers(|team| {
+            all_hosts(usage, &reports).any(|usage| usage.is_exceeded(team))
+        });
     }
 
     /// The usage of a team; `None` if it was not measured yet.
@@ -322,8 +297,7 @@ impl QuotaChecks<'_> {
     }
 
     fn all_hosts(&self) -> impl Iterator<Item = &Usage> {
-        let others = self.reports.values().map(|report| &report.usage);
-        std::iter::once(&*self.usage).chain(others)
+        all_hosts(&self.usage, &self.reports)
     }
 
     /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
@@ -333,14 +307,13 @@ impl QuotaChecks<'_> {
                 self.check_class(commit.class, growth)?;
                 self.check_sends(commit.class, &commit.sends, growth)?;
             }
-            // The end of a held turn can send small messages without a check.
-            if matches!(commit.hold, Some(HoldChange::Begin(_)))
-                && let Some(team) = self.classes.of(commit.class)
-            {
-                self.all_hosts()
-                    .try_for_each(|usage| usage.check_team(team, Growth::Data))?;
+            let team = self.classes.of(commit.class);
+            match (team, &commit.hold) {
+                (Some(team), Some(HoldChange::Begin(_))) => self.check_new_hold(team)?,
+                (Some(team), Some(HoldChange::End(_))) => self.add_overdraft(team, &commit.sends),
+                _ => {}
             }
-            let relieved = match self.classes.of(commit.class) {
+            let relieved = match team {
                 Some(team) => deletes_data(commit).then_some(team),
                 None => consumes_message(commit).then(unowned_names),
             };
@@ -350,80 +323,51 @@ impl QuotaChecks<'_> {
         }
         Ok(())
     }
-}
 
-impl Usage {
-    fn get(&self, team: Team) -> Option<TeamStorage> {
-        let used = self.by_team.get(&team)?;
-        Some(TeamStorage {
-            used_bytes: used.bytes,
-            quota_bytes: self.quota_bytes?,
-            team: used.name(),
-        })
-    }
-
-    fn is_exceeded(&self, team: Team) -> bool {
-        self.get(team).is_some_and(|storage| storage.is_exceeded())
-    }
-
-    fn is_any_exceeded(&self) -> bool {
-        let mut teams = self.by_team.values();
-        self.quota_bytes
-            .is_some_and(|quota_bytes| teams.any(|used| used.bytes > quota_bytes))
-    }
-
-    /// How errors name the host.
-    fn host_name(&self) -> String {
-        self.host
-            .map_or_else(|| "this host".to_owned(), |host| format!("host {host}"))
-    }
-
-    /// Checks the quotas that the messages for a name count for, if no class of a team has this name.
-    fn check_name(&self, name: &str, growth: Growth) -> Result<(), Problem> {
-        let teams = self.by_team.iter();
-        let mut owners = teams
-            .filter(|(_, used)| used.deployable.contain(name))
-            .peekable();
-        if owners.peek().is_some() {
-            return owners.try_for_each(|(team, _)| self.check_team(*team, growth));
+    /// The end of a held turn can send small messages to every host without a check. So its beginning is checked instead.
+    fn check_new_hold(&self, team: Team) -> Result<(), Problem> {
+        let overdrafts = self.quotas.overdrafts.lock();
+        for usage in self.all_hosts() {
+            usage.check_team(team, Growth::Data)?;
+            let bytes_max = usage.quota_bytes.unwrap_or(u64::MAX);
+            if let Some(receiver) = overdrafts.receiver_above(team, bytes_max) {
+                let checked = usage.check_team(receiver, Growth::Data);
+                checked.map_err(with_overdraft_detail)?;
+            }
         }
-        self.check_team(unowned_names(), growth).map_err(|problem| {
-            let detail = format!(
-                "class {name} has no team, and the waiting messages and dead letters of such classes exceed their storage quota \
-                 on {}",
-                self.host_name()
-            );
-            Problem { detail, ..problem }.hint(
-                "an administrator can delete dead letters (oprc dead-letters purge CLASS), or raise --team-quota-mib on the hosts",
-            )
-        })
+        Ok(())
     }
 
-    fn check_team(&self, team: Team, growth: Growth) -> Result<(), Problem> {
-        let Some(storage) = self.get(team).filter(TeamStorage::is_exceeded) else {
-            return Ok(());
-        };
-        let accepted = if storage.used_bytes > storage.quota_bytes.saturating_mul(CLEANUP_FACTOR) {
-            "reads, and deletions of whole objects and classes"
-        } else if growth == Growth::Data {
-            "reads and deletions"
-        } else {
-            return Ok(());
-        };
-        let host = self.host_name();
-        let detail = format!("{storage} on {host}, which accepts only {accepted} from it");
-        Err(Problem::new(Code::DiskFull, detail)
-            .with_execution(Execution::NotRun)
-            .hint(
-                "delete objects, dead letters or classes of the team (oprc rm CLASS --purge); unused components count for \
-                 about an hour; an operator can raise --team-quota-mib on the hosts",
-            ))
+    fn add_overdraft(&self, sender: Team, sends: &[OutgoingMessage]) {
+        let mut overdrafts = self.quotas.overdrafts.lock();
+        for sent in sends {
+            let name = &sent.message.class;
+            let mut receivers = BTreeSet::new();
+            for usage in self.all_hosts() {
+                let team = self.classes.of_name(name);
+                let teams = team.map_or_else(|| usage.owners(name), |team| vec![team]);
+                receivers.extend(teams.into_iter().filter(|team| usage.is_exceeded(*team)));
+            }
+            for receiver in receivers {
+                overdrafts.add(sender, receiver, sent.encoded_len() as u64);
+            }
+        }
     }
 }
 
-fn by_team(teams: impl IntoIterator<Item = TeamUsage>) -> BTreeMap<Team, TeamUsage> {
-    let with_id = |used: TeamUsage| (Team::of(&used.deployable), used);
-    teams.into_iter().map(with_id).collect()
+fn all_hosts<'u>(
+    own: &'u Usage,
+    reports: &'u BTreeMap<NodeId, Report>,
+) -> impl Iterator<Item = &'u Usage> {
+    std::iter::once(own).chain(reports.values().map(|report| &report.usage))
+}
+
+fn with_overdraft_detail(problem: Problem) -> Problem {
+    let detail = format!(
+        "the turn cannot hold its object, because held turns of its team have sent too many messages to a full team: {}",
+        problem.detail
+    );
+    Problem { detail, ..problem }
 }
 
 /// Whether a commit that adds no data deletes an object, fields, timers or a message.

@@ -4,13 +4,14 @@
 
 use oprc_types::access::Scopes;
 use oprc_types::catalog::Class;
+use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::Tag;
 
 use super::*;
 use crate::commit::{CommitOutcome, StoredResult};
-use crate::state_machine::holds::{HoldChange, NewInputs};
+use crate::state_machine::holds::{BeginHold, HoldChange, NewInputs};
 use crate::state_machine::messaging::SettleMessage;
 use crate::testing::commit;
 
@@ -153,6 +154,50 @@ fn large_end_of_a_held_turn_is_refused_past_twice_the_quota() {
     assert_eq!(accepted(&end(1)), CLEANUP);
     assert_eq!(accepted(&end(2)), ALWAYS);
     assert_eq!(accepted(&sending(end(2), "ShopOrder")), CLEANUP);
+}
+
+#[test]
+fn held_turns_send_at_most_one_quota_to_a_full_team() {
+    let hold = |class, change| CommitRecord {
+        hold: Some(change),
+        ..write(class)
+    };
+    let begin = |class| hold(class, HoldChange::Begin(BeginHold::default()));
+    let full_receivers = [
+        (deployable("Shop*"), "ShopOrder"),
+        (deployable("Shop*"), "ShopAbsent"),
+        (ClassPatterns::default(), "Audit"),
+    ];
+    for (receiver, name) in full_receivers {
+        let end = sending(hold(2, HoldChange::End(1)), name);
+        let quota_bytes = 10 * end.sends[0].encoded_len() as u64;
+        let quotas = TeamQuotas::default();
+        let measure = |bytes| {
+            let usage = [(receiver.clone(), bytes), (deployable("Other*"), u64::MAX)];
+            let usage = usage.map(|(deployable, bytes)| TeamUsage { deployable, bytes });
+            quotas.set_usage(quota_bytes, usage);
+        };
+        let finish_turns = |count| (0..count).for_each(|_| check(&quotas, &end).unwrap());
+
+        measure(quota_bytes);
+        finish_turns(20);
+        measure(quota_bytes + 1);
+        finish_turns(10);
+        assert_eq!(check(&quotas, &begin(2)), Ok(()));
+
+        finish_turns(1);
+        measure(quota_bytes + 1);
+        let problem = check(&quotas, &begin(2)).unwrap_err();
+        assert_eq!(problem.kind(), Code::DiskFull);
+        assert!(problem.detail.contains("too many messages"), "{problem}");
+        finish_turns(1);
+        assert_eq!(check(&quotas, &write(2)), Ok(()));
+        assert_eq!(check(&quotas, &begin(3)), Ok(()));
+
+        measure(quota_bytes);
+        measure(quota_bytes + 1);
+        assert_eq!(check(&quotas, &begin(2)), Ok(()));
+    }
 }
 
 #[test]

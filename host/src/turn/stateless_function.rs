@@ -40,12 +40,12 @@ pub(crate) async fn run_function(
         .catalog()
         .check_method(&class.name, call.method)?;
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
-    // A nested function gets its id from its caller. With new ids of its own, a rerun would repeat only a part of the calls.
-    let repeats_effects = call.invoke.chain.is_empty()
-        && !class.class.settings.is_deterministic(call.method.as_str());
     let mut context = call_context(class, call);
-    // Without a key, no other run has this invocation id.
-    if repeats_effects && context.keyed {
+    // Within a team, a nested function gets its id from its caller. With new ids of its own, a rerun would repeat only a part of the calls.
+    let repeats_effects = context.trusted_callers().next().is_none()
+        && !class.class.settings.is_deterministic(call.method.as_str());
+    // Without a key or a caller that can run again, no other run has this invocation id.
+    if repeats_effects && (context.keyed || !context.chain.is_empty()) {
         context.run_id = Some(Uuid::new_v4().to_string());
         context.keyed = false; // no retry can ask for the outcomes of the calls
     }

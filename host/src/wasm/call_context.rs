@@ -110,6 +110,14 @@ impl CallContext {
         self.run_id.as_deref().unwrap_or(&self.invocation)
     }
 
+    /// Returns the waiting callers, innermost first, up to the first one of another team. Such a team can repeat an id with other
+    /// arguments, like a client. Classes without a team are trusted.
+    pub(crate) fn trusted_callers(&self) -> impl Iterator<Item = &WaitingCaller> {
+        let trusted = [0, self.team.map_or(0, Team::number)];
+        let callers = self.chain.iter().rev();
+        callers.take_while(move |caller| trusted.contains(&caller.team))
+    }
+
     /// Returns the class or team that the call's places and memory count for.
     pub(crate) fn shareholder(&self) -> Shareholder {
         Shareholder::new(&self.class, self.team).called_by(&self.chain)

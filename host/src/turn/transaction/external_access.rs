@@ -131,15 +131,15 @@ impl ExternalAccess {
         self.watched(foreign, outcome.boxed())
     }
 
-    /// The digest for [`CallPlan::of_function`]. `None` for a method and for the functions that it waits for: the random number of
-    /// its turn makes their ids unique.
+    /// The digest for [`CallPlan::of_function`]. `None` for a method and for the functions of its team that it waits for: the random
+    /// number of its turn makes their ids unique.
     fn function_arguments(
         &mut self,
         call: &CallContext,
         object: Option<&ObjectId>,
     ) -> Option<u128> {
         let is_of_turn =
-            object.is_some() || call.chain.iter().any(|caller| caller.object.is_some());
+            object.is_some() || call.trusted_callers().any(|caller| caller.object.is_some());
         if is_of_turn || self.client.catalog().log_version() < ARGUMENTS_DIGEST_VERSION {
             return None;
         }

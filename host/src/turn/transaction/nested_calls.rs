@@ -254,7 +254,7 @@ impl CallingRun<'_> {
         let call = self.call;
         // Older builds derive the same id for a nested function. Its own digest covers the one that is left out here.
         let is_nested_function = self.object.is_none() && !call.chain.is_empty();
-        let older_id = without_arguments(&call.invocation).filter(|_| is_nested_function);
+        let older_id = without_arguments(call.effects_id()).filter(|_| is_nested_function);
         nested_id(&[
             call.class.as_str().as_bytes(),
             self.object.map_or("", ObjectId::as_str).as_bytes(),

@@ -130,6 +130,7 @@ impl Server {
                 let AuditedRequest { description, op } = *request;
                 change_catalog(
                     &self.deployer,
+                    &self.turns,
                     op.ok_or_else(unknown_change)?,
                     &description,
                     deadline,
@@ -149,7 +150,7 @@ impl Server {
             | Op::ChangeConfig(_)
             | Op::ChangeSuspension(_)) => {
                 let description = describe(&op, Initiator::default()).unwrap_or_default();
-                change_catalog(&self.deployer, op, &description, deadline).await?
+                change_catalog(&self.deployer, &self.turns, op, &description, deadline).await?
             }
             Op::RecordOperation(operation) => {
                 self.odgm.catalog().record_operation(&operation).await?;

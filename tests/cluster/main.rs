@@ -9,6 +9,7 @@
 )]
 
 mod async_invocations;
+mod atomic_purge;
 mod audit;
 mod backup;
 mod bank;

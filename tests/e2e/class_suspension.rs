@@ -271,6 +271,8 @@ async fn only_an_administrator_purges_a_suspended_class(kind: Kind) {
         assert_eq!(object.version().await, 1);
         root.delete(&suspension).send().await.expect(204);
     }
+    let forced = deployer.delete(format!("{purge}&force=true"));
+    forced.send().await.problem(Code::Denied);
     deployer.delete(&purge).send().await.expect(204);
 
     class.redeploy(guests::mailer(), "").await.expect(201);

@@ -27,14 +27,23 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             &request.class,
             json!({ "to": request.version }),
         ),
-        Op::RemoveClass(RemoveClass { class, purge, .. }) => of_class(
+        Op::RemoveClass(RemoveClass {
+            class,
+            purge,
+            force,
+            ..
+        }) => of_class(
             if *purge {
                 "purge-class"
             } else {
                 "remove-class"
             },
             class,
-            Value::Null,
+            if *force {
+                json!({ "force": true })
+            } else {
+                Value::Null
+            },
         ),
         Op::SetHost(set) => of_host(*set),
         Op::SplitLog(split) => new(

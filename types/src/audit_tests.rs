@@ -47,6 +47,7 @@ fn class_changes() -> Vec<Case> {
             class: "A".into(),
             purge,
             keeps_suspended: false,
+            force: false,
         })
     };
     vec![

@@ -99,6 +99,9 @@ pub(crate) struct RmArgs {
     /// Remove the objects of the class, too
     #[arg(long, conflicts_with = "field")]
     pub(crate) purge: bool,
+    /// Purge a class with its own grid without waiting for its atomic methods and messages; needs the scope admin
+    #[arg(long, requires = "purge")]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

@@ -27,6 +27,7 @@ pub(crate) async fn run(args: RmArgs) -> Result<(), Failure> {
             client
                 .request(Method::DELETE, &["classes", class])
                 .query(&[("purge", purge)])
+                .query(args.force.then_some(("force", "true")).as_slice())
         }
         (Some(object), None) => client.request(
             Method::DELETE,

@@ -401,15 +401,19 @@ pub(crate) async fn remove(
     context: &RequestContext<'_>,
     name: &ClassName,
 ) -> Result<ApiResponse, ApiError> {
-    let purge = Query::parse(context.query(), &["purge"])?.flag("purge")?;
-    let keeps_suspended = context
-        .caller
-        .check(Permission::Everywhere(Action::Admin))
-        .is_err();
+    let query = Query::parse(context.query(), &["purge", "force"])?;
+    let purge = query.flag("purge")?;
+    let force = query.flag("force")? && purge;
+    let admin = context.caller.check(Permission::Everywhere(Action::Admin));
+    let keeps_suspended = admin.is_err();
+    if force {
+        admin?; // it can leave transactions incomplete in other classes
+    }
     let op = Op::RemoveClass(RemoveClass {
         class: name.as_str().to_owned(),
         purge,
         keeps_suspended,
+        force,
     });
     let answer = change_catalog(context, op, context.deadline.at, Idempotency::None).await?;
     let Answer::Removed(removed) = answer else {

@@ -221,7 +221,7 @@ fn of_deployments() -> Vec<Parameter> {
         Parameter::query(
             "force",
             boolean(),
-            "Allow changes that break existing callers.",
+            "Allow changes that break existing callers. A purge does not wait for atomic methods and messages.",
         ),
         Parameter::query(
             "canary",

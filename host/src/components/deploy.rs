@@ -1,4 +1,4 @@
-//! Deploys, rolls back, promotes and removes classes.
+//! Deploys, rolls back and promotes classes.
 //!
 //! Any host can deploy. It checks and compiles the uploaded component and replicates it to the catalog's voters. Only then does
 //! it commit the new revision through the catalog's leader. The audit log then has the given operation.
@@ -20,7 +20,7 @@ use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
     Answer, AuditedOperation, ChunkStored, Deploy, Deployed, DeploymentStart, FetchComponent, Op,
-    PreviewDeployment, Promotion, PutChunk, ReadDeployment, RemoveClass, Revision, Rollback,
+    PreviewDeployment, Promotion, PutChunk, ReadDeployment, Rollback,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -397,28 +397,4 @@ async fn replicate(
 
 fn majority(voters: &BTreeSet<NodeId>) -> usize {
     voters.len() / 2 + 1
-}
-
-/// Removes a class. With `purge`, also removes its objects.
-///
-/// # Errors
-/// `not-found` for the class, `denied` for a suspended one, `unavailable`, `no-quorum`.
-pub(crate) async fn remove(
-    host: &DeployContext,
-    remove: RemoveClass,
-    operation: &AuditedOperation,
-) -> Result<Revision, Problem> {
-    let class = ClassName::parse(&remove.class)?;
-    let odgm = &host.odgm;
-    let revision = if remove.purge && remove.keeps_suspended {
-        odgm.catalog()
-            .purge_unless_suspended(&class, operation)
-            .await?
-    } else {
-        odgm.catalog()
-            .remove(&class, remove.purge, operation)
-            .await?
-    };
-    host.deployments.replace(&class);
-    Ok(Revision { revision })
 }

@@ -8,6 +8,8 @@ use tokio::time::Instant;
 use crate::components::deploy;
 use crate::components::deploy::DeployContext;
 use crate::requests::class_config;
+use crate::requests::remove_class::remove_class;
+use crate::turn::TurnExecutor;
 
 /// Runs an operation that changes the catalog. `description` is for the audit log.
 ///
@@ -15,6 +17,7 @@ use crate::requests::class_config;
 /// Those of the operation; `invalid` for an operation that does not change the catalog.
 pub(crate) async fn change_catalog(
     host: &DeployContext,
+    turns: &TurnExecutor,
     op: Op,
     description: &AuditedOperation,
     deadline: Instant,
@@ -33,7 +36,7 @@ pub(crate) async fn change_catalog(
             deploy::promote(host, request, description, deadline).await?,
         )),
         Op::RemoveClass(request) => {
-            Answer::Removed(deploy::remove(host, request, description).await?)
+            Answer::Removed(remove_class(host, turns, request, description, deadline).await?)
         }
         Op::SetHost(set) => {
             let revision = catalog

@@ -10,7 +10,7 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use crate::turn::TurnExecutor;
-use crate::turn::atomic::{commit_phase, participant, prepare_phase, recovery};
+use crate::turn::atomic::{commit_phase, grid_drain, participant, prepare_phase, recovery};
 
 /// Does one step of a transaction.
 ///
@@ -43,6 +43,10 @@ pub(crate) async fn run_step(
         Some(TransactionStep::ReadDecision(_)) => TransactionStepResult::Decision(
             recovery::read_decision(turns, &transaction).await? as i32,
         ),
+        Some(TransactionStep::Drain(partition)) => {
+            grid_drain::drain_partition(turns, partition, deadline).await?;
+            TransactionStepResult::Finished(Empty {})
+        }
         None => {
             let detail = "this host is too old for the step of the transaction";
             return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun));

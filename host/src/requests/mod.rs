@@ -10,6 +10,7 @@ pub(crate) mod held_turns;
 pub(crate) mod invoke;
 pub(crate) mod query_objects;
 pub(crate) mod read_object;
+mod remove_class;
 pub(crate) mod response_streams;
 pub(crate) mod timers;
 pub(crate) mod uploads;

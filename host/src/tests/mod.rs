@@ -3,6 +3,7 @@
 mod commit_memory;
 mod foreign_waits;
 mod function_reruns;
+mod grid_drain;
 mod held_turn_recovery;
 mod held_turns;
 mod instance_reuse;

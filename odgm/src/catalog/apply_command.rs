@@ -21,6 +21,7 @@ pub(super) fn apply_change(
     check_key(state, change)?;
     check_reach(state, change)?;
     let accepted = apply_command(state, command, index)?;
+    classes::check_drained(state, change)?;
     let accepted = keep_order(state, change, accepted, index)?;
     make_space(state, change, accepted)
 }

@@ -84,6 +84,7 @@ mod tests {
             class: "A".into(),
             purge: true,
             keeps_suspended: false,
+            drained_at: None,
         });
         assert_eq!(run(&mut catalog, &remove).unwrap().version, 0);
         let revision = catalog.view().revision;

@@ -53,6 +53,7 @@ impl TestCatalog {
             class: "A".into(),
             purge,
             keeps_suspended: false,
+            drained_at: None,
         }))
     }
 

@@ -190,6 +190,7 @@ mod tests {
                 class: "A".into(),
                 purge,
                 keeps_suspended: false,
+                drained_at: None,
             })
         };
         catalog.run(&remove(false)).unwrap();
@@ -261,6 +262,7 @@ mod tests {
             class: "A".into(),
             purge: false,
             keeps_suspended: false,
+            drained_at: None,
         };
         catalog.run(&CatalogCommand::Remove(remove)).unwrap();
         assert_eq!(is_allowed(&catalog), [false, false]);

@@ -125,6 +125,7 @@ mod tests {
                 class: "A".into(),
                 purge,
                 keeps_suspended: false,
+                drained_at: None,
             })
         };
         catalog.run(&remove(false)).unwrap();

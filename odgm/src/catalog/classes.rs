@@ -10,10 +10,14 @@ use super::compatibility;
 use super::record_keys::CatalogKey;
 use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry, DEFAULT_GRID};
-use crate::storage::records::{CatalogItem, ClassRecord, DeployRecord, RemoveRecord};
+use crate::storage::records::{
+    CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, RemoveRecord,
+};
 
 /// Stored versions of a class. Older ones are deleted.
 pub(super) const VERSIONS_MAX: usize = 256;
+/// The log version from which on [`RemoveRecord::drained_at`] is checked.
+const DRAINED_GRID_VERSION: u32 = 11;
 
 /// Deploys a new version of a class. The same component, settings and methods as before change nothing.
 pub(super) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
@@ -252,6 +256,23 @@ fn check_not_suspended(class: &ClassRecord) -> Result<(), Problem> {
     );
     Err(Problem::new(Code::Denied, detail)
         .hint("only a key with the scope admin can purge such a class"))
+}
+
+/// Checks that a purge deletes no grid whose class was deployed since its partitions were drained. They may store new decisions of
+/// atomic methods.
+pub(super) fn check_drained(state: &CatalogState, change: &CatalogChange) -> Result<(), Problem> {
+    if change.log_version >= DRAINED_GRID_VERSION
+        && let Some(CatalogCommand::Remove(remove)) = &change.command
+        && let Some(drained_at) = remove.drained_at
+        && let Some(entry) = state.classes.get(&remove.class)
+        && let Some(last) = entry.versions.last()
+        && last.settings.own_grid.is_some()
+        && last.revision >= drained_at
+    {
+        let detail = format!("class {} was deployed during its purge", remove.class);
+        return Err(Problem::new(Code::Conflict, detail).hint("repeat the purge"));
+    }
+    Ok(())
 }
 
 /// Removes a class. Its objects remain, and a new deployment restores the class. A purge deletes both; it

@@ -12,13 +12,14 @@ use super::change_set::CatalogReply;
 use super::classes::VERSIONS_MAX;
 use super::state::DEFAULT_GRID;
 use super::test_catalog::{TestCatalog, node};
-use crate::storage::records::{CatalogCommand, RemoveRecord};
+use crate::storage::records::{CatalogChange, CatalogCommand, RemoveRecord};
 
 fn remove(catalog: &mut TestCatalog, class: &str, purge: bool) -> Result<CatalogReply, Problem> {
     catalog.run(&CatalogCommand::Remove(RemoveRecord {
         class: class.into(),
         purge,
         keeps_suspended: false,
+        drained_at: None,
     }))
 }
 
@@ -153,6 +154,37 @@ fn number_of_a_purged_class_is_not_reused() {
         remove(&mut catalog, "A", true).unwrap_err().kind(),
         Code::NotFound
     );
+}
+
+#[test]
+fn own_grid_is_not_purged_if_its_class_was_deployed_since_the_drain() {
+    let purge = |catalog: &mut TestCatalog, class: &str, drained_at, log_version| {
+        catalog.run_change(&CatalogChange {
+            command: Some(CatalogCommand::Remove(RemoveRecord {
+                class: class.into(),
+                purge: true,
+                keeps_suspended: false,
+                drained_at: Some(drained_at),
+            })),
+            audit: None,
+            log_version,
+        })
+    };
+    let mut catalog = TestCatalog::with_nodes(1);
+    catalog.deploy("A", "one", own_grid(1, 1)).unwrap();
+    remove(&mut catalog, "A", false).unwrap();
+    let drained_at = catalog.view().revision;
+    catalog.deploy("A", "one", own_grid(1, 1)).unwrap();
+    remove(&mut catalog, "A", false).unwrap();
+    let refused = purge(&mut catalog, "A", drained_at, 11).unwrap_err();
+    assert_eq!(refused.kind(), Code::Conflict);
+    let drained_at = catalog.view().revision;
+    purge(&mut catalog, "A", drained_at, 11).unwrap();
+    // Neither the shared grid nor an entry that older hosts apply has the condition.
+    for (grid, log_version) in [(None, 11), (own_grid(1, 1), 10)] {
+        catalog.deploy("B", "one", grid).unwrap();
+        purge(&mut catalog, "B", 0, log_version).unwrap();
+    }
 }
 
 #[test]

@@ -246,6 +246,7 @@ impl Catalog {
             class: class.as_str().to_owned(),
             purge,
             keeps_suspended: false,
+            drained_at: None,
         };
         let reply = self
             .run_requested(CatalogCommand::Remove(record), operation)
@@ -253,19 +254,23 @@ impl Catalog {
         changed(&reply.map_err(|problem| problem.on("remove", class))?)
     }
 
-    /// Purges a class for a caller that may not end suspensions. Returns the new revision of the catalog.
+    /// Purges a class under conditions. Returns the new revision of the catalog.
     ///
     /// # Errors
-    /// `denied` if the class is read-only or has a quarantined method; otherwise as [`Self::remove`].
-    pub async fn purge_unless_suspended(
+    /// `denied` with `keeps_suspended`, if the class is read-only or has a quarantined method; `conflict` if it has its own grid
+    /// and was deployed since the revision `drained_at`; otherwise as [`Self::remove`].
+    pub async fn purge(
         &self,
         class: &ClassName,
+        keeps_suspended: bool,
+        drained_at: Option<u64>,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
         let record = RemoveRecord {
             class: class.as_str().to_owned(),
             purge: true,
-            keeps_suspended: true,
+            keeps_suspended,
+            drained_at,
         };
         let reply = self
             .run_requested(CatalogCommand::Remove(record), operation)

@@ -477,6 +477,7 @@ fn group_is_deleted_if_its_number_was_assigned_and_no_grid_has_it() {
             class: "A".into(),
             purge: true,
             keeps_suspended: false,
+            drained_at: None,
         }))
         .unwrap();
     assert_eq!(deleted(&catalog), [17, 18]);

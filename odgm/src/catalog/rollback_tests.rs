@@ -101,6 +101,7 @@ fn rollback_without_a_target_is_rejected() {
             class: "A".into(),
             purge: false,
             keeps_suspended: false,
+            drained_at: None,
         }))
         .unwrap();
     assert_eq!(
@@ -169,6 +170,7 @@ fn only_force_and_rollbacks_can_break_callers() {
             class: "A".into(),
             purge: false,
             keeps_suspended: false,
+            drained_at: None,
         }))
         .unwrap();
     catalog.run(&with_methods(&["z"], true)).unwrap();

@@ -136,6 +136,7 @@ mod tests {
                 class: "A".into(),
                 purge: false,
                 keeps_suspended: false,
+                drained_at: None,
             }))
             .unwrap();
         catalog

@@ -209,6 +209,7 @@ mod tests {
             class: class.into(),
             purge,
             keeps_suspended: false,
+            drained_at: None,
         })
     }
 

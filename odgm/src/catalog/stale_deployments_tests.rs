@@ -74,6 +74,7 @@ fn removal(purge: bool) -> CatalogCommand {
         class: "A".into(),
         purge,
         keeps_suspended: false,
+        drained_at: None,
     })
 }
 

@@ -29,6 +29,18 @@ const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
 const CLASS_NUMBER_VERSION: u32 = 10;
 
 impl Partition {
+    /// Whether the outbox has messages for partitions of other grids.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn has_messages_for_other_grids(&self) -> Result<bool, Problem> {
+        let view = self.log.catalog.view();
+        let grid_of = |group| view.grid_of(group).map(|grid| &grid.name);
+        let own = grid_of(self.group());
+        let receivers = self.state().outbox_receivers()?;
+        Ok(receivers.into_iter().any(|group| grid_of(group) != own))
+    }
+
     /// Binds a new message to the class that has the receiver's name now, if any. `sender` is the number of the sender's class.
     pub fn bind_to_receiver(&self, message: &mut Message, sender: u64) {
         // The sender's class may have been purged during its turn, so its name no longer identifies it.

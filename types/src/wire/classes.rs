@@ -147,6 +147,9 @@ pub struct RemoveClass {
     /// Refuse to purge a class that is read-only or has a quarantined method, because the caller is not an administrator.
     #[prost(bool, tag = "3")]
     pub keeps_suspended: bool,
+    /// Delete the class's own grid without waiting for its transactions and messages. Only for administrators.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
 }
 
 /// Makes a class read-only or quarantines one of its methods, or ends that.

@@ -90,8 +90,8 @@ pub use team_storage::TeamStorage;
 pub use timers::{CancelTimer, ListTimers, Timer, TimerPage};
 pub use trace::Trace;
 pub use transactions::{
-    Branch, BranchPrepared, CalledInTransaction, FinishBranch, PrepareBranch, Transaction,
-    TransactionDecision, TransactionRequest, TransactionResult, TransactionStep,
+    Branch, BranchPrepared, CalledInTransaction, DrainPartition, FinishBranch, PrepareBranch,
+    Transaction, TransactionDecision, TransactionRequest, TransactionResult, TransactionStep,
     TransactionStepResult,
 };
 pub use verification::{

@@ -15,7 +15,7 @@ pub struct TransactionRequest {
     #[prost(message, required, tag = "1")]
     pub transaction: Transaction,
     /// What to do. Absent if the sender is newer than this build.
-    #[prost(oneof = "TransactionStep", tags = "10, 11, 12, 13")]
+    #[prost(oneof = "TransactionStep", tags = "10, 11, 12, 13, 14")]
     pub step: Option<TransactionStep>,
 }
 
@@ -62,6 +62,23 @@ pub enum TransactionStep {
     /// Read the decision from the leader of the coordinating partition.
     #[prost(message, tag = "13")]
     ReadDecision(Empty),
+    /// End all transactions that a partition coordinates, before its grid is deleted. The request names no transaction.
+    #[prost(message, tag = "14")]
+    Drain(DrainPartition),
+}
+
+/// A partition in the own grid of a removed class.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DrainPartition {
+    /// The Raft group of the partition.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The number of the class.
+    #[prost(uint64, tag = "2")]
+    pub class: u64,
+    /// A revision of the catalog in which the class is removed.
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
 }
 
 /// The objects of one partition that a transaction has called.
@@ -153,7 +170,7 @@ pub enum TransactionStepResult {
     /// Of [`TransactionStep::Prepare`].
     #[prost(message, tag = "11")]
     Prepared(BranchPrepared),
-    /// Of [`TransactionStep::Finish`]: no object of the branch is held any longer.
+    /// Of [`TransactionStep::Finish`]: no object of the branch is held any longer. Also of [`TransactionStep::Drain`].
     #[prost(message, tag = "12")]
     Finished(Empty),
     /// Of [`TransactionStep::ReadDecision`].

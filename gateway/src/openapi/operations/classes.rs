@@ -110,7 +110,7 @@ fn class_operations() -> Vec<Operation> {
         .response(200, "The state.", json_content(&schema("Deployment")), &[])
         .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound]]),
         operation(Delete, CLASS, "removeClass", remove)
-            .parameters(&["purge"])
+            .parameters(&["purge", "force"])
             .response(204, "The class was removed.", no_content(), &[])
             .errors(&[ANY_REQUEST, FORWARDED, &[Code::NotFound, Code::Conflict]]),
     ]

@@ -16,6 +16,7 @@ pub(super) mod branches;
 pub(crate) mod commit_phase;
 pub(crate) mod coordinator;
 mod end_holds;
+pub(crate) mod grid_drain;
 pub(super) mod locked_object;
 pub(crate) mod participant;
 pub(crate) mod prepare_phase;

@@ -172,7 +172,7 @@ pub(super) async fn ask_for_decision(
     transaction: &Transaction,
 ) -> Result<bool, Problem> {
     if turns.locator.is_group_deleted(transaction.coordinator) {
-        return Ok(false); // the atomic method's class is purged
+        return Ok(false); // it stored no decision when it was deleted: see `grid_drain`
     }
     let step = TransactionStep::ReadDecision(oprc_types::wire::Empty {});
     match request(turns, transaction, transaction.coordinator, step).await? {

@@ -307,4 +307,8 @@ pub(crate) struct RemoveRecord {
     /// Refuse to purge a class that has a suspension. Builds without suspensions can ignore this: no class has one while they run.
     #[prost(bool, tag = "3")]
     pub(crate) keeps_suspended: bool,
+    /// Refuse to purge a class with its own grid if it was deployed since this revision of the catalog, at which its partitions were
+    /// drained. From log version 11 on.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) drained_at: Option<u64>,
 }

@@ -1,0 +1,55 @@
+//! A drained partition accepts no commit of a method that began before.
+
+#![allow(clippy::unwrap_used)]
+
+use std::time::Duration;
+
+use oprc_odgm::{Change, Commit, CommitReply, MessageEffects, Rejection};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::wire::{DrainPartition, Tag};
+
+use super::test_host::{TestHost, soon};
+use crate::turn::atomic::grid_drain::drain_partition;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drained_partition_rejects_commits_until_the_next_deployment() {
+    let host = TestHost::new().await;
+    let name = ClassName::parse("C").unwrap();
+    let object = ObjectId::parse("o").unwrap();
+    let location = host.turns.locator.locate(&name, &object).unwrap();
+    let partition = &location.partition;
+    while partition.leader_term().is_err() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let removed_at = host.revision + 1;
+    let request = DrainPartition {
+        group: partition.group(),
+        class: location.class,
+        revision: removed_at,
+    };
+    drain_partition(&host.turns, request, soon()).await.unwrap();
+    let commit = |revision| {
+        partition.commit(Commit {
+            term: partition.leader_term().unwrap(),
+            class: location.class,
+            revision,
+            object: object.clone(),
+            base: Tag::default(),
+            change: Change::Merge,
+            writes: Vec::new(),
+            invocation: String::new(),
+            outcome: None,
+            emitted: Vec::new(),
+            messages: MessageEffects::default(),
+            hold: None,
+            linked: Vec::new(),
+        })
+    };
+    let late = commit(host.revision).await.unwrap();
+    assert!(matches!(
+        late,
+        CommitReply::Rejected(Rejection::Revision { .. })
+    ));
+    let next = commit(removed_at + 1).await.unwrap();
+    assert!(matches!(next, CommitReply::Committed(_)));
+}

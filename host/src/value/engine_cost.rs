@@ -1,6 +1,6 @@
-//! What the engine does to pass values: how often it calls the guest's allocator, and how much memory its copy of a result takes.
+//! What the engine does to pass values: how often it calls the guest's allocator, and how much memory and time its copy of a result takes.
 //!
-//! The engine reports neither. The numbers follow from the canonical ABI of the component model and from the layout of [`Val`].
+//! The engine reports none of these. The numbers follow from the canonical ABI of the component model and from the layout of [`Val`].
 
 use wasmtime::component::Val;
 
@@ -8,6 +8,11 @@ use super::wit_types::WitType;
 
 /// Core values that a function takes directly. More are passed in memory (`MAX_FLAT_PARAMS` of the canonical ABI).
 const FLAT_PARAMS_MAX: usize = 16;
+/// The cases that the engine may visit in one copy, which takes about half a second. For each value of an enum or variant, it
+/// visits all cases up to that of the value. This costs no fuel, and nothing interrupts it.
+const CASE_VISITS_MAX: usize = 250_000_000;
+/// The engine allocates a string for each flag that is set, for as little as one unit of fuel. That takes as long as this many visits.
+const FLAG_VISITS: usize = 32;
 
 /// Returns how often the engine calls `realloc` to pass these arguments. For a guest that uses UTF-16 it can be more often.
 pub(crate) fn allocations<'t>(
@@ -71,6 +76,59 @@ fn item_overhead(ty: &WitType) -> usize {
     parts(ty).map(item_overhead).fold(own, usize::max)
 }
 
+/// Returns the most fuel for a copy in which each group of `values` can make the engine visit `cases`.
+pub(crate) fn fuel_for_cases(cases: usize, values: usize) -> usize {
+    let groups = CASE_VISITS_MAX.checked_div(cases).unwrap_or(usize::MAX);
+    groups.saturating_mul(values * size_of::<Val>())
+}
+
+/// Returns the most fuel with which the lists in a value of this type stay within [`CASE_VISITS_MAX`]. Outside lists, the limit
+/// on the names of a signature is enough.
+pub(crate) fn list_fuel_max(ty: &WitType) -> usize {
+    match ty {
+        WitType::List(item) => ValueGroup::fuel_max_of(item),
+        _ => parts(ty).map(list_fuel_max).fold(usize::MAX, usize::min),
+    }
+}
+
+/// The values that always occur together: an item of a list or the payload of a case, with its fields. The guest decides how
+/// often each group occurs, so the one with the most cases for each value sets the limit.
+struct ValueGroup {
+    values: usize,
+    cases: usize,
+    /// The lowest limit of the groups inside this one.
+    inner_fuel_max: usize,
+}
+
+impl ValueGroup {
+    fn fuel_max_of(ty: &WitType) -> usize {
+        let mut group = Self {
+            values: 0,
+            cases: 0,
+            inner_fuel_max: usize::MAX,
+        };
+        group.add(ty);
+        fuel_for_cases(group.cases, group.values).min(group.inner_fuel_max)
+    }
+
+    fn add(&mut self, ty: &WitType) {
+        self.values += 1;
+        self.cases += match ty {
+            WitType::Enum(names) => names.len(),
+            WitType::Variant(cases) => cases.len(),
+            WitType::Flags(names) => names.len() * FLAG_VISITS,
+            _ => 0,
+        };
+        for part in parts(ty) {
+            if matches!(ty, WitType::Record(_) | WitType::Tuple(_)) {
+                self.add(part);
+            } else {
+                self.inner_fuel_max = self.inner_fuel_max.min(Self::fuel_max_of(part));
+            }
+        }
+    }
+}
+
 /// The types that `ty` consists of. Allocates nothing.
 fn parts(ty: &WitType) -> impl Iterator<Item = &WitType> {
     let mut fields: &[(String, WitType)] = &[];
@@ -95,6 +153,28 @@ fn parts(ty: &WitType) -> impl Iterator<Item = &WitType> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fuel_is_that_of_the_group_with_the_most_cases_for_each_value() {
+        let fuel_max = |ty: &str| {
+            let ty = ty.replace('E', "enum { a, b, c, d, e }");
+            list_fuel_max(&WitType::parse(&ty).unwrap())
+        };
+        assert_eq!(fuel_max("tuple<E, list<string>, list<u8>>"), usize::MAX);
+        for (ty, cases, values) in [
+            ("list<E>", 5, 1),
+            ("result<list<u32>, option<list<list<E>>>>", 5, 1),
+            ("list<variant { a, b(u8) }>", 2, 1),
+            ("list<variant { a, b(E) }>", 5, 1),
+            ("list<record { a: E, b: tuple<E, u8> }>", 10, 5),
+            ("list<tuple<u8, u8, list<E>>>", 5, 1),
+            ("list<option<tuple<E, E>>>", 10, 3),
+            ("list<flags { a, b }>", 2 * FLAG_VISITS, 1),
+        ] {
+            let expected = CASE_VISITS_MAX / cases * values * size_of::<Val>();
+            assert_eq!(fuel_max(ty), expected, "{ty}");
+        }
+    }
 
     #[test]
     fn overhead_is_that_of_the_most_expensive_item() {

@@ -30,8 +30,8 @@ use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::overload::no_memory;
 use super::resource_call::ResourceCall;
-use super::result_memory::{ResultKind, UNTYPED_IMPORT_BYTES};
-use super::spin_imports::with_spin_imports;
+use super::result_memory::ResultKind;
+use super::spin_imports::{untyped_import_fuel, with_spin_imports};
 use super::store_data;
 use super::store_data::StoreData;
 use crate::value::{
@@ -52,8 +52,8 @@ pub(crate) struct LoadedComponent {
     pub(super) places: u32,
     /// See [`super::memory_footprint::Footprint::instance_bytes`].
     instance_bytes: usize,
-    /// The component imports services of Spin. The engine copies their arguments as values before the call fails.
-    has_untyped_imports: bool,
+    /// See [`untyped_import_fuel`]. `None` if the component imports no services of Spin.
+    untyped_import_fuel: Option<usize>,
     interface: ComponentInterface,
     pub(super) http_handler: Option<HttpHandler>,
     pub(super) limits: RuntimeLimits,
@@ -100,7 +100,7 @@ impl LoadedComponent {
             pre,
             places: places_of(component),
             instance_bytes,
-            has_untyped_imports,
+            untyped_import_fuel: has_untyped_imports.then(|| untyped_import_fuel(component)),
             interface,
             http_handler,
             limits,
@@ -291,8 +291,8 @@ impl LoadedComponent {
             // the limiter has the reason for the caller
             wasmtime::bail!("no memory for the instances of the component");
         }
-        if self.has_untyped_imports {
-            store.data_mut().result.import_bytes_max = UNTYPED_IMPORT_BYTES;
+        if let Some(fuel) = self.untyped_import_fuel {
+            store.data_mut().result.import_bytes_max = fuel;
         }
         self.pre.instantiate_async(store).await
     }

@@ -1,7 +1,7 @@
 //! Maps errors of the engine to problems for the caller.
 
 use oprc_types::error::{Code, Problem};
-use wasmtime::component::ResourceTableError;
+use wasmtime::component::{ResourceTableError, Val};
 use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
@@ -48,8 +48,7 @@ pub(super) fn to_problem(
                 .hint("return less at once, or give the host more memory");
         }
         let detail = "the function passed too much data in one call to or from the host";
-        return Problem::new(Code::PayloadTooLarge, detail)
-            .hint("pass less at once, or raise payload_kib for a larger result");
+        return Problem::new(Code::PayloadTooLarge, detail).hint(too_much_data_hint(result));
     }
     let detail = match (
         error.downcast_ref::<I32Exit>(),
@@ -72,6 +71,17 @@ pub(super) fn to_problem(
         .map(format_backtrace)
         .unwrap_or_default();
     problem
+}
+
+fn too_much_data_hint(result: &ResultMemory) -> String {
+    let Some(fuel) = result.fuel_lowered_by_cases() else {
+        return "pass less at once, or raise payload_kib for a larger result".to_owned();
+    };
+    let value_bytes = size_of::<Val>();
+    format!(
+        "the enums, variants or flags in the lists of the result limit it to {fuel} bytes, and each value counts as {value_bytes}; \
+         pass less at once, or use a string instead of a type with many cases"
+    )
 }
 
 /// Formats an error with all its causes on one line. An error with a backtrace shows only its root cause; see

@@ -17,7 +17,7 @@ use oprc_types::limits::MIB;
 
 use super::overload::no_memory;
 use crate::fairness::Share;
-use crate::value::{WitType, list_overhead};
+use crate::value::{WitType, list_fuel_max, list_overhead};
 
 /// The fuel for the arguments of one import, or for a result without lists. It is enough for the largest write and the largest
 /// payload. Nothing interrupts the host while it copies and checks them.
@@ -39,21 +39,27 @@ pub(super) enum ResultKind {
     Bytes,
     /// Values without lists.
     Values,
-    /// Values with lists, which take up to `overhead` bytes for each unit of fuel.
-    Lists { overhead: usize },
+    /// Values with lists, which take up to `overhead` bytes for each unit of fuel. With more than `fuel_max`, their enums,
+    /// variants or flags could make the copy too slow.
+    Lists { overhead: usize, fuel_max: usize },
 }
 
 impl ResultKind {
     /// Returns the kind of a result that the engine copies as values.
     pub(super) fn of(ty: &WitType) -> Self {
-        list_overhead(ty).map_or(Self::Values, |overhead| Self::Lists { overhead })
+        list_overhead(ty).map_or(Self::Values, |overhead| Self::Lists {
+            overhead,
+            fuel_max: list_fuel_max(ty),
+        })
     }
 
     /// The fuel for each call of the host by an `async func`.
     fn async_fuel(self) -> usize {
         match self {
             Self::Bytes | Self::Values => COPY_BYTES,
-            Self::Lists { overhead } => COPY_BYTES.min(UNCOUNTED_BYTES / overhead),
+            Self::Lists { overhead, fuel_max } => {
+                COPY_BYTES.min(UNCOUNTED_BYTES / overhead).min(fuel_max)
+            }
         }
     }
 
@@ -62,7 +68,7 @@ impl ResultKind {
         match self {
             Self::Bytes => COPY_BYTES.min(memory_bytes) * TEXT_OVERHEAD,
             Self::Values => COPY_BYTES * TEXT_OVERHEAD,
-            Self::Lists { overhead } => self.async_fuel() * overhead,
+            Self::Lists { overhead, .. } => self.async_fuel() * overhead,
         }
     }
 }
@@ -84,6 +90,8 @@ pub(super) struct ResultMemory {
     bytes: usize,
     /// The copy got less fuel than the limits of the class allow, because the class has too little memory left.
     pub(super) is_reduced: bool,
+    /// The fuel that the limits of the class allow for a result with lists. 0 before the function returns.
+    class_fuel: usize,
     /// See [`Self::expect_async`]. `None` for other functions.
     async_bytes: Option<Arc<AtomicUsize>>,
 }
@@ -100,6 +108,7 @@ impl ResultMemory {
             depth: 0,
             bytes: 0,
             is_reduced: false,
+            class_fuel: 0,
             async_bytes: None,
         }
     }
@@ -109,6 +118,7 @@ impl ResultMemory {
     pub(super) fn expect(&mut self, kind: ResultKind, allocations: usize) {
         self.kind = Some(kind);
         self.allocations_left = allocations;
+        self.class_fuel = 0;
     }
 
     /// Like [`Self::expect`], for an `async func`. Returns the largest size of a result that the guest has passed to the host so
@@ -160,12 +170,26 @@ impl ResultMemory {
         match kind {
             ResultKind::Bytes => self.reserve(COPY_BYTES.min(memory_bytes), TEXT_OVERHEAD),
             ResultKind::Values => self.reserve(COPY_BYTES, TEXT_OVERHEAD),
-            ResultKind::Lists { overhead } => {
+            ResultKind::Lists { overhead, fuel_max } => {
                 // a result is larger than the guest's memory only if its items overlap
                 let items = self.payload_bytes_max.min(memory_bytes);
-                self.reserve(COPY_BYTES + items * VALUE_BYTES, overhead)
+                self.class_fuel = COPY_BYTES + items * VALUE_BYTES;
+                self.reserve(self.class_fuel.min(fuel_max), overhead)
             }
         }
+    }
+
+    /// Returns the fuel of the copy, if the enums, variants or flags of the result have lowered it.
+    pub(super) fn fuel_lowered_by_cases(&self) -> Option<usize> {
+        let Some(kind @ ResultKind::Lists { fuel_max, .. }) = self.kind else {
+            return None;
+        };
+        let is_lowered = if self.async_bytes.is_some() {
+            fuel_max == kind.async_fuel()
+        } else {
+            fuel_max < self.class_fuel
+        };
+        is_lowered.then_some(fuel_max)
     }
 
     /// Reserves the memory for up to `fuel`, and returns the fuel that it is enough for.

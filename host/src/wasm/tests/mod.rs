@@ -13,6 +13,7 @@ mod instance_reuse;
 mod limits;
 mod loaded_code;
 mod logs;
+mod many_cases;
 mod queued_writes;
 mod resource_memory;
 mod resources;

@@ -1,33 +1,82 @@
-//! Counts the messages that held turns send to teams whose storage quota is used up. Pure.
+//! Counts the messages that held turns send to teams beyond twice their storage quota. Pure.
 //!
-//! A small end of a held turn is never refused, because its object would stay held. Its sender could repeat that without a limit.
-//! So a leader counts these messages, and refuses to begin further held turns of a sender that has sent too much.
+//! The quota of another team must not refuse the end of a held turn, because the effects of the turn stand. A sender could repeat
+//! such turns without a limit. So a leader counts their messages as the sender's overdraft, and refuses turns before their effects.
+//!
+//! | overdraft at one receiver | refused |
+//! | --- | --- |
+//! | more than half a quota | new holds of the classes that have sent to this receiver |
+//! | more than one quota | new holds of all classes of the sender, and ends with large messages for this receiver |
+//!
+//! The first limit normally keeps a sender from the second. The second stops a sender that uses further classes, or begins many
+//! turns before it ends one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::access::Team;
 
-/// The bytes of messages, by sending team and then by receiving team.
+/// Beyond this part of the quota, the classes that have added to an overdraft begin no holds.
+const SENDING_CLASSES_DIVISOR: u64 = 2;
+
+/// Has one overdraft at each receiver.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Sender {
+    /// All classes of a team.
+    Team(Team),
+    /// A class without a team.
+    Class(u64),
+}
+
+/// What one sender has sent to one full team.
 #[derive(Default)]
-pub(super) struct Overdrafts(BTreeMap<Team, BTreeMap<Team, u64>>);
+pub(super) struct Overdraft {
+    bytes: u64,
+    /// The classes that have sent the messages.
+    classes: BTreeSet<u64>,
+}
+
+/// The overdrafts, by sender and then by receiving team.
+#[derive(Default)]
+pub(super) struct Overdrafts(BTreeMap<Sender, BTreeMap<Team, Overdraft>>);
+
+impl Overdraft {
+    /// Whether the sender has reached the second limit.
+    pub(super) fn is_used_up(&self, quota_bytes: u64) -> bool {
+        self.bytes > quota_bytes
+    }
+
+    /// Whether a class of the sender may begin no hold.
+    pub(super) fn stops_holds(&self, class: u64, quota_bytes: u64) -> bool {
+        let stops_senders = self.bytes > quota_bytes / SENDING_CLASSES_DIVISOR;
+        self.is_used_up(quota_bytes) || (stops_senders && self.classes.contains(&class))
+    }
+}
 
 impl Overdrafts {
-    pub(super) fn add(&mut self, sender: Team, receiver: Team, bytes: u64) {
-        let sent = self.0.entry(sender).or_default();
-        *sent.entry(receiver).or_default() += bytes;
+    pub(super) fn add(&mut self, sender: Sender, class: u64, receiver: Team, bytes: u64) {
+        let by_receiver = self.0.entry(sender).or_default();
+        let overdraft = by_receiver.entry(receiver).or_default();
+        overdraft.bytes += bytes;
+        overdraft.classes.insert(class);
     }
 
-    /// A team to which `sender` has sent more than `bytes_max`.
-    pub(super) fn receiver_above(&self, sender: Team, bytes_max: u64) -> Option<Team> {
-        let mut sent = self.0.get(&sender)?.iter();
-        sent.find_map(|(receiver, bytes)| (*bytes > bytes_max).then_some(*receiver))
+    pub(super) fn get(&self, sender: Sender, receiver: Team) -> Option<&Overdraft> {
+        self.0.get(&sender)?.get(&receiver)
     }
 
-    /// Forgets what was sent to the teams that have space again.
-    pub(super) fn retain_receivers(&mut self, is_exceeded: impl Fn(Team) -> bool) {
-        self.0.retain(|_, sent| {
-            sent.retain(|receiver, _| is_exceeded(*receiver));
-            !sent.is_empty()
+    /// The overdrafts of a sender, with their receivers.
+    pub(super) fn of(&self, sender: Sender) -> impl Iterator<Item = (&Team, &Overdraft)> {
+        self.0.get(&sender).into_iter().flatten()
+    }
+
+    /// Lowers each overdraft to what its receiver stores beyond twice its quota, so that consumed messages no longer count.
+    pub(super) fn limit_to(&mut self, excess_bytes: impl Fn(Team) -> u64) {
+        self.0.retain(|_, by_receiver| {
+            by_receiver.retain(|receiver, overdraft| {
+                overdraft.bytes = overdraft.bytes.min(excess_bytes(*receiver));
+                overdraft.bytes > 0
+            });
+            !by_receiver.is_empty()
         });
     }
 }

@@ -59,6 +59,15 @@ impl Usage {
         self.get(team).is_some_and(|storage| storage.is_exceeded())
     }
 
+    /// What a team uses beyond [`CLEANUP_FACTOR`] quotas.
+    pub(super) fn excess_bytes(&self, team: Team) -> u64 {
+        let measured = self.by_team.get(&team).zip(self.quota_bytes);
+        measured.map_or(0, |(used, quota_bytes)| {
+            let bytes_max = quota_bytes.saturating_mul(CLEANUP_FACTOR);
+            used.bytes.saturating_sub(bytes_max)
+        })
+    }
+
     pub(super) fn is_any_exceeded(&self) -> bool {
         let mut teams = self.by_team.values();
         self.quota_bytes
@@ -104,7 +113,7 @@ impl Usage {
         let Some(storage) = self.get(team).filter(TeamStorage::is_exceeded) else {
             return Ok(());
         };
-        let accepted = if storage.used_bytes > storage.quota_bytes.saturating_mul(CLEANUP_FACTOR) {
+        let accepted = if self.excess_bytes(team) > 0 {
             "reads, and deletions of whole objects and classes"
         } else if growth == Growth::Data {
             "reads and deletions"

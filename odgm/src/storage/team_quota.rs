@@ -21,8 +21,8 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::commit_growth::{Growth, growth};
-use super::quota_overdrafts::Overdrafts;
+use super::commit_growth::{Growth, HOLD_END_BYTES_MAX, growth};
+use super::quota_overdrafts::{Overdrafts, Sender};
 use super::quota_usage::{TeamUsage, Usage, by_team, unowned_names};
 use super::records::CommitRecord;
 use crate::catalog::ClassTeams;
@@ -148,9 +148,8 @@ impl TeamQuotas {
         let is_any_exceeded = usage.is_any_exceeded() || !reports.is_empty();
         self.is_any_exceeded
             .store(is_any_exceeded, Ordering::Relaxed);
-        self.overdrafts.lock().retain_receivers(|team| {
-            all_hosts(usage, &reports).any(|usage| usage.is_exceeded(team))
-        });
+        let mut overdrafts = self.overdrafts.lock();
+        overdrafts.limit_to(|team| excess_bytes(all_hosts(usage, &reports), team));
     }
 
     /// The usage of a team; `None` if it was not measured yet.
@@ -303,17 +302,13 @@ impl QuotaChecks<'_> {
     /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
     pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
         for commit in commit.with_linked() {
-            if let Some(growth) = growth(commit) {
-                self.check_class(commit.class, growth)?;
-                self.check_sends(commit.class, &commit.sends, growth)?;
+            self.check_part(commit)?;
+        }
+        for commit in commit.with_linked() {
+            if matches!(commit.hold, Some(HoldChange::End(_))) {
+                self.add_overdrafts(commit);
             }
-            let team = self.classes.of(commit.class);
-            match (team, &commit.hold) {
-                (Some(team), Some(HoldChange::Begin(_))) => self.check_new_hold(team)?,
-                (Some(team), Some(HoldChange::End(_))) => self.add_overdraft(team, &commit.sends),
-                _ => {}
-            }
-            let relieved = match team {
+            let relieved = match self.classes.of(commit.class) {
                 Some(team) => deletes_data(commit).then_some(team),
                 None => consumes_message(commit).then(unowned_names),
             };
@@ -324,34 +319,100 @@ impl QuotaChecks<'_> {
         Ok(())
     }
 
-    /// The end of a held turn can send small messages to every host without a check. So its beginning is checked instead.
-    fn check_new_hold(&self, team: Team) -> Result<(), Problem> {
+    /// Checks a commit without its linked commits.
+    fn check_part(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        let Some(growth) = growth(commit) else {
+            return Ok(());
+        };
+        self.check_class(commit.class, growth)?;
+        match (self.sender(commit.class), &commit.hold) {
+            (Some(sender), Some(HoldChange::End(_))) => {
+                return self.check_hold_end(sender, commit);
+            }
+            (Some(sender), Some(HoldChange::Begin(_))) => {
+                self.check_new_hold(sender, commit.class)?;
+            }
+            _ => {}
+        }
+        self.check_sends(commit.class, &commit.sends, growth)
+    }
+
+    /// `None` for a purged class. It gets no overdraft, because its writes are deleted anyway.
+    fn sender(&self, class: u64) -> Option<Sender> {
+        match self.classes.of(class) {
+            Some(team) => Some(Sender::Team(team)),
+            None if self.classes.may_have_team(class) => None,
+            None => Some(Sender::Class(class)),
+        }
+    }
+
+    /// The end of a held turn can send messages to full teams on every host. So its beginning is checked instead.
+    fn check_new_hold(&self, sender: Sender, class: u64) -> Result<(), Problem> {
         let overdrafts = self.quotas.overdrafts.lock();
         for usage in self.all_hosts() {
-            usage.check_team(team, Growth::Data)?;
-            let bytes_max = usage.quota_bytes.unwrap_or(u64::MAX);
-            if let Some(receiver) = overdrafts.receiver_above(team, bytes_max) {
-                let checked = usage.check_team(receiver, Growth::Data);
-                checked.map_err(with_overdraft_detail)?;
+            if let Sender::Team(team) = sender {
+                usage.check_team(team, Growth::Data)?;
+            }
+            for (receiver, overdraft) in overdrafts.of(sender) {
+                if overdraft.stops_holds(class, usage.quota_bytes.unwrap_or(u64::MAX)) {
+                    let checked = usage.check_team(*receiver, Growth::Cleanup);
+                    checked.map_err(with_overdraft_detail)?;
+                }
             }
         }
         Ok(())
     }
 
-    fn add_overdraft(&self, sender: Team, sends: &[OutgoingMessage]) {
-        let mut overdrafts = self.quotas.overdrafts.lock();
-        for sent in sends {
-            let name = &sent.message.class;
-            let mut receivers = BTreeSet::new();
+    /// Checks the messages of a large end of a held turn. Only the sender's own quota and its own overdraft can refuse them.
+    fn check_hold_end(&self, sender: Sender, commit: &CommitRecord) -> Result<(), Problem> {
+        let overdrafts = self.quotas.overdrafts.lock();
+        for (receiver, bytes) in self.bytes_for_full_teams(commit) {
+            let is_large = bytes > HOLD_END_BYTES_MAX as u64;
+            let overdraft = overdrafts.get(sender, receiver).filter(|_| is_large);
             for usage in self.all_hosts() {
-                let team = self.classes.of_name(name);
-                let teams = team.map_or_else(|| usage.owners(name), |team| vec![team]);
-                receivers.extend(teams.into_iter().filter(|team| usage.is_exceeded(*team)));
-            }
-            for receiver in receivers {
-                overdrafts.add(sender, receiver, sent.encoded_len() as u64);
+                let quota_bytes = usage.quota_bytes.unwrap_or(u64::MAX);
+                if sender == Sender::Team(receiver) {
+                    usage.check_team(receiver, Growth::Cleanup)?;
+                } else if overdraft.is_some_and(|overdraft| overdraft.is_used_up(quota_bytes)) {
+                    let checked = usage.check_team(receiver, Growth::Cleanup);
+                    checked.map_err(with_overdraft_detail)?;
+                }
             }
         }
+        Ok(())
+    }
+
+    fn add_overdrafts(&self, end: &CommitRecord) {
+        let Some(sender) = self.sender(end.class) else {
+            return;
+        };
+        let mut overdrafts = self.quotas.overdrafts.lock();
+        for (receiver, bytes) in self.bytes_for_full_teams(end) {
+            overdrafts.add(sender, end.class, receiver, bytes);
+        }
+    }
+
+    /// The size of a commit's messages for each team that uses more than twice its quota on a host.
+    fn bytes_for_full_teams(&self, commit: &CommitRecord) -> BTreeMap<Team, u64> {
+        let mut by_name = BTreeMap::<&str, u64>::new();
+        for sent in &commit.sends {
+            *by_name.entry(&sent.message.class).or_default() += sent.encoded_len() as u64;
+        }
+        let is_from_team = self.classes.may_have_team(commit.class);
+        let mut by_team = BTreeMap::new();
+        for (name, bytes) in by_name {
+            let mut receivers = BTreeSet::new();
+            if let Some(team) = self.classes.of_name(name) {
+                receivers.insert(team);
+            } else if is_from_team {
+                receivers.extend(self.all_hosts().flat_map(|usage| usage.owners(name)));
+            }
+            receivers.retain(|team| excess_bytes(self.all_hosts(), *team) > 0);
+            for receiver in receivers {
+                *by_team.entry(receiver).or_default() += bytes;
+            }
+        }
+        by_team
     }
 }
 
@@ -362,9 +423,15 @@ fn all_hosts<'u>(
     std::iter::once(own).chain(reports.values().map(|report| &report.usage))
 }
 
+/// The most that a team uses beyond twice its quota on one of the hosts.
+fn excess_bytes<'u>(hosts: impl Iterator<Item = &'u Usage>, team: Team) -> u64 {
+    let excesses = hosts.map(|usage| usage.excess_bytes(team));
+    excesses.max().unwrap_or(0)
+}
+
 fn with_overdraft_detail(problem: Problem) -> Problem {
     let detail = format!(
-        "the turn cannot hold its object, because held turns of its team have sent too many messages to a full team: {}",
+        "held turns of this class or its team have sent too many messages to a full team: {}",
         problem.detail
     );
     Problem { detail, ..problem }

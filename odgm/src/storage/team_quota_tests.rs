@@ -54,12 +54,13 @@ fn quotas(bytes: u64) -> TeamQuotas {
     using(&[(deployable("Shop*"), bytes), (deployable("Pay*"), 0)])
 }
 
-/// Class 1 is of the team `Shop*`. Class 2 is of another team, and class 3 of none. All others are purged.
+/// Class 1 is of the team `Shop*`. Classes 2 and 5 are of another team, and class 3 of none. All others are purged.
 fn check(quotas: &TeamQuotas, commit: &CommitRecord) -> Result<(), Problem> {
     let classes = [
         class(1, "ShopOrder", "deploy:Shop*"),
         class(2, "PayAccount", "deploy:Pay*"),
         class(3, "ShopAudit", "deploy"),
+        class(5, "PayCard", "deploy:Pay*"),
     ];
     let checks = quotas.checks(|| Arc::new(ClassTeams::new(classes.iter())));
     checks.map_or(Ok(()), |checks| checks.check_commit(commit))
@@ -153,51 +154,145 @@ fn large_end_of_a_held_turn_is_refused_past_twice_the_quota() {
     };
     assert_eq!(accepted(&end(1)), CLEANUP);
     assert_eq!(accepted(&end(2)), ALWAYS);
-    assert_eq!(accepted(&sending(end(2), "ShopOrder")), CLEANUP);
+}
+
+fn begin(class: u64) -> CommitRecord {
+    CommitRecord {
+        hold: Some(HoldChange::Begin(BeginHold::default())),
+        ..write(class)
+    }
+}
+
+/// The end of a held turn with a large field and an empty message.
+fn end_sending(class: u64, receiver: &str) -> CommitRecord {
+    let value = "v".repeat(2 * HOLD_END_BYTES_MAX);
+    let end = CommitRecord {
+        class,
+        hold: Some(HoldChange::End(1)),
+        ..call(EXISTING, Change::Merge, &[("k", Some(&value))])
+    };
+    sending(end, receiver)
+}
+
+/// The same with a message of a tenth of the quota.
+fn end_sending_much(class: u64, receiver: &str) -> CommitRecord {
+    let mut end = end_sending(class, receiver);
+    let sent = &mut end.sends[0];
+    let bytes = usize::try_from(QUOTA / 10).unwrap();
+    sent.message.payload = vec![0; bytes].into();
+    let overhead_bytes = sent.encoded_len() - bytes;
+    sent.message.payload.truncate(bytes - overhead_bytes);
+    end
+}
+
+fn repeat(quotas: &TeamQuotas, commit: &CommitRecord, count: usize) {
+    for _ in 0..count {
+        check(quotas, commit).unwrap();
+    }
+}
+
+/// Whether classes 2, 5 and 3 can begin a hold.
+fn can_hold(quotas: &TeamQuotas) -> [bool; 3] {
+    [2, 5, 3].map(|class| check(quotas, &begin(class)).is_ok())
+}
+
+fn measure_shop(quotas: &TeamQuotas, bytes: u64) {
+    let deployable = deployable("Shop*");
+    quotas.set_usage(QUOTA, [TeamUsage { deployable, bytes }]);
 }
 
 #[test]
-fn held_turns_send_at_most_one_quota_to_a_full_team() {
-    let hold = |class, change| CommitRecord {
-        hold: Some(change),
-        ..write(class)
-    };
-    let begin = |class| hold(class, HoldChange::Begin(BeginHold::default()));
+fn quota_of_another_team_does_not_refuse_the_end_of_a_held_turn() {
+    for class in [2, 3] {
+        for name in ["ShopOrder", "ShopAbsent"] {
+            assert_eq!(accepted(&end_sending(class, name)), ALWAYS);
+            assert_eq!(accepted(&end_sending_much(class, name)), ALWAYS);
+        }
+    }
+    let purged = 4;
+    assert_eq!(accepted(&end_sending(purged, "ShopOrder")), CLEANUP);
+}
+
+#[test]
+fn own_quota_on_another_host_refuses_the_large_end_of_a_held_turn() {
+    let own = quotas(0);
+    own.record_report(NodeId(7), quotas(2 * QUOTA + 1).report(), Instant::now());
+    assert!(check(&own, &end_sending(1, "ShopOrder")).is_err());
+    assert!(check(&own, &end_sending(1, "PayAccount")).is_ok());
+}
+
+#[test]
+fn messages_within_twice_the_quota_are_no_overdraft() {
+    let quotas = quotas(2 * QUOTA);
+    repeat(&quotas, &end_sending_much(2, "ShopOrder"), 30);
+    measure_shop(&quotas, 4 * QUOTA);
+    assert_eq!(can_hold(&quotas), [true; 3]);
+}
+
+#[test]
+fn overdraft_stops_first_the_sending_classes_and_then_their_team() {
     let full_receivers = [
         (deployable("Shop*"), "ShopOrder"),
         (deployable("Shop*"), "ShopAbsent"),
         (ClassPatterns::default(), "Audit"),
     ];
     for (receiver, name) in full_receivers {
-        let end = sending(hold(2, HoldChange::End(1)), name);
-        let quota_bytes = 10 * end.sends[0].encoded_len() as u64;
-        let quotas = TeamQuotas::default();
-        let measure = |bytes| {
-            let usage = [(receiver.clone(), bytes), (deployable("Other*"), u64::MAX)];
-            let usage = usage.map(|(deployable, bytes)| TeamUsage { deployable, bytes });
-            quotas.set_usage(quota_bytes, usage);
-        };
-        let finish_turns = |count| (0..count).for_each(|_| check(&quotas, &end).unwrap());
+        let quotas = using(&[(receiver, 2 * QUOTA + 1)]);
+        let large = end_sending_much(2, name);
+        let small = end_sending(2, name);
+        repeat(&quotas, &large, 5);
+        assert_eq!(can_hold(&quotas), [true; 3]);
+        repeat(&quotas, &large, 5);
+        assert_eq!(can_hold(&quotas), [false, true, true]);
+        repeat(&quotas, &small, 1);
+        assert_eq!(can_hold(&quotas), [false, false, true]);
 
-        measure(quota_bytes);
-        finish_turns(20);
-        measure(quota_bytes + 1);
-        finish_turns(10);
-        assert_eq!(check(&quotas, &begin(2)), Ok(()));
-
-        finish_turns(1);
-        measure(quota_bytes + 1);
-        let problem = check(&quotas, &begin(2)).unwrap_err();
-        assert_eq!(problem.kind(), Code::DiskFull);
-        assert!(problem.detail.contains("too many messages"), "{problem}");
-        finish_turns(1);
-        assert_eq!(check(&quotas, &write(2)), Ok(()));
-        assert_eq!(check(&quotas, &begin(3)), Ok(()));
-
-        measure(quota_bytes);
-        measure(quota_bytes + 1);
-        assert_eq!(check(&quotas, &begin(2)), Ok(()));
+        for refused in [begin(2), large] {
+            let problem = check(&quotas, &refused).unwrap_err();
+            assert_eq!(problem.kind(), Code::DiskFull);
+            assert!(problem.detail.contains("too many messages"), "{problem}");
+        }
+        for commit in [small, write(2), end_sending_much(2, "PayAccount")] {
+            assert_eq!(check(&quotas, &commit), Ok(()));
+        }
     }
+}
+
+#[test]
+fn classes_of_a_team_have_one_overdraft() {
+    let quotas = quotas(4 * QUOTA);
+    repeat(&quotas, &end_sending_much(2, "ShopOrder"), 5);
+    repeat(&quotas, &end_sending(5, "ShopOrder"), 1);
+    assert_eq!(can_hold(&quotas), [false, false, true]);
+}
+
+#[test]
+fn class_without_a_team_has_its_own_overdraft() {
+    let quotas = quotas(4 * QUOTA);
+    repeat(&quotas, &end_sending_much(3, "ShopAbsent"), 20);
+    assert_eq!(can_hold(&quotas), [true; 3]);
+    repeat(&quotas, &end_sending_much(3, "ShopOrder"), 6);
+    assert_eq!(can_hold(&quotas), [true, true, false]);
+}
+
+#[test]
+fn overdraft_falls_with_the_usage_of_its_receiver() {
+    let quotas = quotas(4 * QUOTA);
+    repeat(&quotas, &end_sending_much(2, "ShopOrder"), 6);
+    measure_shop(&quotas, 2 * QUOTA + QUOTA / 2 + 1);
+    assert_eq!(can_hold(&quotas), [false, true, true]);
+    measure_shop(&quotas, 2 * QUOTA + QUOTA / 2);
+    measure_shop(&quotas, 4 * QUOTA);
+    assert_eq!(can_hold(&quotas), [true; 3]);
+}
+
+#[test]
+fn overdraft_stays_while_another_host_reports_its_messages() {
+    let own = quotas(0);
+    own.record_report(NodeId(7), quotas(4 * QUOTA).report(), Instant::now());
+    repeat(&own, &end_sending_much(2, "ShopOrder"), 6);
+    measure_shop(&own, 0);
+    assert_eq!(can_hold(&own), [false, true, true]);
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //! Most records have their class in the key, so `RocksDB` estimates their size from the indexes of its files. The estimate
 //! is after compression. It includes deleted data until a compaction, and nothing that is only in memory. Timers and
 //! outboxes are not ordered by class. Events count for no class, because the event log has a fixed limit.
+//!
+//! Small records that exist only beside a counted one are left out: the bounds and ready record of a queue, the totals of waiting
+//! calls, the name of a timer, and the expiry time of an outcome.
 
 use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
@@ -39,7 +42,7 @@ impl GroupState {
         bytes
     }
 
-    /// The objects, indexes, stored outcomes and held turns of a class.
+    /// The objects, indexes, stored outcomes, held turns, asynchronous calls and schedules of a class.
     pub(crate) fn class_ranges(&self, class: u64) -> impl Iterator<Item = KeyRange> + use<> {
         let space = self.space();
         let prefixes = [
@@ -49,6 +52,10 @@ impl GroupState {
             space.class_results_prefix(class),
             space.class_held_turns_prefix(class),
             space.class_turn_inputs_prefix(class),
+            // The record of a call has the problem of its last attempt.
+            space.message_record(&message_keys::class_invocations_prefix(class)),
+            // The record of a schedule stays if a deployment removes the schedule.
+            space.message_record(&message_keys::class_schedules_prefix(class)),
         ];
         prefixes.into_iter().filter_map(prefix_range)
     }
@@ -267,6 +274,28 @@ mod tests {
             )
         });
         assert_eq!(others, [4, 2, 1, 0]);
+    }
+
+    #[test]
+    fn asynchronous_calls_and_schedules_count_for_their_class() {
+        let dir = TestDataDir::new();
+        let group = dir.group(GROUP);
+        let value = outgoing("S", "R", LARGE_BYTES).message.payload;
+        let keys = [
+            message_keys::invocation(1, "o", "first"),
+            message_keys::invocation(1, "o", "second"),
+            message_keys::schedule(2, "nightly"),
+        ];
+        for key in keys {
+            let key = group.space().message_record(&key);
+            group.db.db.put(key, &value).unwrap();
+        }
+        group.db.flush_through(group.db.sequence()).unwrap();
+        let counted = [1, 2, 3].map(|class| {
+            let ranges = group.class_ranges(class);
+            large_messages(ranges.map(|range| group.db.estimate_bytes(&range)).sum())
+        });
+        assert_eq!(counted, [2, 1, 0]);
     }
 
     #[test]

@@ -156,7 +156,7 @@ pub(crate) fn schedule(class: u64, name: &str) -> Vec<u8> {
 }
 
 /// The beginning of the keys of a class's schedules.
-pub(super) fn class_schedules_prefix(class: u64) -> Vec<u8> {
+pub(crate) fn class_schedules_prefix(class: u64) -> Vec<u8> {
     with_numbers(&SCHEDULE, &[class])
 }
 

@@ -2,12 +2,14 @@
 //! the partitions, page by page, as fast as the client receives them. Once the subscriber has reached the
 //! hub's position, it joins the hub; live events wait in its queue until the last replayed page is sent.
 //!
-//! Replays share no pages. So each read needs a permit of its caller, and memory in the caller's share.
+//! Replays share no pages. So each read needs a permit of its caller, and memory in the caller's share. The
+//! caller's replay pacer lets other tasks run between its pages.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::events::EventCursor;
+use oprc_types::limits::MIB;
 use oprc_types::wire::{EventPage, ReadEvents};
 use tokio::time::timeout;
 
@@ -23,6 +25,9 @@ const STALL: Duration = Duration::from_secs(30);
 /// The gateway ends a stream whose caller has no memory for a page for this time. It is longer than [`STALL`],
 /// after which stalled replays free theirs.
 const MEMORY_WAIT: Duration = Duration::from_mins(1);
+/// A page ends after the event with which its blocks reach this size; the next page has the other events. Each
+/// block contains the position twice, and the client can make that several KiB long.
+const ENCODED_PAGE_BYTES_MAX: usize = MIB;
 
 /// Replays the events of the partitions `groups` after `position`. Returns when the subscriber receives live
 /// events, or when its stream has ended.
@@ -124,14 +129,16 @@ impl Replay<'_> {
                 .get(&group)
                 .copied()
                 .unwrap_or(0);
-            let position = self.position_in(group);
-            if position == live {
-                return Ok(());
-            }
-            if position < live {
-                self.replay_page(group, live).await?;
-            } else {
+            if self.position_in(group) > live {
                 self.wait_for_hub(group).await?;
+                continue;
+            }
+            if self.position_in(group) < live {
+                self.replay_page(group, live).await?;
+            }
+            // not the hub's newest position: in a busy partition, it advances while each page waits
+            if self.position_in(group) == live {
+                return Ok(());
             }
         }
     }
@@ -139,7 +146,7 @@ impl Replay<'_> {
     /// Handles a client that is ahead of the hub. Usually it received its last event from another gateway,
     /// and the hub will follow in a moment. But if the partition lost its log, the leader reports a gap.
     async fn wait_for_hub(&mut self, group: u64) -> Result<(), Stalled> {
-        let Some(end) = self.read_page(group).await?.gap else {
+        let Some(end) = self.read_page(group, |page| page.gap).await? else {
             retry_pause().await;
             return Ok(());
         };
@@ -152,12 +159,12 @@ impl Replay<'_> {
     /// Replays the next page of a partition, without the events after `last`.
     async fn replay_page(&mut self, group: u64, last: u64) -> Result<(), Stalled> {
         let mut position = self.position.clone();
-        // the page is dropped here, because its memory is not counted
-        let blocks = self.encode(&self.read_page(group).await?, group, last, &mut position);
+        let encode = |page: EventPage| self.encode(&page, group, last, &mut position);
+        let blocks = self.read_page(group, encode).await?;
         self.send(blocks, position).await
     }
 
-    /// Encodes the wanted events up to `last`, and advances `position` past them.
+    /// Encodes the wanted events up to `last` or [`ENCODED_PAGE_BYTES_MAX`], and advances `position` past them.
     fn encode(
         &self,
         page: &EventPage,
@@ -171,6 +178,7 @@ impl Replay<'_> {
             position.positions.insert(group, end);
             blocks.add(self.gap_block(position, Gap::Trimmed));
         }
+        let mut encoded_bytes = 0;
         for event in page.items.iter().filter(|event| event.seq <= last) {
             position.positions.insert(group, event.seq);
             if self
@@ -178,7 +186,12 @@ impl Replay<'_> {
                 .filter
                 .matches(&event.object, &ChangedKeys::of(event))
             {
-                blocks.add(event_block(&position.id(), class, event));
+                let block = event_block(&position.id(), class, event);
+                encoded_bytes += block.len();
+                blocks.add(block);
+                if encoded_bytes >= ENCODED_PAGE_BYTES_MAX {
+                    return blocks;
+                }
             }
         }
         let reached = position.positions.entry(group).or_default();
@@ -198,8 +211,14 @@ impl Replay<'_> {
             .map_err(|_| self.abort())
     }
 
-    /// Reads the next page of a partition. Repeats the request until it succeeds.
-    async fn read_page(&self, group: u64) -> Result<EventPage, Stalled> {
+    /// Reads the next page of a partition, and returns what `encode` makes of it. Repeats the request until it
+    /// succeeds. The page is dropped before its permit, because its memory is not counted.
+    async fn read_page<T>(
+        &self,
+        group: u64,
+        encode: impl FnOnce(EventPage) -> T,
+    ) -> Result<T, Stalled> {
+        let pacer = self.subscriber.queue.replay_pacer();
         let hub = self.subscriber.lease.hub();
         let (prefix, exact) = match &self.subscriber.filter.scope {
             ObjectScope::Object(object, _) => (object.as_str(), true),
@@ -218,8 +237,11 @@ impl Replay<'_> {
                 .page_permit(MEMORY_WAIT)
                 .await
                 .ok_or_else(|| self.abort())?;
-            match read_events(self.state, hub.class(), &read, response_deadline()).await {
-                Ok(page) => return Ok(page),
+            // the time for the response begins after the wait at the pacer
+            let request =
+                async { read_events(self.state, hub.class(), &read, response_deadline()).await };
+            match pacer.read(Box::pin(request)).await {
+                Ok(page) => return Ok(pacer.encode(|| encode(page)).await),
                 Err(error) => {
                     tracing::debug!(group, problem = %error.problem(), "cannot replay events; trying again");
                 }

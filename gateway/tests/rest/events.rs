@@ -1,5 +1,8 @@
 //! Event streams: shared reads from hosts, limits, idle connections, and shutdown.
 
+use std::future::poll_fn;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::fake_host::{PARTITIONS, settings};
+use crate::fake_host::{FakeHost, PARTITIONS, settings};
 use crate::test_gateway::{TestGateway, problem, start, start_with, until};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -102,6 +105,17 @@ fn reads(server: &TestGateway) -> usize {
     seen.iter()
         .filter(|op| matches!(op, Op::ReadEvents(read) if read.after.is_some()))
         .count()
+}
+
+/// The positions after which the replays of objects have read their pages.
+fn replay_positions(host: &FakeHost) -> Vec<u64> {
+    let seen = host.received.lock().unwrap();
+    seen.iter()
+        .filter_map(|op| match op {
+            Op::ReadEvents(read) if read.exact => read.after,
+            _ => None,
+        })
+        .collect()
 }
 
 #[tokio::test]
@@ -194,12 +208,7 @@ async fn replays_of_one_caller_take_turns_to_read() {
     const READ_TIMEOUT: Duration = Duration::from_secs(10);
     let server = start().await;
     let object = object();
-    let replay_reads = || {
-        let seen = server.host.received.lock().unwrap();
-        seen.iter()
-            .filter(|op| matches!(op, Op::ReadEvents(read) if read.exact))
-            .count()
-    };
+    let replay_reads = || replay_positions(&server.host).len();
     let ahead = EventCursor::single(server.host.view().classes.iter().next().unwrap().id, 1, 1);
     let resumed = format!("{}?since={}", path(&object), ahead.id());
     let start = Instant::now();
@@ -219,6 +228,56 @@ async fn replays_of_one_caller_take_turns_to_read() {
     for stream in &mut streams {
         stream.expect(r#""version":2,"#).await;
     }
+}
+
+/// No event matches, so no client slows these replays down. The test runs on one thread.
+#[tokio::test]
+async fn other_task_runs_between_the_pages_of_replays() {
+    const STREAMS: usize = 8;
+    const PAGES: usize = 100;
+    let server = start().await;
+    let object = object();
+    server.host.page_items_max.store(1, Ordering::Relaxed);
+    for _ in 0..PAGES {
+        server.host.emit_event(&object, Bytes::from_static(b"1"));
+    }
+    let host = server.host.clone();
+    let mut seen = 0;
+    let mut longest_burst = 0;
+    let other_task = tokio::spawn(poll_fn(move |cx| {
+        let pages = replay_positions(&host).len();
+        longest_burst = longest_burst.max(pages - seen);
+        seen = pages;
+        if seen >= STREAMS * PAGES {
+            return Poll::Ready(longest_burst);
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }));
+    let unmatched = format!("{}?since=oldest&keys=zzz", path(&object));
+    let mut streams = Vec::new();
+    for _ in 0..STREAMS {
+        streams.push(EventStream::open(&server, &unmatched).await);
+    }
+    let longest_burst = timeout(TIMEOUT, other_task).await.unwrap().unwrap();
+    // the next page of one replay, and the first page of a new one
+    assert!(longest_burst <= 2, "{longest_burst}");
+}
+
+/// The host returns all events in one page. The fourth block takes it past 1 MiB.
+#[tokio::test]
+async fn replayed_page_ends_by_its_encoded_size() {
+    let server = start().await;
+    let object = object();
+    for _ in 0..6 {
+        let payload = format!("\"{}\"", "x".repeat(300_000));
+        server.host.emit_event(&object, payload.into());
+    }
+    let oldest = format!("{}?since=oldest", path(&object));
+    let mut stream = EventStream::open(&server, &oldest).await;
+    stream.expect(r#""version":6,"#).await;
+    assert_eq!(stream.text.matches(r#""version":"#).count(), 6);
+    assert_eq!(replay_positions(&server.host), [0, 4]);
 }
 
 /// The memory holds only one of these pages at a time.

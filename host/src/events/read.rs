@@ -69,10 +69,25 @@ impl EventReader {
             .await?;
         if read.values || !read.conditions.is_empty() {
             let values = || read_page_values(&partition, &page.items, &read.conditions);
-            let values = self.reads.read(&read.class, deadline, values).await?;
+            let values = self.read_stored(read, deadline, values).await?;
             add_values(&mut page, values, &read.conditions);
         }
         Ok(page)
+    }
+
+    /// Runs a read of the database for `read`. A request that does not wait belongs to a replay. No commits limit how often a
+    /// client repeats replays, so even their small pages go to the pool, where classes and teams rotate.
+    async fn read_stored<T, E: Into<Problem>>(
+        &self,
+        read: &ReadEvents,
+        deadline: Instant,
+        stored: impl Fn() -> Result<T, E>,
+    ) -> Result<T, Problem> {
+        if read.wait_ms > 0 {
+            return self.reads.read(&read.class, deadline, stored).await;
+        }
+        let stored = move || stored().map_err(Into::into);
+        self.reads.read_large(&read.class, deadline, stored).await
     }
 
     async fn next_page(
@@ -97,7 +112,7 @@ impl EventReader {
             // the reader must wait at the leader, which gets new events first
             partition.leader_term()?;
             let page = move || partition.read_events(filter, after);
-            let page = self.reads.read(&read.class, deadline, page).await?;
+            let page = self.read_stored(read, deadline, page).await?;
             if !page.items.is_empty() || page.gap.is_some() {
                 return Ok(page);
             }

@@ -74,7 +74,7 @@ impl ReadPool {
     }
 
     /// Runs `read` on a spare thread from its beginning. For messages, timers, dead letters and held turns: already the first
-    /// record can have 16 MiB.
+    /// record can have 16 MiB. Also for replays of events, which read many pages in a row.
     ///
     /// # Errors
     /// Those of [`Self::read`].

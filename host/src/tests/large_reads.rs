@@ -130,6 +130,15 @@ async fn call(host: &TestHost, method: &str) {
 }
 
 async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventPage {
+    events_within(host, after, conditions, 10_000).await
+}
+
+async fn events_within(
+    host: &TestHost,
+    after: u64,
+    conditions: &[Condition],
+    wait_ms: u64,
+) -> EventPage {
     let reader = EventReader {
         odgm: host.odgm.clone(),
         classes: host.classes.clone(),
@@ -141,13 +150,24 @@ async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventP
         group: group(host),
         class: "C".into(),
         after: Some(after),
-        wait_ms: 10_000,
+        wait_ms,
         revision: host.revision,
         values: true,
         conditions: conditions.to_vec(),
         ..ReadEvents::default()
     };
     reader.read(&read, soon()).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_reads_small_pages_and_their_values_in_the_pool() {
+    let host = host_with("").await;
+    write_small_fields(&host).await;
+    let live = events(&host, 0, &[]).await;
+    assert_eq!(large_reads(&host), 0);
+    assert_eq!(events_within(&host, 0, &[], 0).await, live);
+    assert_eq!(large_reads(&host), 2);
+    host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ mod pacer;
 mod pacer_tests;
 mod queue_memory;
 mod registry;
+mod replay_pacer;
 mod shared_text;
 #[cfg(test)]
 mod slow_subscriber_tests;

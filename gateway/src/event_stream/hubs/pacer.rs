@@ -57,10 +57,7 @@ impl Pacer {
 
     /// Runs a batch of comparisons after those that already wait, and then lets other tasks run.
     pub(super) async fn compare<T>(&self, batch: impl FnOnce() -> T) -> T {
-        let _comparing = self.comparing.lock().await;
-        let result = batch();
-        move_to_end_of_run_queue().await;
-        result
+        run_in_rotation(&self.comparing, batch).await
     }
 
     async fn run(self: Arc<Self>) {
@@ -87,6 +84,17 @@ impl Pacer {
             cost_bytes += stream.upgrade().map_or(0, |stream| stream.release());
         }
     }
+}
+
+/// Runs `batch` with `lock`, and keeps the lock until other tasks have run.
+pub(super) async fn run_in_rotation<T>(
+    lock: &tokio::sync::Mutex<()>,
+    batch: impl FnOnce() -> T,
+) -> T {
+    let _running = lock.lock().await;
+    let result = batch();
+    move_to_end_of_run_queue().await;
+    result
 }
 
 /// A task that wakes itself goes to the end of the run queue, behind the tasks that its batch has woken. After

@@ -15,8 +15,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 
 use super::pacer::Pacer;
+use super::replay_pacer::ReplayPacer;
 
-/// Pages that the replays of one caller read from hosts at the same time; further ones wait.
+/// Pages that the replays of one caller read from hosts or hold in memory at the same time; further ones wait.
 pub(super) const CALLER_PAGE_READS_MAX: usize = 32;
 /// The same for all callers together.
 pub(super) const PAGE_READS_MAX: usize = 256;
@@ -43,6 +44,7 @@ pub(super) struct CallerAccount {
     held_bytes: AtomicUsize,
     page_reads: Semaphore,
     pub(super) pacer: Arc<Pacer>,
+    pub(super) replay_pacer: ReplayPacer,
 }
 
 /// What a caller needs memory for. As its memory grows, pages wait first. Then the streams with a backlog end,
@@ -85,6 +87,7 @@ impl QueueMemory {
             held_bytes: AtomicUsize::new(0),
             page_reads: Semaphore::new(CALLER_PAGE_READS_MAX),
             pacer: Arc::default(),
+            replay_pacer: ReplayPacer::new(),
         });
         accounts.insert(caller.to_owned(), Arc::downgrade(&account));
         account

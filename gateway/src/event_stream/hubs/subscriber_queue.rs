@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::pacer::{BATCH_COST_BYTES, PacedStream, Pacer, WRITE_COST_BYTES};
 use super::queue_memory::{CallerAccount, Demand, PagePermit, QueueMemory};
+use super::replay_pacer::ReplayPacer;
 use super::shared_text::{BlockList, Chunk, Selection, SharedText};
 use super::sse::StreamEnd;
 
@@ -93,6 +94,11 @@ impl SubscriberQueue {
     /// The pacer of the queue's caller.
     pub(super) fn pacer(&self) -> Arc<Pacer> {
         self.account.pacer.clone()
+    }
+
+    /// The pacer for the replays of the queue's caller.
+    pub(crate) fn replay_pacer(&self) -> &ReplayPacer {
+        &self.account.replay_pacer
     }
 
     /// Queues live blocks. Ends the stream instead if the queue exceeds its limits, or the caller its share.

@@ -48,7 +48,7 @@ pub(crate) struct FakeHost {
     pub(crate) errors: Mutex<VecDeque<Problem>>,
     /// Each call of the method `hang` waits for a permit.
     pub(crate) hang_permits: Semaphore,
-    /// Maximum number of items in a page of a listing.
+    /// Maximum number of items in a page of a listing or of events.
     pub(crate) page_items_max: AtomicU64,
     /// Do not announce new catalogs, so that the gateway has to request them.
     pub(crate) hides_catalog: AtomicBool,
@@ -194,6 +194,7 @@ impl FakeHost {
         loop {
             let mut items: Vec<Event> = in_partition(&events.borrow_and_update());
             items.retain(|event| event.seq > after);
+            items.truncate(self.page_items_max.load(Ordering::Relaxed) as usize);
             if let Some(last) = items.last() {
                 return EventPage {
                     read_up_to: last.seq,

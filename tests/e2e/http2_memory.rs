@@ -1,10 +1,14 @@
 //! HTTP/2 clients that try to make the gateway keep much memory for few bytes. They write raw frames (RFC 9113, section 4.1).
 
+use std::io;
+use std::time::{Duration, Instant};
+
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Kind, Server, run};
 use oprc_types::limits::KIB;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufStream};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::incoming_http::{at, web};
 
@@ -13,12 +17,19 @@ const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
+const GOAWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
 /// Receivers ignore frames of unknown types.
 const UNKNOWN: u8 = 0xee;
 const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const STREAMS_MAX: u32 = 256;
+const CANCEL: [u8; 4] = [0, 0, 0, 8];
+/// Streams that a client opens before it resets them.
+const BATCH: u32 = 100;
+/// Enough batches to exceed the limit of 1,024 closed streams that h2 keeps.
+const BATCHES: u32 = 15;
 
 /// A client that accepts no data of responses.
 struct RawClient(BufStream<TcpStream>);
@@ -78,19 +89,54 @@ impl RawClient {
     }
 
     async fn skip_to(&mut self, kind: u8) {
-        self.0.flush().await.unwrap();
+        let skipped = self.try_skip_to(kind).await.unwrap();
+        assert!(!skipped.contains(&RST_STREAM), "a stream was reset");
+        assert!(!skipped.contains(&GOAWAY), "the connection is closing");
+    }
+
+    /// Returns the types of the frames before the next one of `kind`. Fails if the connection is closed.
+    async fn try_skip_to(&mut self, kind: u8) -> io::Result<Vec<u8>> {
+        self.0.flush().await?;
+        let mut skipped = Vec::new();
         loop {
             let mut header = [0; 9];
-            self.0.read_exact(&mut header).await.unwrap();
+            self.0.read_exact(&mut header).await?;
             let length = u32::from_be_bytes([0, header[0], header[1], header[2]]);
             let mut payload = vec![0; length as usize];
-            self.0.read_exact(&mut payload).await.unwrap();
-            assert_ne!(header[3], RST_STREAM, "error code {payload:?}");
+            self.0.read_exact(&mut payload).await?;
             if header[3] == kind {
-                return;
+                return Ok(skipped);
             }
+            skipped.push(header[3]);
         }
     }
+
+    /// Gives each stream a window of 1 GiB. The window of the connection stays at 64 KiB.
+    async fn open_stream_windows(&mut self) {
+        self.send(SETTINGS, 0, 0, &[0, 4, 0x40, 0, 0, 0]).await;
+        self.sync().await;
+    }
+
+    async fn open_all_windows(&mut self) {
+        self.send(WINDOW_UPDATE, 0, 0, &[0x40, 0, 0, 0]).await;
+        self.open_stream_windows().await;
+    }
+
+    async fn open_batch(&mut self, batch: u32, path: &str) {
+        for stream in batch_ids(batch) {
+            self.open(stream, "GET", path).await;
+        }
+    }
+
+    async fn reset_batch(&mut self, batch: u32) {
+        for stream in batch_ids(batch) {
+            self.send(RST_STREAM, 0, stream, &CANCEL).await;
+        }
+    }
+}
+
+fn batch_ids(batch: u32) -> impl Iterator<Item = u32> {
+    (batch * BATCH..(batch + 1) * BATCH).map(|number| 2 * number + 1)
 }
 
 fn stream_ids() -> impl Iterator<Item = u32> {
@@ -171,5 +217,78 @@ fn stalled_streams_count_with_about_their_memory() {
             growth_mib < 2 * counted_mib,
             "{growth_mib} MiB, of which {counted_mib} count"
         );
+    });
+}
+
+#[test]
+fn resets_at_a_closed_window_get_goaway_and_then_close_the_connection() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        let mut client = RawClient::connect(&server).await;
+        client.open_stream_windows().await;
+        let mut goaway_batch = None;
+        for batch in 0..BATCHES {
+            client.open_batch(batch, "/openapi.json").await;
+            for _ in 0..BATCH {
+                let Ok(skipped) = client.try_skip_to(HEADERS).await else {
+                    assert!(goaway_batch >= Some(6), "GOAWAY in {goaway_batch:?}");
+                    assert!(batch > 10, "closed in batch {batch}");
+                    return;
+                };
+                if skipped.contains(&GOAWAY) {
+                    goaway_batch = Some(batch);
+                }
+            }
+            client.reset_batch(batch).await;
+        }
+        panic!("the connection is still open");
+    });
+}
+
+#[test]
+fn resets_at_a_blocked_socket_close_the_connection() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        let mut client = RawClient::connect(&server).await;
+        client.open_all_windows().await;
+        for stream in stream_ids() {
+            client.open(stream, "GET", "/openapi.json").await; // the unread responses block the socket
+        }
+        client.0.flush().await.unwrap();
+        let deadline = Instant::now() + Duration::from_secs(30);
+        // one stream is enough: the gateway cannot tell which resets leave a stream in h2
+        let reset = [&[0, 0, 4, RST_STREAM, 0, 0, 0, 0, 1][..], &CANCEL].concat();
+        let resets = reset.repeat(BATCH as usize);
+        // h2 reads nothing while its GOAWAY waits for the socket
+        while let Ok(Ok(())) = timeout(
+            Duration::from_secs(1),
+            client.0.get_mut().write_all(&resets),
+        )
+        .await
+        {
+            assert!(Instant::now() < deadline, "the gateway still reads");
+        }
+        let goaway_or_end = timeout(Duration::from_secs(20), client.try_skip_to(GOAWAY)).await;
+        assert!(goaway_or_end.is_ok(), "the connection is still open");
+    });
+}
+
+#[test]
+fn client_that_reads_can_cancel_many_streams() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        let class = web(&server, "").await;
+        let events = format!("{}/events", class.path());
+        let mut client = RawClient::connect(&server).await;
+        client.open_all_windows().await;
+        for batch in 0..BATCHES {
+            client.open_batch(batch, &events).await;
+            for _ in 0..BATCH {
+                client.skip_to(HEADERS).await;
+            }
+            client.sync().await;
+            client.reset_batch(batch).await;
+            client.sync().await;
+        }
     });
 }

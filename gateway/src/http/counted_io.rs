@@ -3,11 +3,13 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+
+use crate::http::reset_scanner::ResetScanner;
 
 /// The client connection preface of HTTP/2 (RFC 9113, section 3.4). No HTTP/1 request starts with it.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -21,7 +23,9 @@ pub(crate) struct ByteCounts {
     was_write_blocked: AtomicBool,
     /// The last write was blocked.
     is_write_blocked: AtomicBool,
+    is_flushed: AtomicBool,
     is_http2: AtomicBool,
+    resets: AtomicUsize,
 }
 
 impl ByteCounts {
@@ -37,6 +41,16 @@ impl ByteCounts {
         self.is_http2.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of `RST_STREAM` frames that an HTTP/2 client has sent.
+    pub(crate) fn resets(&self) -> usize {
+        self.resets.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the last flush is complete, and no write has followed it.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.is_flushed.load(Ordering::Relaxed)
+    }
+
     /// Returns whether the client has left data unread, so that a write was blocked, since the last call.
     pub(crate) fn was_write_blocked(&self) -> bool {
         // a write that is still blocked belongs to the next period too
@@ -45,6 +59,7 @@ impl ByteCounts {
     }
 
     fn record_write(&self, polled: &Poll<io::Result<usize>>) {
+        self.is_flushed.store(false, Ordering::Relaxed);
         match polled {
             Poll::Ready(Ok(bytes)) => {
                 self.written.fetch_add(*bytes as u64, Ordering::Relaxed);
@@ -65,6 +80,7 @@ pub(crate) struct CountedIo<S> {
     counts: Arc<ByteCounts>,
     /// What [`Self::detect_http2`] has read. The next read returns it again.
     first_bytes: Bytes,
+    reset_scanner: ResetScanner,
 }
 
 impl<S: AsyncRead + Unpin> CountedIo<S> {
@@ -73,6 +89,7 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
             stream,
             counts,
             first_bytes: Bytes::new(),
+            reset_scanner: ResetScanner::default(),
         }
     }
 
@@ -112,6 +129,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
         let bytes = buffer.filled().len() - before;
         self.counts.read.fetch_add(bytes as u64, Ordering::Relaxed);
+        if self.counts.is_http2() {
+            let resets = self.reset_scanner.scan(&buffer.filled()[before..]);
+            self.counts.resets.fetch_add(resets, Ordering::Relaxed);
+        }
         polled
     }
 }
@@ -142,7 +163,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CountedIo<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let polled = Pin::new(&mut self.stream).poll_flush(cx);
+        let is_flushed = polled.is_ready();
+        self.counts.is_flushed.store(is_flushed, Ordering::Relaxed);
+        polled
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -10,6 +10,7 @@ pub(crate) mod dispatch;
 pub(crate) mod request;
 pub(crate) mod request_context;
 pub(crate) mod request_spans;
+mod reset_scanner;
 pub(crate) mod response;
 pub(crate) mod router;
 pub(crate) mod upgraded_sessions;

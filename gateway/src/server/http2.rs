@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::{AbortHandle, Abortable};
 use h2::server::{Builder, Connection, SendResponse};
-use h2::{Ping, PingPong, RecvStream};
+use h2::{Ping, PingPong, Reason, RecvStream};
 use hyper::header::CONTENT_LENGTH;
 use hyper::{Request, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -21,8 +21,9 @@ use tokio_util::task::TaskTracker;
 use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::request::http2_body::OpenBodies;
 use crate::http::request::incoming_body::IncomingBody;
-use crate::response_buffer::{CountedBytes, STREAM};
+use crate::response_buffer::STREAM;
 use crate::server::http2_response;
+use crate::server::http2_retained_streams::{RetainedStreams, TrackedBytes};
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
 
 /// Headers of a request; one more gets 431, as from hyper for HTTP/1.1. h2 limits only their bytes, but a header can take one byte
@@ -35,6 +36,10 @@ const STREAMS_MAX: u32 = 256;
 const PENDING_RESETS_MAX: usize = 20;
 /// Streams that the gateway reset because of protocol errors of the client; one more closes the connection.
 const ERROR_RESETS_MAX: usize = 1024;
+/// Closed streams that h2 may keep: see [`RetainedStreams`]. One more closes the connection.
+const RETAINED_STREAMS_MAX: usize = 1024;
+/// Above this number, the client gets GOAWAY and finishes its requests. It can still cancel its open streams, and as many in transit.
+const RETAINED_STREAMS_GOAWAY: usize = RETAINED_STREAMS_MAX - 2 * STREAMS_MAX as usize;
 /// Unread data of all requests of a connection. One request can use all of it.
 const WINDOW_BYTES: u32 = 1024 * 1024;
 /// A stream takes no further piece of its response while this much waits in its queue.
@@ -64,6 +69,7 @@ impl Http2Server {
         let byte_counts = stream.counts().clone();
         let mut connection = builder().handshake(stream).await?;
         let mut bodies = OpenBodies::default();
+        let mut retained = RetainedStreams::new(byte_counts.clone());
         let mut silence = pin!(silence(connection.ping_pong(), &byte_counts));
         let mut is_closing = false;
         loop {
@@ -73,7 +79,7 @@ impl Http2Server {
                     is_closing = true;
                     connection.graceful_shutdown();
                 }
-                result = poll_fn(|cx| self.poll_connection(&mut connection, &mut bodies, cx)) => return result,
+                result = poll_fn(|cx| self.poll_connection(&mut connection, &mut bodies, &mut retained, close, cx)) => return result,
                 () = &mut silence => {
                     tracing::debug!("connection closed: the client does not answer pings");
                     return Ok(());
@@ -85,15 +91,29 @@ impl Http2Server {
     /// Reads and writes frames. Afterwards, h2 has no part of a request left.
     fn poll_connection(
         &self,
-        connection: &mut Connection<impl AsyncRead + AsyncWrite + Unpin, CountedBytes>,
+        connection: &mut Connection<impl AsyncRead + AsyncWrite + Unpin, TrackedBytes>,
         bodies: &mut OpenBodies,
+        retained: &mut RetainedStreams,
+        close: &CancellationToken,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), h2::Error>> {
-        while let Poll::Ready(accepted) = connection.poll_accept(cx) {
+        loop {
+            let polled = connection.poll_accept(cx);
+            let retained_streams = retained.estimate();
+            if retained_streams > RETAINED_STREAMS_MAX {
+                // without GOAWAY, which would wait for a client that does not read
+                return Poll::Ready(Err(Reason::ENHANCE_YOUR_CALM.into()));
+            }
+            if retained_streams > RETAINED_STREAMS_GOAWAY {
+                close.cancel();
+            }
+            let Poll::Ready(accepted) = polled else {
+                break;
+            };
             let Some((request, stream)) = accepted.transpose()? else {
                 return Poll::Ready(Ok(()));
             };
-            self.start(request, stream, bodies);
+            self.start(request, stream, bodies, retained);
         }
         bodies.receive();
         Poll::Pending
@@ -102,8 +122,9 @@ impl Http2Server {
     fn start(
         &self,
         request: Request<RecvStream>,
-        stream: SendResponse<CountedBytes>,
+        stream: SendResponse<TrackedBytes>,
         bodies: &mut OpenBodies,
+        retained: &RetainedStreams,
     ) {
         // not in a task, which would keep the headers while it waits for a worker
         if request.headers().len() > HEADERS_MAX {
@@ -121,9 +142,10 @@ impl Http2Server {
         // boxed, so that the large future of the handler is freed while the response waits for the client
         let request = Request::from_parts(head, body);
         let response = Box::pin(self.responder.clone().respond(request));
+        let tracker = retained.track_response();
         let task = async move {
             let _receive_guard = receive_guard;
-            http2_response::send(stream, response).await;
+            http2_response::send(stream, response, tracker).await;
         };
         let (handle, registration) = AbortHandle::new_pair();
         let task = STREAM.scope(handle, Abortable::new(task, registration));

@@ -1,6 +1,7 @@
 //! Sends one response on an HTTP/2 stream, as fast as the client's flow control allows.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::SystemTime;
 
@@ -13,7 +14,8 @@ use hyper::header::{CONTENT_LENGTH, DATE, HeaderValue};
 use hyper::{HeaderMap, Response, StatusCode};
 
 use crate::http::response::{ApiResponse, ResponseContent, empty};
-use crate::response_buffer::{BufferFull, CountedBytes};
+use crate::response_buffer::BufferFull;
+use crate::server::http2_retained_streams::{ResponseTracker, TrackedBytes};
 
 /// Headers that HTTP/2 forbids (RFC 9113, section 8.2.2).
 const CONNECTION_HEADERS: [&str; 6] = [
@@ -27,25 +29,27 @@ const CONNECTION_HEADERS: [&str; 6] = [
 
 /// Waits for `response` and sends it. Drops it as soon as the client resets the stream, which cancels the request.
 pub(super) async fn send(
-    mut stream: SendResponse<CountedBytes>,
+    mut stream: SendResponse<TrackedBytes>,
     response: impl Future<Output = Result<ApiResponse, BufferFull>> + Unpin,
+    tracker: Arc<ResponseTracker>,
 ) {
-    if let Err(error) = try_send(&mut stream, response).await {
+    if let Err(error) = try_send(&mut stream, response, &tracker).await {
         tracing::debug!(%error, "stream failed");
         stream.send_reset(Reason::INTERNAL_ERROR); // does nothing if the client has reset it
     }
 }
 
 /// Sends a response without a body at once.
-pub(super) fn reject(mut stream: SendResponse<CountedBytes>, status: StatusCode) {
+pub(super) fn reject(mut stream: SendResponse<TrackedBytes>, status: StatusCode) {
     let mut response = empty(status);
     complete_headers(response.headers_mut(), &ResponseContent::default());
     let _ = stream.send_response(response.map(drop), true); // fails if the client has reset the stream
 }
 
 async fn try_send(
-    stream: &mut SendResponse<CountedBytes>,
+    stream: &mut SendResponse<TrackedBytes>,
     response: impl Future<Output = Result<ApiResponse, BufferFull>> + Unpin,
+    tracker: &Arc<ResponseTracker>,
 ) -> Result<(), h2::Error> {
     let response = tokio::select! {
         biased;
@@ -57,7 +61,7 @@ async fn try_send(
     let mut is_complete = body.is_end_stream();
     let mut stream = stream.send_response(Response::from_parts(head, ()), is_complete)?;
     while !is_complete {
-        is_complete = send_frame(&mut stream, &mut body).await?;
+        is_complete = send_frame(&mut stream, &mut body, tracker).await?;
     }
     Ok(())
 }
@@ -77,8 +81,9 @@ fn complete_headers(headers: &mut HeaderMap, body: &ResponseContent) {
 
 /// Sends the next frame of `body`. Returns whether it was the last one.
 async fn send_frame(
-    stream: &mut SendStream<CountedBytes>,
+    stream: &mut SendStream<TrackedBytes>,
     body: &mut ResponseContent,
+    tracker: &Arc<ResponseTracker>,
 ) -> Result<bool, h2::Error> {
     let frame = tokio::select! {
         biased;
@@ -86,11 +91,12 @@ async fn send_frame(
         frame = body.frame() => frame,
     };
     let Some(frame) = frame else {
-        stream.send_data(Bytes::new().into(), true)?;
+        stream.send_data(TrackedBytes::new(Bytes::new().into(), tracker), true)?;
         return Ok(true);
     };
     match frame.map_err(|_| Reason::INTERNAL_ERROR)?.into_data() {
         Ok(data) => {
+            let data = TrackedBytes::new(data, tracker); // before the wait, which a reset can end
             if data.has_remaining() {
                 // only with data at hand: the window of an idle stream would be missing for the others
                 stream.reserve_capacity(1);
@@ -109,7 +115,7 @@ async fn send_frame(
 
 /// Ready when the client accepts another byte beyond those in the queue of the stream.
 fn poll_window(
-    stream: &mut SendStream<CountedBytes>,
+    stream: &mut SendStream<TrackedBytes>,
     cx: &mut Context<'_>,
 ) -> Poll<Result<(), h2::Error>> {
     while stream.capacity() == 0 {

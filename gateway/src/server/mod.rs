@@ -5,6 +5,7 @@ mod connection_monitor;
 mod connection_timeouts;
 mod http2;
 mod http2_response;
+mod http2_retained_streams;
 pub(crate) mod listener;
 mod responder;
 pub(crate) mod tls;

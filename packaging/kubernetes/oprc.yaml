@@ -129,6 +129,9 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - { name: OPRC_MAX_CONNECTIONS, value: "1024" }
+            - { name: OPRC_MAX_STREAMS, value: "768" }
+            - { name: OPRC_RESPONSE_BUFFER_MIB, value: "64" }
           ports:
             - { name: http, containerPort: 8080 }
           lifecycle:
@@ -143,7 +146,7 @@ spec:
             periodSeconds: 5
           resources:
             limits:
-              memory: 1Gi
+              memory: 4Gi
             requests:
               cpu: 500m
               memory: 512Mi

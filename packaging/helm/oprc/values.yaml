@@ -39,9 +39,13 @@ gateways:
     type: ClusterIP
     port: 8080
     annotations: {}
+  # Clients can fill these three limits, so change them together with the memory limit: see docs/guide/kubernetes.md.
+  maxConnections: 1024
+  maxStreams: 768
+  responseBufferMib: 64
   resources:
     requests: { cpu: 500m, memory: 512Mi }
-    limits: { memory: 1Gi }
+    limits: { memory: 4Gi }
   # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8.
   args: []
   podSpec: {}

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::limits::COMPONENT_BYTES_MAX;
+use oprc_types::limits::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX};
 use oprc_types::manifest::Manifest;
 use reqwest::StatusCode;
 use serde::Deserialize;
@@ -136,13 +136,15 @@ async fn submit(args: DeployArgs, client: &Client) -> Result<AcceptedDeployment,
         manifest_path.as_deref().zip(manifest),
     )?;
     let (component, origin) = match &deployment.component {
-        ComponentSource::File(path) => (input_file::file(path)?, path.display().to_string()),
+        ComponentSource::File(path) => {
+            let component = input_file::bounded_file(path, COMPONENT_BYTES_MAX)?;
+            (component, path.display().to_string())
+        }
         ComponentSource::Remote(reference) => {
             let download = Box::pin(download::download(reference, &args.download)).await?;
             (download.component, download.pinned.to_string())
         }
     };
-    check_size(&component)?;
     let options = DeployOptions {
         force: args.force,
         canary: args.canary,
@@ -204,7 +206,7 @@ pub(crate) async fn deploy(
 
 /// Reads and parses a manifest. Also returns its text, which the server gets.
 pub(crate) fn read_manifest(path: &Path) -> Result<(String, Manifest), Failure> {
-    let bytes = input_file::file(path)?;
+    let bytes = input_file::bounded_file(path, MANIFEST_BYTES_MAX)?;
     let invalid = |problem: Problem| {
         let problem = Problem {
             subject: path.display().to_string(),
@@ -290,19 +292,6 @@ impl ComponentSource {
             ))
         })
     }
-}
-
-/// Fails before the upload if the server would reject the component for its size.
-fn check_size(component: &Bytes) -> Result<(), Failure> {
-    if component.len() <= COMPONENT_BYTES_MAX {
-        return Ok(());
-    }
-    let detail = format!(
-        "the component has {} bytes; the limit is {COMPONENT_BYTES_MAX}",
-        component.len()
-    );
-    let problem = Problem::new(Code::PayloadTooLarge, detail).on("deploy", "component");
-    Err(Failure::Problem(Box::new(problem.into())))
 }
 
 #[cfg(test)]

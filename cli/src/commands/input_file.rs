@@ -1,9 +1,11 @@
 //! Reads the input that an argument names.
 
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
 use bytes::Bytes;
+use oprc_types::error::{Code, Problem};
 
 use crate::failure::Failure;
 use crate::object_address::Source;
@@ -32,4 +34,38 @@ pub(crate) fn file(path: &Path) -> Result<Bytes, Failure> {
         what: path.display().to_string(),
         source,
     })
+}
+
+/// Reads a whole file of at most `bytes_max`. A file of a foreign project can be a link to a device that has no end.
+pub(crate) fn bounded_file(path: &Path, bytes_max: usize) -> Result<Bytes, Failure> {
+    let what = path.display().to_string();
+    let mut bytes = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(bytes_max as u64 + 1).read_to_end(&mut bytes));
+    if let Err(source) = read {
+        return Err(Failure::Read { what, source });
+    }
+    if bytes.len() > bytes_max {
+        let detail = format!("the file has more than {bytes_max} bytes");
+        let problem = Problem::new(Code::PayloadTooLarge, detail).on("read", what);
+        return Err(Failure::Problem(Box::new(problem.into())));
+    }
+    Ok(bytes.into())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn file_is_read_only_up_to_its_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        std::fs::write(&path, "four").unwrap();
+        assert_eq!(bounded_file(&path, 4).unwrap(), "four");
+        for path in [&path, Path::new("/dev/zero")] {
+            assert!(matches!(bounded_file(path, 3), Err(Failure::Problem(_))));
+        }
+    }
 }

@@ -16,6 +16,7 @@ both!(
     call_with_a_key_sends_its_request_once,
     requests_have_keys,
     repeated_request_never_fails_as_unsent,
+    attempts_of_a_message_to_a_function_have_the_same_key,
     read_only_method_sends_only_safe_requests
 );
 
@@ -143,13 +144,31 @@ async fn call_with_a_key_sends_its_request_once(server: Server) {
     }
 }
 
+/// Otherwise the server would make a payment for each attempt.
+async fn attempts_of_a_message_to_a_function_have_the_same_key(server: Server) {
+    let origin = HttpOrigin::new().await;
+    let class = deploy(&server, "[class.limits]\nwall_ms = 3000", &[origin.url()]).await;
+    let mail = Class::deploy(&server, "Mail", guests::mailer(), "").await;
+    let payload = request("POST", origin.url() + "/slow-once").to_string();
+    let message = json!([class.name, "fetch", payload]);
+    let sender = mail.object("m");
+    sender.invoke("send-to-function", message).await.expect(204);
+    let requests = eventually("the request is sent again", || async {
+        Some(origin.received("/slow-once")).filter(|requests| requests.len() > 1)
+    })
+    .await;
+    let key = |n: usize| &requests[n].headers["idempotency-key"];
+    assert_eq!(key(0), key(1));
+}
+
 /// Otherwise the guest would refund a payout that the server has got.
 async fn repeated_request_never_fails_as_unsent(server: Server) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let origins = [url.clone()];
     let class = deploy(&server, "[class.limits]\nwall_ms = 60000", &origins).await;
-    let payout = request("POST", url + "/");
+    let mut payout = request("POST", url + "/");
+    payout["wish"]["timeout-ms"] = json!(5_000); // the rerun waits for the end of the first request
     let method = class.object("o").method("fetch-and-count").json(&payout);
     let keyed = method.clone().header("idempotency-key", "k");
     // The server stops listening, and then the client disconnects.

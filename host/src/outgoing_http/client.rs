@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hyper::Request;
+use hyper::header::HeaderValue;
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
 use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
 use tokio::sync::OwnedSemaphorePermit;
@@ -11,6 +12,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::connect::{self, DnsResolver};
 use super::exchange::{ResponseHead, exchange};
+use super::key_locks::{KeyLock, KeyLocks};
 use super::timeouts::Timeouts;
 use super::tls::TlsClient;
 use crate::fairness::{FairPool, Shareholder, StepPermits};
@@ -24,6 +26,7 @@ struct Shared {
     places: FairPool,
     resolver: DnsResolver,
     tls: TlsClient,
+    keys: KeyLocks,
     /// The permits of busy turns. A server decides how much processor time its connection takes.
     steps: Arc<StepPermits>,
 }
@@ -50,6 +53,7 @@ impl HttpClient {
             places,
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
+            keys: KeyLocks::default(),
             steps,
         }))
     }
@@ -64,6 +68,11 @@ impl HttpClient {
     #[cfg(test)]
     pub(crate) fn take_places(&self, holder: &Shareholder) -> Vec<crate::fairness::Share> {
         std::iter::from_fn(|| self.0.places.take(holder).ok()).collect()
+    }
+
+    /// Waits until no request of this host with this idempotency key waits for its response, and locks the key.
+    pub(crate) async fn lock_key(&self, key: HeaderValue) -> KeyLock {
+        self.0.keys.clone().lock(key).await
     }
 
     /// Sends a request, and returns once the head of the response is there.

@@ -5,17 +5,19 @@
 //! connects only to addresses that it checked, so a second DNS answer cannot lead elsewhere. The guest follows redirects
 //! itself, under the same checks. Proxy settings in the environment are ignored.
 //!
-//! Each request has its own connection, which ends with the request or with its turn.
+//! Each request has its own connection, which ends with the request, and at the latest with its turn's `wall_ms`.
 
 mod body;
 mod client;
 mod connect;
 mod error;
 mod exchange;
+mod key_locks;
 mod limited_stream;
 mod timeouts;
 mod tls;
 
 pub(crate) use client::{HttpClient, SendOptions};
 pub(crate) use exchange::ResponseHead;
+pub(crate) use key_locks::KeyLock;
 pub(crate) use timeouts::Timeouts;

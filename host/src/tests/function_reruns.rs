@@ -9,7 +9,8 @@ use futures::future::{BoxFuture, ready};
 use oprc_mesh::OperationHandler;
 use oprc_odgm::NewRevision;
 use oprc_types::catalog::ClassSettings;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
 use parking_lot::Mutex;
@@ -33,62 +34,112 @@ impl OperationHandler for CallIds {
     }
 }
 
-/// Runs a function of the team `A*` twice with one id, for a method of the team `caller`. Returns whether the first calls of both runs
-/// have the same id.
-async fn skips_first_call(caller: &str, deterministic: bool, payloads: [&'static str; 2]) -> bool {
-    let host = TestHost::new().await;
-    let ids = Arc::new(CallIds::default());
-    host.mesh.serve(ids.clone()).await.unwrap();
-    let component = guest("guest_handler");
-    let digest = upload(&host.runtime, &component).await.unwrap();
-    let mut settings = Manifest::default().settings;
-    settings.deterministic = Vec::from_iter(deterministic.then(|| "call-all".into()));
-    settings.access = ClassSettings::of_team("A*").access;
-    let reach = settings.access.as_mut().unwrap().reach.as_mut().unwrap();
-    reach.callable.patterns.push("C".into());
-    let revision = NewRevision {
-        generic: true,
-        ..new_revision("A", digest, settings)
-    };
-    deploy_revision(&host.odgm, revision).await;
-    for payload in payloads {
-        let method = WaitingCaller {
-            class: caller.replace('*', "Caller"),
-            object: Some("o".into()),
-            team: ClassSettings::of_team(caller).team().unwrap().number(),
+/// A host with the class `A` of the team `A*`. Its function `call-all` calls objects.
+struct Scene {
+    host: TestHost,
+    ids: Arc<CallIds>,
+}
+
+impl Scene {
+    async fn new(manifest: &str) -> Self {
+        let host = TestHost::new().await;
+        let ids = Arc::new(CallIds::default());
+        host.mesh.serve(ids.clone()).await.unwrap();
+        let component = guest("guest_handler");
+        let digest = upload(&host.runtime, &component).await.unwrap();
+        let mut settings = Manifest::parse(manifest).unwrap().settings;
+        settings.limits.wall_ms = WALL_MS.cap;
+        settings.access = ClassSettings::of_team("A*").access;
+        let reach = settings.access.as_mut().unwrap().reach.as_mut().unwrap();
+        reach.callable.patterns.push("C".into());
+        let revision = NewRevision {
+            generic: true,
+            ..new_revision("A", digest, settings)
         };
+        deploy_revision(&host.odgm, revision).await;
+        Self { host, ids }
+    }
+
+    /// Runs the function for a caller, always with the same id.
+    async fn call(
+        &self,
+        caller: &WaitingCaller,
+        payload: &'static str,
+    ) -> Result<Invoked, Problem> {
+        let turns = &self.host.turns;
         let call = Invoke {
             class: "A".into(),
             method: "call-all".into(),
             payload: payload.into(),
             invocation: format!("nested {0:032x}", 7),
-            chain: vec![method],
-            revision: host.turns.locator.catalog().class("A").unwrap().revision,
+            chain: vec![caller.clone()],
+            revision: turns.locator.catalog().class("A").unwrap().revision,
             ..Invoke::default()
         };
-        invoke(&host.turns, call, soon()).await.unwrap();
+        invoke(turns, call, soon()).await
     }
-    host.odgm.shutdown().await;
-    let ids = ids.0.lock();
+}
+
+fn function_of(team: &str) -> WaitingCaller {
+    WaitingCaller {
+        class: team.replace('*', "Caller"),
+        object: None,
+        team: ClassSettings::of_team(team).team().unwrap().number(),
+    }
+}
+
+fn method_of(team: &str) -> WaitingCaller {
+    WaitingCaller {
+        object: Some("o".into()),
+        ..function_of(team)
+    }
+}
+
+/// Runs the function twice. Returns whether the first calls of both runs have the same id.
+async fn skips_first_call(
+    caller: WaitingCaller,
+    manifest: &str,
+    payloads: [&'static str; 2],
+) -> bool {
+    let scene = Scene::new(manifest).await;
+    for payload in payloads {
+        scene.call(&caller, payload).await.unwrap();
+    }
+    scene.host.odgm.shutdown().await;
+    let ids = scene.ids.0.lock();
     assert_eq!(ids.len(), 4);
     ids[0] == ids[2]
 }
 
 const SAME: [&str; 2] = ["put wallet,x ", "put wallet,x "];
 const DIFFERENT: [&str; 2] = ["put wallet,x ", "put wallet,y "];
+const PLAIN: &str = "[class]";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rerun_of_an_own_method_skips_the_calls_of_its_function() {
-    assert!(skips_first_call("A*", false, SAME).await);
+    assert!(skips_first_call(method_of("A*"), PLAIN, SAME).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_team_cannot_make_a_function_skip_calls() {
-    assert!(!skips_first_call("Evil*", false, SAME).await);
+    assert!(!skips_first_call(function_of("Evil*"), PLAIN, SAME).await);
+    let readonly = "[class]\nreadonly = [\"call-all\"]";
+    assert!(!skips_first_call(method_of("Evil*"), readonly, SAME).await);
+}
+
+/// A client could interrupt the method, and so make the function's calls take effect twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn method_of_another_team_cannot_call_a_function_that_repeats_its_calls() {
+    let scene = Scene::new(PLAIN).await;
+    let problem = scene.call(&method_of("B*"), SAME[0]).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::Denied, "{problem}");
+    assert!(scene.ids.0.lock().is_empty());
+    scene.host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deterministic_function_skips_calls_for_another_team_only_with_the_same_arguments() {
-    assert!(skips_first_call("Evil*", true, SAME).await);
-    assert!(!skips_first_call("Evil*", true, DIFFERENT).await);
+    let manifest = "[class]\ndeterministic = [\"call-all\"]";
+    assert!(skips_first_call(method_of("Evil*"), manifest, SAME).await);
+    assert!(!skips_first_call(method_of("Evil*"), manifest, DIFFERENT).await);
 }

@@ -1,7 +1,8 @@
 //! Runs functions and HTTP handlers: code without an object. They commit nothing themselves.
 //!
 //! A function has no journal, so another run can choose other calls. If both runs used the same ids, the second one could skip a
-//! withdrawal and make a new deposit. So each run makes all its calls, unless the manifest lists the function in `deterministic`.
+//! withdrawal and make a new deposit. So each run for a client or another team makes all its calls, unless the manifest lists the
+//! function in `deterministic`. A method must take effect once, so it cannot wait for such a run.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use uuid::Uuid;
 
 use super::atomic::transaction_scope::TransactionScope;
 use super::guest_run::{GuestRunner, call_context, reply};
-use super::request::MethodCall;
+use super::request::{MethodCall, TurnSource};
 use super::run_result::{checked, failed_attempt, final_failure, is_unfinished};
 use super::transaction::function_access::FunctionAccess;
 use crate::components::class_registry::LoadedClass;
@@ -21,10 +22,13 @@ use crate::wasm::{CallContext, HttpRequest};
 const REPEATED_CALLS_HINT: &str = "read the state before you retry: the function would repeat its calls, because the \
                                    manifest does not list it in `deterministic`";
 
+/// The log version from which on a manifest can list a function in `deterministic`.
+const DETERMINISTIC_VERSION: u32 = 11;
+
 /// Runs a function.
 ///
 /// # Errors
-/// `suspended`, and what the function fails with.
+/// `suspended`; those of [`repeats_effects`]; and what the function fails with.
 pub(crate) async fn run_function(
     guests: &GuestRunner,
     class: &LoadedClass,
@@ -41,9 +45,8 @@ pub(crate) async fn run_function(
         .check_method(&class.name, call.method)?;
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     let mut context = call_context(class, call);
-    // Within a team, a nested function gets its id from its caller. With new ids of its own, a rerun would repeat only a part of the calls.
-    let repeats_effects = context.trusted_callers().next().is_none()
-        && !class.class.settings.is_deterministic(call.method.as_str());
+    let log_version = guests.objects.catalog().log_version();
+    let repeats_effects = repeats_effects(class, &context, call.source, log_version)?;
     // Without a key or a caller that can run again, no other run has this invocation id.
     if repeats_effects && (context.keyed || !context.chain.is_empty()) {
         context.run_id = Some(Uuid::new_v4().to_string());
@@ -61,6 +64,36 @@ pub(crate) async fn run_function(
         }
     })?;
     Ok(reply(class, output))
+}
+
+/// Returns whether each run of a function makes all its calls and HTTP requests anew.
+///
+/// # Errors
+/// `denied` if that could repeat an effect of a waiting method.
+fn repeats_effects(
+    class: &LoadedClass,
+    call: &CallContext,
+    source: TurnSource,
+    log_version: u32,
+) -> Result<bool, Problem> {
+    // The host chooses the id of a message. Within a team, a nested function gets its id from its caller.
+    let has_trusted_id =
+        matches!(source, TurnSource::Message { .. }) || call.trusted_callers().next().is_some();
+    if has_trusted_id || class.class.settings.is_deterministic(call.method.as_str()) {
+        return Ok(false);
+    }
+    let is_for_method = call.chain.iter().any(|caller| caller.object.is_some());
+    if !is_for_method || class.is_readonly(&call.method) {
+        return Ok(true);
+    }
+    if log_version < DETERMINISTIC_VERSION {
+        return Ok(false); // as on the older hosts
+    }
+    let detail = "a method of another team waits for the function, and a rerun of the method would repeat the function's calls";
+    let hint = "call a method instead, or have the function's owner list it in `readonly` or `deterministic`";
+    Err(Problem::new(Code::Denied, detail)
+        .with_execution(Execution::NotRun)
+        .hint(hint))
 }
 
 /// Runs a function that an atomic method has called. What it calls is part of the transaction.

@@ -14,6 +14,7 @@ mod incoming_handler;
 mod open_requests;
 mod outgoing_handler;
 mod received_response;
+mod repeatable_request;
 mod request_body;
 mod resource_memory;
 mod response_recording;

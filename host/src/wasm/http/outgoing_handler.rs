@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::TryFutureExt as _;
+use futures::future::OptionFuture;
 use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::{PathAndQuery, Scheme as UriScheme};
 use hyper::{Method, Request, Uri};
@@ -25,6 +26,7 @@ use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use super::open_requests::OpenRequests;
+use super::repeatable_request;
 use super::response_recording::ResponseRecording;
 use super::response_replay::{BodySink, fail_run, replay};
 use crate::journal::{Journal, NextRequest, PendingEffect};
@@ -72,6 +74,8 @@ struct PreparedRequest {
     request: Request<WasiBody>,
     destination: Destination,
     timeouts: Timeouts,
+    /// The host's key, also if the guest has set another one. `None` if the request only reads, or no other run repeats it.
+    repeatable_key: Option<HeaderValue>,
 }
 
 impl PreparedRequest {
@@ -159,12 +163,16 @@ impl OutgoingRequests {
         check_size(&request)?;
         let number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
         self.add_headers(&mut request, number);
+        let may_run_again = self.journal.is_some() || self.context.may_be_rerun;
+        let repeatable_key =
+            (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
         *request.uri_mut() = origin_form(request.uri())?;
         let timeouts = Timeouts::from_options(options, self.turn_end);
         Ok(PreparedRequest {
             request: request.map(|body| self.open.count_body(body)),
             destination,
             timeouts,
+            repeatable_key,
         })
     }
 
@@ -193,7 +201,9 @@ impl OutgoingRequests {
             request,
             destination,
             timeouts,
+            repeatable_key,
         } = prepared;
+        let memory = self.buffers.another();
         let egress = self.call.egress.clone();
         let holder = self.call.shareholder();
         let gate = (self.context.gate)(effect, self.turn_end);
@@ -208,11 +218,17 @@ impl OutgoingRequests {
                 timeouts,
                 permit: permit?,
             };
+            let lock = OptionFuture::from(repeatable_key.map(|key| client.lock_key(key))).await;
             // If the gate fails, the state that the turn read was not committed. The turn then runs again, whatever the guest
             // does with this error.
             gate.await
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
-            let response = client.send(request, options).await;
+            let response = match lock {
+                Some(lock) => {
+                    repeatable_request::send(client, request, options, lock, memory).await
+                }
+                None => client.send(request, options).await,
+            };
             failpoint("after-request");
             // Other calls use the places, so a client could choose this failure. A later run gets the server's response.
             if let (Some(journal), Err(Error::ConnectionLimitReached)) = (rerun_journal, &response)

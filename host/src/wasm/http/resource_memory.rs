@@ -15,13 +15,11 @@ use wasmtime_wasi_http::p2::types::{
 };
 use wasmtime_wasi_http::{FieldMap, p3};
 
-use super::open_requests::OpenRequests;
+use super::open_requests::{CONNECTION_BYTES, OpenRequests};
 use super::outgoing_handler::headers_bytes;
 
 /// A body stores up to two unread chunks. After `splice`, a chunk is a slice of a received frame or of an upload's buffer.
 const BODY_BYTES: usize = 2 * 2 * UPLOAD_PIECE_BYTES_MAX;
-/// The buffers of hyper and TLS for one connection, and the frames on their way to the guest.
-const CONNECTION_BYTES: usize = 512 * KIB;
 /// The headers or trailers of a response, with their map.
 const RECEIVED_HEADERS_BYTES: usize = 2 * HTTP_RESPONSE_HEAD_BYTES_MAX;
 /// A path of WASI 0.3 keeps the memory of its fragment, which it does not show.

@@ -17,8 +17,9 @@ use hyper_util::rt::TokioIo;
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Code;
 use oprc_types::limits::HTTP_RECORDED_BYTES_MAX;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
@@ -252,6 +253,36 @@ async fn rerun_without_a_place_for_its_request_is_overloaded() {
     assert_eq!(rerun.failure(), Some(Code::Overloaded));
     let refund = rerun.journal.before_effect(Instant::now()).await;
     assert!(refund.is_err(), "it has no further effects");
+}
+
+/// The server would reject the repetition, because its key is in use.
+#[tokio::test]
+async fn rerun_waits_for_the_response_to_an_interrupted_request() {
+    let mut origin = Origin::start(|_| None).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    origin.url = format!("http://{}", listener.local_addr().unwrap());
+    let receive = async || {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        while stream.read_u8().await.unwrap() != b'$' {}
+        stream
+    };
+    let client = HttpClient::for_tests();
+    let mut first = Run::with(&origin, Journal::new(SEED), client.clone(), false);
+    let mut interrupted = tokio::select! {
+        result = first.post("$") => panic!("{result:?}"),
+        stream = receive() => stream,
+    };
+    drop(first);
+    let mut rerun = Run::with(&origin, Journal::new(SEED), client, true);
+    let server = async {
+        let early = timeout(Duration::from_millis(300), listener.accept()).await;
+        assert!(early.is_err(), "the key is still in use");
+        let response = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\npaid";
+        interrupted.write_all(response).await.unwrap();
+        receive().await.write_all(response).await.unwrap();
+    };
+    let (result, ()) = tokio::join!(rerun.post("$"), server);
+    assert_eq!(result.unwrap(), "paid");
 }
 
 /// Larger than the journal.

@@ -133,6 +133,7 @@ mod queries_cost;
 mod queries_crashes;
 mod queries_scans;
 mod readonly_methods;
+mod refusals_after_effects;
 mod remote_components;
 mod restart;
 mod sandbox_isolation;

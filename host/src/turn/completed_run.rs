@@ -9,17 +9,19 @@ use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::StuckTurnPolicy;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassName;
 use oprc_types::wire::{FieldWrite, WriteObject, Written};
 
 use super::atomic::transaction_scope::TransactionScope;
 use super::external_write;
-use super::foreign_waits::{foreign_cause, waited_too_long};
+use super::foreign_waits::{foreign_cause, read_failed, waited_too_long};
 use super::guest_run;
-use super::hold::dead_letter::add_dead_letter;
+use super::hold::dead_letter::{add_dead_letter, add_dead_letter_of_call};
 use super::hold::turn_hold::TurnHold;
 use super::idempotency::IdempotencyKey;
 use super::message_retry::settle;
 use super::outcome::TurnReply;
+use super::receiver_check::ReceiverCheck;
 use super::request::{FieldExpiry, MethodCall};
 use super::run_result;
 use super::snapshot::TurnSnapshot;
@@ -67,15 +69,14 @@ impl CompletedRun {
             memory,
             lease,
             effects,
+            unreadable_class,
             hold,
             scope,
         } = transaction.end();
         let hold_id = hold.as_ref().and_then(|hold| hold.id());
         let has_effects = hold.as_ref().is_some_and(|hold| hold.has_effects());
         let result = match &hold {
-            Some(hold) => hold
-                .check_repeated(result)
-                .map_err(|problem| limit_foreign_wait(hold, problem)),
+            Some(hold) => result_of_held(hold, unreadable_class.as_ref(), result),
             None => result,
         };
         let is_final = hold.as_ref().is_some_and(|hold| hold.is_last_run(&result));
@@ -102,26 +103,33 @@ impl CompletedRun {
                 lease,
             };
         }
-        let write_set =
-            WriteSet::of_method(reads, &class.class, &snapshot, call, changes, &result).await;
+        let mut receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
+        let write_set = WriteSet::of_method(
+            reads,
+            &class.class,
+            &snapshot,
+            call,
+            changes,
+            &result,
+            &mut receivers,
+        )
+        .await;
         let mut write_set = write_set.unwrap_or_else(|problem| {
+            receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
             // The end of a hold must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
-            let failed =
-                hold_id.map(|_| WriteSet::without_changes(&class.class, &snapshot, call, &problem));
+            let failed = hold_id.map(|_| {
+                WriteSet::without_changes(&class.class, &snapshot, call, &problem, &mut receivers)
+            });
             result = Err(problem);
             failed
         });
         let reply = result.map(|output| TurnReply::Invoked(guest_run::reply(class, output)));
-        if let Some(id) = hold_id {
+        if let (Some(hold), Some(id)) = (&hold, hold_id) {
             let failure = reply.as_ref().err().filter(|_| has_effects);
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
             write_set.end_hold(id, failure);
-            if let (Some(hold), Some(problem)) = (&hold, failure)
-                && hold.is_given_up(&reply)
-            {
-                let effects = hold.journal().effects().read();
-                add_dead_letter(&mut write_set.messages, &snapshot, call, problem, effects);
-            }
+            let given_up = failure.filter(|_| hold.is_given_up(&reply));
+            add_dead_letters(write_set, hold, &snapshot, call, given_up, receivers);
         }
         if let Some(key) = key {
             let has_called = scope.as_ref().is_some_and(|scope| scope.has_branches())
@@ -242,6 +250,38 @@ fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
         Ok(TurnReply::Invoked(invoked)) => invoked.payload.as_ref().map_or(0, Bytes::len),
         Ok(TurnReply::Written(_)) => 0,
         Err(problem) => problem.error.len(),
+    }
+}
+
+/// The result of a run that may hold its object. A failed read in `unreadable_class` has ended the run.
+fn result_of_held(
+    hold: &TurnHold,
+    unreadable_class: Option<&ClassName>,
+    result: Result<CallOutput, Problem>,
+) -> Result<CallOutput, Problem> {
+    let result = match unreadable_class.filter(|_| hold.has_effects() && hold.id().is_some()) {
+        Some(class) => result.map_err(|problem| read_failed(problem, class)),
+        None => result,
+    };
+    hold.check_repeated(result)
+        .map_err(|problem| limit_foreign_wait(hold, problem))
+}
+
+/// Adds the dead letters of a held turn that has dropped messages, or that is given up with this problem.
+fn add_dead_letters(
+    write_set: &mut WriteSet,
+    hold: &TurnHold,
+    snapshot: &TurnSnapshot,
+    call: &MethodCall<'_>,
+    given_up: Option<&Problem>,
+    receivers: ReceiverCheck,
+) {
+    let effects = || hold.journal().effects().read();
+    if let Some(refusal) = receivers.into_problem() {
+        add_dead_letter_of_call(&mut write_set.messages, snapshot, call, &refusal, effects());
+    }
+    if let Some(problem) = given_up {
+        add_dead_letter(&mut write_set.messages, snapshot, call, problem, effects());
     }
 }
 

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::problems::given_up;
+use super::run_result::is_unfinished;
 
 /// How long a turn or message runs again without progress because of classes that others own. The first and the last run are not
 /// included. With them, one that only waits ends within about two minutes.
@@ -27,6 +28,7 @@ pub(super) struct ForeignWaits(Mutex<Waits>);
 #[derive(Default)]
 struct Waits {
     last: Option<ClassName>,
+    unreadable: Option<ClassName>,
     unanswered: u32,
     answers: u64,
     total: Duration,
@@ -51,6 +53,16 @@ impl ForeignWaits {
         waits.unanswered -= u32::from(answer.is_ok());
         waits.answers += u64::from(answer.is_ok());
         answer
+    }
+
+    /// Records that a read in `class` has failed, which ends the run.
+    pub(super) fn set_unreadable(&self, class: &ClassName) {
+        self.0.lock().unreadable = Some(class.clone());
+    }
+
+    /// The class whose failed read has ended the run.
+    pub(super) fn unreadable_class(&self) -> Option<ClassName> {
+        self.0.lock().unreadable.clone()
     }
 
     /// Counts a read that the journal has answered. An earlier run may have waited for it.
@@ -81,6 +93,17 @@ pub(crate) fn caused_by(problem: Problem, class: &str) -> Problem {
         busy: Some(Box::new(busy)),
         ..problem
     }
+}
+
+/// The failure of a run with effects whose read in `class` has failed. The owner of that class can make a read fail at any time, by
+/// changing its `callers` or indexes or by removing it. So the turn runs again, as if the class had not answered.
+pub(super) fn read_failed(problem: Problem, class: &ClassName) -> Problem {
+    if is_unfinished(&problem) {
+        return problem;
+    }
+    let detail = format!("{class} could not be read: {}", problem.detail);
+    let timeout = Problem::new(Code::CallTimeout, detail).hint(problem.hint);
+    caused_by(timeout, class.as_str())
 }
 
 /// The class of another owner that has caused `problem`, if there is one.

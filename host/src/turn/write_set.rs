@@ -6,7 +6,7 @@ use oprc_odgm::{
     StoredResult, TimerTotals,
 };
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{Class, ClassAccess, ClassUse};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::{Emitted, Tag};
@@ -17,6 +17,7 @@ use super::idempotency::IdempotencyKey;
 use super::message_address::MessageSender;
 use super::message_retry::{decide_retry, settle};
 use super::method_events::event_of;
+use super::receiver_check::ReceiverCheck;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::BufferedChanges;
@@ -63,7 +64,7 @@ impl WriteSet {
     /// changes, but what its triggers send, and that the message which it was run for has failed.
     ///
     /// # Errors
-    /// `write-limit` if triggers would send too much, `denied` for a message to a class that this one may not use. Then the
+    /// `write-limit` if triggers would send too much, `denied` for a message that fails the check of `receivers`. Then the
     /// method has failed.
     pub(super) async fn of_method(
         reads: &ReadPool,
@@ -72,13 +73,25 @@ impl WriteSet {
         call: &MethodCall<'_>,
         changes: BufferedChanges,
         result: &Result<CallOutput, Problem>,
+        receivers: &mut ReceiverCheck,
     ) -> Result<Option<Self>, Problem> {
         let budget = &mut ReadBudget::default();
         let (write_set, events) = match result {
-            Ok(_) => Self::of_changes(reads, class, snapshot, call.source, changes, budget).await?,
+            Ok(_) => {
+                Self::of_changes(
+                    reads,
+                    class,
+                    snapshot,
+                    call.source,
+                    changes,
+                    budget,
+                    receivers,
+                )
+                .await?
+            }
             Err(problem) => (Self::settling(class, snapshot, call, problem), Vec::new()),
         };
-        write_set.end_method(class, snapshot, call, result, events)
+        write_set.end_method(class, snapshot, call, result, events, receivers)
     }
 
     /// Adds what triggers send for the changed fields and the method's result. Returns `None` if there is nothing to commit.
@@ -89,9 +102,10 @@ impl WriteSet {
         call: &MethodCall<'_>,
         result: &Result<CallOutput, Problem>,
         mut events: Vec<TriggeringEvent>,
+        receivers: &mut ReceiverCheck,
     ) -> Result<Option<Self>, Problem> {
         events.extend(event_of(class, call, result));
-        self.add_triggered(class, snapshot, call.source, &events)?;
+        self.add_triggered(class, snapshot, call.source, &events, receivers)?;
         Ok((!self.is_empty()).then_some(self))
     }
 
@@ -107,10 +121,12 @@ impl WriteSet {
         events: Vec<TriggeringEvent>,
         budget: &mut ReadBudget,
     ) -> Result<Self, Problem> {
+        let source = TurnSource::Caller;
+        let receivers = &mut ReceiverCheck::default();
         let (mut write_set, mut all_events) =
-            Self::of_changes(reads, class, snapshot, TurnSource::Caller, changes, budget).await?;
+            Self::of_changes(reads, class, snapshot, source, changes, budget, receivers).await?;
         all_events.extend(events);
-        write_set.add_triggered(class, snapshot, TurnSource::Caller, &all_events)?;
+        write_set.add_triggered(class, snapshot, source, &all_events, receivers)?;
         Ok(write_set)
     }
 
@@ -126,6 +142,7 @@ impl WriteSet {
         source: TurnSource,
         changes: BufferedChanges,
         budget: &mut ReadBudget,
+        receivers: &mut ReceiverCheck,
     ) -> Result<(Self, Vec<TriggeringEvent>), Problem> {
         let BufferedChanges {
             fields,
@@ -142,7 +159,7 @@ impl WriteSet {
         *budget = used;
         let MessageChanges { sent, cancelled } = messages.into_changes();
         let depth = source.trigger_depth();
-        check_receivers(class, snapshot, &sent)?;
+        let sent = receivers.accepted(class, snapshot, sent)?;
         let mut messages = MessageEffects {
             sends: sent
                 .into_iter()
@@ -154,6 +171,7 @@ impl WriteSet {
                 .map(|delivery| settle(delivery.ready, SettleAction::Consumed)),
             released: None,
         };
+        receivers.cancel_replaced_timers(snapshot, &mut messages.cancels)?;
         set_field_timers(snapshot, expirations, &change, &mut messages)?;
         let write_set = Self {
             events: events.into_items(),
@@ -172,7 +190,8 @@ impl WriteSet {
         hold: u64,
         problem: &Problem,
     ) -> Self {
-        let mut write_set = Self::without_changes(class, snapshot, call, problem);
+        let receivers = &mut ReceiverCheck::new(true);
+        let mut write_set = Self::without_changes(class, snapshot, call, problem, receivers);
         write_set.end_hold(hold, Some(problem));
         write_set.store_failure(snapshot, call, key, problem);
         write_set
@@ -192,7 +211,8 @@ impl WriteSet {
         };
         let class = find_class(&snapshot.location.catalog, request.class)?;
         let class = class.serving(CallTarget::Object(request.object));
-        let mut write_set = Self::without_changes(class, snapshot, call, problem);
+        let receivers = &mut ReceiverCheck::default();
+        let mut write_set = Self::without_changes(class, snapshot, call, problem, receivers);
         write_set.store_failure(snapshot, call, request.key.as_ref(), problem);
         Ok(Some(write_set))
     }
@@ -204,10 +224,11 @@ impl WriteSet {
         snapshot: &TurnSnapshot,
         call: &MethodCall<'_>,
         problem: &Problem,
+        receivers: &mut ReceiverCheck,
     ) -> Self {
         let failed = Err(problem.clone());
         Self::settling(class, snapshot, call, problem)
-            .end_method(class, snapshot, call, &failed, Vec::new())
+            .end_method(class, snapshot, call, &failed, Vec::new(), receivers)
             .ok()
             .flatten()
             .unwrap_or_else(|| Self::settling(class, snapshot, call, problem))
@@ -275,7 +296,8 @@ impl WriteSet {
     ) -> Result<Self, Problem> {
         let (events, _) = field_events(class, snapshot, &change, ReadBudget::default())?;
         let mut write_set = Self::of_change(change);
-        write_set.add_triggered(class, snapshot, TurnSource::Caller, &events)?;
+        let receivers = &mut ReceiverCheck::default();
+        write_set.add_triggered(class, snapshot, TurnSource::Caller, &events, receivers)?;
         Ok(write_set)
     }
 
@@ -286,11 +308,12 @@ impl WriteSet {
         snapshot: &TurnSnapshot,
         source: TurnSource,
         events: &[TriggeringEvent],
+        receivers: &mut ReceiverCheck,
     ) -> Result<(), Problem> {
         let version = version_after(snapshot.base().version, self.change.change);
         let messages =
             triggers::messages(class, &snapshot.class, &snapshot.object, version, events)?;
-        check_receivers(class, snapshot, &messages)?;
+        let messages = receivers.accepted(class, snapshot, messages)?;
         let depth = source.trigger_depth().next();
         self.messages.sends.extend(
             messages
@@ -363,26 +386,6 @@ impl WriteSet {
             || !self.messages.cancels.is_empty()
             || self.messages.sends.iter().any(|sent| sent.key.is_some())
     }
-}
-
-/// Checks that an object of `class` may send these messages.
-///
-/// # Errors
-/// `denied`.
-fn check_receivers(
-    class: &Class,
-    snapshot: &TurnSnapshot,
-    messages: &[GuestMessage],
-) -> Result<(), Problem> {
-    if messages.is_empty() {
-        return Ok(());
-    }
-    let unlimited = ClassAccess::default();
-    let access = class.settings.access.as_ref().unwrap_or(&unlimited);
-    let catalog = &snapshot.location.catalog;
-    messages.iter().try_for_each(|sent| {
-        catalog.check_use(&snapshot.class, access, &sent.class, ClassUse::Call)
-    })
 }
 
 /// Checks how many messages of the object would wait, and their size. New ones count even if they are due at once, because they may

@@ -1,4 +1,5 @@
-//! The dead letter of a released turn. It is part of the commit that ends the hold, and lists the turn's effects.
+//! The dead letter of a turn that is released, or whose messages another team refuses. It is part of the commit that ends the
+//! hold, and lists the turn's effects.
 
 use bytes::Bytes;
 use oprc_odgm::{Message, MessageEffects, ReleasedCall};
@@ -22,6 +23,17 @@ pub(in crate::turn) fn add_dead_letter(
         settle.effects = Some(effects);
         return;
     }
+    add_dead_letter_of_call(messages, snapshot, call, problem, effects);
+}
+
+/// Adds a dead letter that is never retried, whatever becomes of a message that the turn runs for. It replaces an earlier one.
+pub(in crate::turn) fn add_dead_letter_of_call(
+    messages: &mut MessageEffects,
+    snapshot: &TurnSnapshot,
+    call: &MethodCall<'_>,
+    problem: &Problem,
+    effects: TurnEffects,
+) {
     let invoke = call.invoke;
     let WaitingCaller {
         class: from_class,

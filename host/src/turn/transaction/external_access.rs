@@ -75,6 +75,11 @@ impl ExternalAccess {
         self.foreign_waits.get()?.awaited_class(wall)
     }
 
+    /// See [`ForeignWaits::unreadable_class`].
+    pub(super) fn unreadable_class(&self) -> Option<ClassName> {
+        self.foreign_waits.get()?.unreadable_class()
+    }
+
     /// See [`crate::wasm::ObjectAccess::steps`].
     pub(super) fn steps(&self) -> u64 {
         self.calls + self.foreign_waits.get().map_or(0, |waits| waits.answers())

@@ -97,15 +97,18 @@ impl GuestReads {
         until: Instant,
         read: impl FnOnce() -> F,
     ) -> Result<T, Problem> {
-        self.client
-            .catalog()
-            .check_use(&self.class, &self.access, class, ClassUse::Read)?;
-        if self
-            .access
-            .has_same_owner(self.class.as_str(), class.as_str())
-        {
+        let own = self.class.as_str();
+        // The other owner has no say in this part of the check.
+        self.access.check_use(own, class.as_str(), ClassUse::Read)?;
+        let accepted =
+            self.client
+                .catalog()
+                .check_use(&self.class, &self.access, class, ClassUse::Read);
+        if self.access.has_same_owner(own, class.as_str()) {
+            accepted?;
             return read().await;
         }
+        accepted.inspect_err(|_| self.foreign_waits.set_unreadable(class))?;
         let until = until.min(self.caller_deadline); // a timeout ends the run
         let read = timeout_at(wait_deadline(until), Box::pin(read())).map(|read| {
             read.unwrap_or_else(|_| {
@@ -113,7 +116,8 @@ impl GuestReads {
                 Err(Problem::new(Code::CallTimeout, detail))
             })
         });
-        self.foreign_waits.wait(class, read).await
+        let answer = self.foreign_waits.wait(class, read).await;
+        answer.inspect_err(|_| self.foreign_waits.set_unreadable(class))
     }
 }
 

@@ -64,6 +64,8 @@ pub(crate) struct EndedTransaction {
     /// The lease of the instance, if it may run further turns.
     pub(crate) lease: Option<InstanceLease>,
     pub(crate) effects: ExternalEffects,
+    /// The class of another owner whose failed read has ended the run.
+    pub(crate) unreadable_class: Option<ClassName>,
     /// `None` if the turn did nothing outside its object.
     pub(crate) hold: Option<Arc<TurnHold>>,
     /// The transaction that the run belongs to, if it is one of an atomic method.
@@ -144,6 +146,7 @@ impl TurnTransaction {
             memory,
             lease,
             effects,
+            unreadable_class: external.unreadable_class(),
             hold: None,
             scope: None,
         };

@@ -1,0 +1,94 @@
+//! Checks that the receivers of a turn's messages and triggers accept them.
+//!
+//! A refused message fails its turn. But another team can change its `callers` at any time, and must not be able to fail a turn
+//! whose effects stand. Such a turn commits without the refused messages, and its own class gets a dead letter. If the receiver
+//! got the dead letters, a sender that it does not accept could fill its storage quota.
+
+use oprc_types::catalog::{Class, ClassAccess, ClassUse};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::FieldKey;
+
+use super::snapshot::TurnSnapshot;
+use crate::wasm::GuestMessage;
+
+/// The check of all messages of one commit. By default, each refused message is an error.
+#[derive(Default)]
+pub(super) struct ReceiverCheck {
+    has_effects: bool,
+    first_refusal: Option<Problem>,
+    dropped: usize,
+    /// The names of the timers among the dropped messages.
+    dropped_timers: Vec<FieldKey>,
+}
+
+impl ReceiverCheck {
+    /// The check for a turn that may have had effects outside its object.
+    pub(super) fn new(has_effects: bool) -> Self {
+        Self {
+            has_effects,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the messages that an object of `class` sends. After effects, those that another team refuses are left out.
+    ///
+    /// # Errors
+    /// `denied` for any other message that the class may not send.
+    pub(super) fn accepted(
+        &mut self,
+        class: &Class,
+        snapshot: &TurnSnapshot,
+        messages: Vec<GuestMessage>,
+    ) -> Result<Vec<GuestMessage>, Problem> {
+        let unlimited = ClassAccess::default();
+        let access = class.settings.access.as_ref().unwrap_or(&unlimited);
+        let catalog = &snapshot.location.catalog;
+        let mut accepted = Vec::with_capacity(messages.len());
+        for sent in messages {
+            let checked = catalog.check_use(&snapshot.class, access, &sent.class, ClassUse::Call);
+            let Err(denied) = checked else {
+                accepted.push(sent);
+                continue;
+            };
+            access.check_use(snapshot.class.as_str(), sent.class.as_str(), ClassUse::Call)?;
+            let receiver = catalog.class(sent.class.as_str());
+            let mut versions = receiver.into_iter().flat_map(Class::variants);
+            let is_of_other_team =
+                versions.any(|version| version.settings.team() != class.settings.team());
+            if !(self.has_effects && is_of_other_team) {
+                return Err(denied);
+            }
+            self.first_refusal.get_or_insert(denied);
+            self.dropped += 1;
+            self.dropped_timers.extend(sent.key);
+        }
+        Ok(accepted)
+    }
+
+    /// Adds the timers that dropped messages would have replaced to `cancels`. The guest expects that they never fire.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn cancel_replaced_timers(
+        &self,
+        snapshot: &TurnSnapshot,
+        cancels: &mut Vec<String>,
+    ) -> Result<(), Problem> {
+        for name in self.dropped_timers.iter().map(FieldKey::as_str) {
+            if snapshot.has_timer(name)? && !cancels.iter().any(|cancelled| cancelled == name) {
+                cancels.push(name.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// The problem for the sender's dead letter. `None` if no message was dropped.
+    pub(super) fn into_problem(self) -> Option<Problem> {
+        let refusal = self.first_refusal?;
+        let detail = format!(
+            "the outcome of the call stands, but the host has dropped {} of its messages: {}",
+            self.dropped, refusal.detail
+        );
+        Some(Problem::new(Code::Denied, detail).hint(refusal.hint))
+    }
+}

@@ -1,0 +1,129 @@
+//! A team that refuses messages or reads cannot make a turn of another team drop its writes after an effect.
+
+use oprc_tests::{Class, Http, Kind, Object, Server, both_kinds, eventually, guests};
+use oprc_types::error::Code;
+use serde_json::{Value, json};
+
+use crate::authorization::closed;
+use crate::held_turns::dead_letter;
+use crate::tenant_isolation::team_key;
+
+const NO_CALLERS: &str = "[class.allow]\ncallers = []";
+const HOUR_MS: u64 = 3_600_000;
+
+/// The class `own` of one team may use the class `other` of another team.
+struct Teams {
+    server: Server,
+    red: Http,
+    own: Class,
+    other: Class,
+}
+
+impl Teams {
+    async fn new(kind: Kind) -> Self {
+        let (server, root) = closed(kind).await;
+        let blue = team_key(&root, "Blue", &[]).await;
+        let red = team_key(&root, "Red", &["call:Blue*", "read:Blue*"]).await;
+        let other = Class::deploy(&blue, "Blue", guests::mailer(), "").await;
+        let own = Class::deploy(&red, "Red", guests::caller(), "").await;
+        Self {
+            server,
+            red,
+            own,
+            other,
+        }
+    }
+
+    async fn redeploy_other(&self, manifest: &str) {
+        let deployed = self.other.redeploy(guests::mailer(), manifest).await;
+        deployed.expect(201);
+    }
+}
+
+/// The items of a listing below `path`.
+async fn items(http: &Http, path: String, listing: &str) -> Value {
+    let page = http.get(format!("{path}/{listing}")).send().await;
+    page.expect(200).json()["items"].clone()
+}
+
+async fn timers(object: &Object) -> Value {
+    items(&object.class.http, object.path(), "timers").await
+}
+
+async fn turn_with_effects_commits_without_refused_messages(kind: Kind) {
+    let teams = Teams::new(kind).await;
+    let _logs_on_panic = teams.server.show_logs_on_panic();
+    let Teams { own, other, .. } = &teams;
+    let object = own.object("a");
+    let send = |to: &str, delay| object.invoke("add-and-send", json!([own.name, to, delay]));
+    send(&other.name, HOUR_MS).await.expect(204);
+    assert_ne!(timers(&object).await, json!([]));
+
+    let trigger = |class: &str, method: &str| {
+        let call = format!("{{ class = {class:?}, object = \"log\", method = {method:?} }}");
+        format!(
+            "[[class.trigger]]\non = [\"complete\"]\nmethod = \"add-and-send\"\ncall = {call}\n"
+        )
+    };
+    let audit = Class::deploy(&teams.red, "Red", guests::mailer(), "").await;
+    let manifest = trigger(&other.name, "record") + &trigger(&audit.name, "record");
+    own.redeploy(guests::caller(), &manifest).await.expect(201);
+    teams.redeploy_other(NO_CALLERS).await;
+    send(&other.name, 1).await.expect(204);
+    assert_eq!(object.fields().await, json!({ "calls": 2 }));
+    assert_eq!(own.object("called").fields().await, json!({ "n": 2 }));
+    assert_eq!(timers(&object).await, json!([]));
+    eventually("the accepted trigger has run", || async {
+        (audit.object("log").get().await.status == 200).then_some(())
+    })
+    .await;
+    let letter = dead_letter(own).await;
+    assert_eq!(letter["problem"]["code"], "denied");
+    let detail = letter["problem"]["detail"].as_str().unwrap();
+    assert!(detail.contains("dropped 2 of its messages"), "{detail}");
+
+    // The key of the team denies this receiver.
+    send("Green", 1).await.problem(Code::Denied);
+    // This turn has no effects.
+    let post = json!([other.name, "o", "bump", "[]", 0, null]);
+    let refused = audit.object("s").invoke("post", post).await;
+    refused.problem(Code::Denied);
+    for listing in ["inbox", "dead-letters"] {
+        assert_eq!(items(&other.http, other.path(), listing).await, json!([]));
+    }
+}
+
+async fn turn_with_effects_waits_for_a_class_that_cannot_be_read(kind: Kind) {
+    let teams = Teams::new(kind).await;
+    let _logs_on_panic = teams.server.show_logs_on_panic();
+    let Teams { own, other, .. } = &teams;
+    for id in ["refused", "removed"] {
+        if id == "refused" {
+            teams.redeploy_other(NO_CALLERS).await;
+        } else {
+            other.http.delete(other.path()).send().await.ok();
+        }
+        let object = own.object(id);
+        let arguments = json!([own.name, other.name]);
+        let call = object.method("add-and-read").json(&arguments);
+        let waiting = tokio::spawn(call.send());
+        eventually("the turn waits for the other class", || async {
+            let held = own.http.get(format!("{}/held/{id}", own.path()));
+            let held = held.send().await.json().to_string();
+            held.contains("could not be read").then_some(())
+        })
+        .await;
+        teams.redeploy_other("").await;
+        eventually("the turn has committed", || async {
+            (object.get().await.status == 200).then_some(())
+        })
+        .await;
+        waiting.await.unwrap();
+    }
+    assert_eq!(own.object("called").fields().await, json!({ "n": 2 }));
+}
+
+both_kinds!(
+    turn_with_effects_commits_without_refused_messages,
+    turn_with_effects_waits_for_a_class_that_cannot_be_read
+);

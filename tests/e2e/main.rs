@@ -10,6 +10,7 @@
 mod archive;
 mod arguments;
 mod async_components;
+mod async_invocation_cancellation;
 mod async_invocation_durability;
 mod async_invocation_idempotency;
 mod async_invocations;

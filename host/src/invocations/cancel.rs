@@ -1,17 +1,18 @@
 //! Cancels an asynchronous invocation, so that those behind it can run.
 
 use oprc_odgm::{CommitOutcome, StoredResult};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
-use super::lookup::InvocationLocation;
+use super::lookup::{InvocationLocation, cancelled};
 use super::running_invocations::{InvocationKey, RunningInvocations};
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::idempotency::client_retention_ms;
 
-/// Gives an invocation that has no outcome the outcome `conflict`. If it runs at the moment, its commit has no effect.
+/// Gives an invocation that has no outcome the outcome `conflict`. If a method runs at the moment, its commit has no effect.
+/// A function that runs is stopped.
 /// An invocation that is decided, or a dead letter, does not change. `fingerprint` is the beginning of its fingerprint.
 ///
 /// # Errors
@@ -44,11 +45,10 @@ pub(super) async fn cancel(
         return Ok(());
     };
     let catalog = turns.locator.catalog();
-    let cancelled = Problem::new(Code::Conflict, "the call was cancelled");
     let outcome = CommitOutcome {
         fingerprint: pending.fingerprint,
         retention_ms: client_retention_ms(&find_class(&catalog, name)?.settings.limits),
-        result: Some(StoredResult::Failed(cancelled)),
+        result: Some(StoredResult::Failed(cancelled())),
         is_nested: false,
     };
     partition

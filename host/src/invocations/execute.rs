@@ -4,12 +4,12 @@
 
 use oprc_odgm::{AsyncInvocation, CommitOutcome, Message, Partition, ReadyMessage, StoredResult};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, Invoked};
 
-use super::running_invocations::{InvocationKey, RunningInvocations};
+use super::lookup::cancelled;
+use super::running_invocations::{InvocationKey, RunningGuard, RunningInvocations};
 use crate::components::class_registry::LoadedClass;
 use crate::turn::TurnExecutor;
 use crate::turn::idempotency::{IdempotencyKey, client_retention_ms};
@@ -22,7 +22,7 @@ use crate::turn::stateless_function::run_function;
 pub(crate) enum ExecutionResult {
     /// A turn's commit stored the outcome and settled the message.
     Committed,
-    /// Another call with the same key stored its outcome before.
+    /// The invocation was cancelled, or another call with the same key stored its outcome before.
     AlreadyDecided,
     /// The invocation is void, because its class was purged.
     ClassPurged,
@@ -47,6 +47,12 @@ pub(crate) async fn execute(
         return Ok(ExecutionResult::ClassPurged);
     }
     let message = &ready.message;
+    let partition = turns.locator.partition(group)?;
+    let key = key_of(message, invocation);
+    // First of all: a cancelled invocation must not fail, or move to another partition.
+    if is_decided(&partition, &key)? {
+        return Ok(ExecutionResult::AlreadyDecided);
+    }
     let class = ClassName::parse(&message.class)?;
     let object = receiver(message)?;
     let loaded = turns
@@ -77,29 +83,23 @@ pub(crate) async fn execute(
         source,
         deadline,
     };
-    check_outcome_room(
-        &*turns.locator.partition(group)?,
-        message,
-        invocation,
-        limits,
-    )?;
+    // Without room for its outcome, a function would run again and again.
+    partition.check_outcome_room(invocation.class, client_retention_ms(limits))?;
     let result = run(
         turns,
         running,
         &loaded,
         object.as_ref(),
         call,
-        key_of(message, invocation),
+        &partition,
+        key.clone(),
     )
     .await;
     let partition = turns.locator.partition(group)?;
     if !partition.is_message_ready(ready.key)? {
         return result.map(|_| ExecutionResult::Committed);
     }
-    if partition
-        .stored_outcome(invocation.class, &message.object, &invocation.invocation)?
-        .is_some()
-    {
+    if is_decided(&partition, &key)? {
         return Ok(ExecutionResult::AlreadyDecided);
     }
     let result = match result {
@@ -118,22 +118,33 @@ pub(crate) async fn execute(
     )))
 }
 
-/// Checks that the outcome can be stored, unless it is. A function would run again and again otherwise.
-///
-/// # Errors
-/// `overloaded`
-fn check_outcome_room(
+/// Whether the invocation was cancelled, or has a stored outcome.
+fn is_decided(partition: &Partition, key: &InvocationKey) -> Result<bool, Problem> {
+    let InvocationKey {
+        class,
+        object,
+        invocation,
+    } = key;
+    let pending = partition.pending_invocation(*class, object, invocation)?;
+    if pending.is_some_and(|pending| pending.is_cancelled) {
+        return Ok(true);
+    }
+    let outcome = partition.stored_outcome(*class, object, invocation)?;
+    Ok(outcome.is_some())
+}
+
+/// Waits until a running invocation is decided by a cancellation.
+async fn until_decided(
     partition: &Partition,
-    message: &Message,
-    invocation: &AsyncInvocation,
-    limits: &ClassLimits,
+    key: &InvocationKey,
+    running: &RunningGuard<'_>,
 ) -> Result<(), Problem> {
-    let AsyncInvocation {
-        class, invocation, ..
-    } = invocation;
-    match partition.stored_outcome(*class, &message.object, invocation)? {
-        Some(_) => Ok(()),
-        None => partition.check_outcome_room(*class, client_retention_ms(limits)),
+    loop {
+        let changed = running.changed.notified(); // before the read, so that no change is missed
+        if is_decided(partition, key)? {
+            return Ok(());
+        }
+        changed.await;
     }
 }
 
@@ -144,12 +155,18 @@ async fn run(
     class: &LoadedClass,
     object: Option<&ObjectId>,
     call: MethodCall<'_>,
+    partition: &Partition,
     key: InvocationKey,
 ) -> Result<Invoked, Problem> {
     match object {
         None => {
-            let _running = running.run(key);
-            run_function(&turns.guests, class, &call).await
+            // No commit could reject the effects of a function. It may also be cancelled while it waits for an instance.
+            let running = running.run(key.clone());
+            tokio::select! {
+                biased;
+                decided = until_decided(partition, &key, &running) => decided.and(Err(cancelled())),
+                result = run_function(&turns.guests, class, &call) => result,
+            }
         }
         Some(object) if class.is_readonly(call.method) => {
             let _running = running.run(key);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oprc_odgm::{InvocationFailure, Partition, PendingInvocation, StoredOutcome, StoredResult};
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{FINGERPRINT_BYTES, Invocation, InvocationState};
@@ -135,9 +135,18 @@ pub(super) fn in_state(state: InvocationState, fingerprint: &[u8]) -> Invocation
     }
 }
 
+/// The outcome of a cancelled invocation.
+pub(super) fn cancelled() -> Problem {
+    Problem::new(Code::Conflict, "the call was cancelled")
+}
+
 fn undecided(invocation: PendingInvocation, is_running: bool) -> Invocation {
     let state = |state| in_state(state, &invocation.fingerprint);
     match invocation.dead {
+        None if invocation.is_cancelled => Invocation {
+            problem: Some(cancelled()),
+            ..state(InvocationState::Failed)
+        },
         None if is_running => state(InvocationState::Running),
         None => match invocation.failure {
             Some(InvocationFailure {

@@ -45,6 +45,8 @@ struct Entry {
 pub(crate) struct RunningGuard<'a> {
     invocations: &'a RunningInvocations,
     key: InvocationKey,
+    /// Notified when the invocation may have been decided.
+    pub(crate) changed: Arc<Notify>,
 }
 
 /// A request waits for an invocation as long as this exists.
@@ -68,10 +70,13 @@ impl Default for RunningInvocations {
 impl RunningInvocations {
     /// An invocation begins to run.
     pub(crate) fn run(&self, key: InvocationKey) -> RunningGuard<'_> {
-        self.by_key.lock().entry(key.clone()).or_default().running += 1;
+        let mut by_key = self.by_key.lock();
+        let entry = by_key.entry(key.clone()).or_default();
+        entry.running += 1;
         RunningGuard {
             invocations: self,
             key,
+            changed: entry.changed.clone(),
         }
     }
 

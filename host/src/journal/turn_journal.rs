@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_types::catalog::{ClassSettings, ConfigEntry};
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{TEAM_TURN_ANSWERS_BYTES_MAX, TURN_ANSWERS_BYTES_MAX};
+use oprc_types::limits::{MIB, TEAM_TURN_ANSWERS_BYTES_MAX, TURN_ANSWERS_BYTES_MAX};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -16,6 +16,11 @@ use super::polls::Polls;
 use super::record::{Answer, AnswerRecord, ClockReading, ConfigRecord, InputsRecord};
 use super::request_fingerprint::{hash, other_question};
 use super::response_journal::{NextRequest, ResponseJournal};
+
+/// The size of a turn's answers up to which it records the outcomes of other owners' methods whole.
+const WHOLE_OUTCOMES_BYTES_MAX: usize = MIB;
+/// Outcomes of up to this size are always recorded whole. Their digest would save little.
+const SMALL_OUTCOME_BYTES_MAX: usize = 64;
 
 /// The inputs of one turn: what its run was given, and what an earlier run was given before.
 pub(crate) struct Journal {
@@ -300,6 +305,14 @@ impl Journal {
         }
         inputs.new.push(record);
         Ok(())
+    }
+
+    /// Whether the outcome of a method of another owner is to be recorded whole. Otherwise its digest is. So the other owner
+    /// cannot use up the limit of [`Self::record`] with large results.
+    pub(crate) fn has_room_for_outcome(&self, outcome: &Answer) -> bool {
+        let bytes = outcome.encoded_len();
+        bytes <= SMALL_OUTCOME_BYTES_MAX
+            || self.inputs.lock().bytes + bytes <= WHOLE_OUTCOMES_BYTES_MAX
     }
 
     /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.

@@ -173,3 +173,16 @@ fn loop_that_waits_for_a_clock_records_few_readings() {
         .last();
     assert!(last.is_some_and(|last| last <= now && now - last < 10_000_000));
 }
+
+#[test]
+fn outcomes_past_their_limit_have_no_room_unless_they_are_small() {
+    // A tag and a length precede the payload.
+    let small = |bytes: usize| Answer::Returned(vec![0; bytes - 2].into());
+    let large = |bytes: usize| Answer::Returned(vec![0; bytes - 4].into());
+    let journal = Journal::new(SEED);
+    assert!(journal.has_room_for_outcome(&large(WHOLE_OUTCOMES_BYTES_MAX)));
+    assert!(!journal.has_room_for_outcome(&large(WHOLE_OUTCOMES_BYTES_MAX + 1)));
+    journal.inputs.lock().bytes = WHOLE_OUTCOMES_BYTES_MAX;
+    assert!(journal.has_room_for_outcome(&small(SMALL_OUTCOME_BYTES_MAX)));
+    assert!(!journal.has_room_for_outcome(&small(SMALL_OUTCOME_BYTES_MAX + 1)));
+}

@@ -160,7 +160,10 @@ fn set_progress(
         call.set_state(InvocationState::Running);
     }
     let pending = partition.pending_invocation(*class, object, invocation)?;
-    if let Some(failure) = pending.and_then(|pending| pending.failure) {
+    if pending.as_ref().is_some_and(|pending| pending.is_cancelled) {
+        call.set_state(InvocationState::Failed); // its outcome has expired
+        call.error_code = Some(Code::Conflict.as_str().to_owned());
+    } else if let Some(failure) = pending.and_then(|pending| pending.failure) {
         call.attempts = failure.attempts;
         call.error_code = Some(failure.problem.kind().as_str().to_owned());
     }

@@ -47,6 +47,12 @@ impl OperationHandler for SilentCallee {
 async fn host_with_caller(atomic: &[&str]) -> TestHost {
     let host = TestHost::new().await;
     host.mesh.serve(Arc::new(SilentCallee)).await.unwrap();
+    deploy_caller(&host, atomic).await;
+    host
+}
+
+/// Deploys `C`, and the class `A` of a team that may call it.
+pub(super) async fn deploy_caller(host: &TestHost, atomic: &[&str]) {
     let digest = upload(&host.runtime, &guest("guest_handler"))
         .await
         .unwrap();
@@ -64,7 +70,6 @@ async fn host_with_caller(atomic: &[&str]) -> TestHost {
         ..new_revision("A", digest, settings)
     };
     deploy_revision(&host.odgm, revision).await;
-    host
 }
 
 async fn failure_of(

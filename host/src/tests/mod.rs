@@ -1,6 +1,7 @@
 //! Tests of the host's parts together, without a gateway.
 
 mod commit_memory;
+mod foreign_answers;
 mod foreign_waits;
 mod function_reruns;
 mod grid_drain;

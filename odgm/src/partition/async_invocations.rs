@@ -109,7 +109,7 @@ impl Partition {
         outcome: CommitOutcome,
     ) -> Result<(), Problem> {
         for _ in 0..ATTEMPTS_MAX {
-            // Without a failed attempt, the call is settled when it is its turn.
+            // Without a failed attempt, the call is settled when it is its turn. Its outcome can expire before, so it is marked.
             let failure = self
                 .pending_invocation(class, object, invocation)?
                 .and_then(|call| call.failure);
@@ -124,10 +124,12 @@ impl Partition {
                 invocation,
                 outcome.clone(),
             );
-            if self
-                .store_outcome(CommitRecord { settle, ..record })
-                .await?
-            {
+            let cancellation = CommitRecord {
+                settle,
+                cancels_invocation: true,
+                ..record
+            };
+            if self.store_outcome(cancellation).await? {
                 return Ok(());
             }
         }

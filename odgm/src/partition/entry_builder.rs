@@ -14,6 +14,8 @@ const RETRY_PROBLEM_VERSION: u32 = 8;
 const RELEASED_TURNS_VERSION: u32 = 8;
 /// The log version from which on stored outcomes and held turns are counted by team.
 const TEAM_SHARES_VERSION: u32 = 8;
+/// The log version from which on a queued asynchronous call is marked as cancelled.
+const CANCELLED_MARK_VERSION: u32 = 11;
 
 /// The commits of the next entry.
 pub(super) struct EntryBuilder<'t> {
@@ -86,6 +88,9 @@ impl<'t> EntryBuilder<'t> {
         }
         if self.log_version < RELEASED_TURNS_VERSION {
             commit.omit_released_turn();
+        }
+        if self.log_version < CANCELLED_MARK_VERSION {
+            commit.cancels_invocation = false;
         }
         if self.log_version >= TEAM_SHARES_VERSION {
             commit.set_teams(&|class| self.teams.of(class).map_or(0, Team::number));

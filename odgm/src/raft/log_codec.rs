@@ -42,7 +42,7 @@ const HEADER_BYTES: usize = 10;
 /// | 8 | kind 14: catalog commands with limits for each caller and checks for stale deployments; kind 15: changes of indexes; kind 16 and catalog commands: merges of logs; runs of schedules; settings and suspensions of classes; keys with the scope `call`; rules for commits |
 /// | 9 | kind 17: cross-partition commits; messages with [`crate::Message::restarts`]; catalog commands for which the networks of a scope include no metadata service |
 /// | 10 | messages with [`crate::Message::class_number`]; the state database can have guard records, which older builds cannot read |
-/// | 11 | purges that require a drained grid; the setting `deterministic` of classes; held turns whose HTTP requests have salted keys |
+/// | 11 | purges that require a drained grid; commits that mark an asynchronous call as cancelled; digests of answers in journals; the setting `deterministic` of classes; held turns whose HTTP requests have salted keys |
 pub const LOG_VERSION: u32 = 11;
 /// The log version from which on commits to several partitions can take effect together.
 pub(crate) const CROSS_PARTITION_VERSION: u32 = 9;

@@ -249,6 +249,9 @@ fn apply_messages(
     if let Some(released) = &commit.released {
         messaging::add_released(messages, released)?;
     }
+    if commit.cancels_invocation {
+        messaging::mark_cancelled(messages, commit.class, &commit.object, &commit.invocation)?;
+    }
     match &commit.settle {
         Some(settle) => messaging::settle(messages, settle),
         None => Ok(()),

@@ -18,6 +18,8 @@ pub struct PendingInvocation {
     pub dead: Option<DeadLetterRecord>,
     /// The last failed attempt, if the call waits for another one.
     pub failure: Option<InvocationFailure>,
+    /// The call was cancelled, and only waits to leave its queue.
+    pub is_cancelled: bool,
 }
 
 impl GroupState {
@@ -38,6 +40,7 @@ impl GroupState {
                     fingerprint,
                     dead: None,
                     failure: record.failure,
+                    is_cancelled: record.is_cancelled,
                 }));
             };
             // The letter contains the arguments, whose size is unknown here. So a read with a limit stops before it.
@@ -51,6 +54,7 @@ impl GroupState {
                     fingerprint,
                     dead: Some(letter),
                     failure: None,
+                    is_cancelled: false,
                 }));
             }
             // One write deletes the letter and changes this record: the call was retried or deleted between

@@ -158,6 +158,7 @@ impl<'c> Contents<'c> {
             team: _,
             object: _,
             invocation: _,
+            cancels_invocation: _,
             // Each of them has its own growth.
             linked: _,
             base,

@@ -4,6 +4,9 @@
 //! it certainly never takes effect, and the guest can go on. Answers that no callee stores are recorded in the turn's
 //! journal. A call that only the caller's deadline has cut short is not withdrawn: the run ends, and the turn runs again.
 //!
+//! The journal also records the answers of other owners' methods. A purge deletes their stored outcomes, and a rerun could then take
+//! another branch after its effects.
+//!
 //! A call that has effects of its own cannot be withdrawn. The turn runs again until the call has ended, but it does not wait
 //! forever for the code of another owner: see [`crate::turn::foreign_waits`].
 
@@ -29,6 +32,9 @@ use crate::wasm::{CallOutcome, Callee};
 
 /// How long a turn tries to withdraw a call that gave no answer.
 const WITHDRAWAL_MAX: Duration = Duration::from_secs(5);
+
+/// The log version from which on each host that may finish a turn knows [`Answer::Digest`].
+const ANSWER_DIGEST_VERSION: u32 = 11;
 
 /// Identifies a call in the journal of its turn.
 pub(super) struct CallQuestion {
@@ -64,6 +70,12 @@ pub(super) async fn call(
         .journal()
         .ask(&[b"call", subject.as_bytes(), &question.payload])?
     {
+        Asked::Recorded(Answer::Digest(digest)) => {
+            let outcome = Box::pin(repeat(client, plan, replaced, until, hold)).await?;
+            return outcome
+                .filter(|outcome| answer_of(outcome).digest() == digest)
+                .ok_or_else(|| other_outcome(subject));
+        }
         Asked::Recorded(answer) => return recorded_outcome(answer),
         Asked::New(question) => question,
     };
@@ -74,6 +86,9 @@ pub(super) async fn call(
             .effects()
             .begin(subject, &replaced.invoke.invocation)
             .set_state(state_of(&outcome));
+        if !replaced.is_trusted {
+            record_foreign(&client, hold, question, &outcome)?;
+        }
         return Ok(outcome);
     }
     let outgoing = match plan {
@@ -106,13 +121,17 @@ pub(super) async fn call(
         let outcome = send(client, with_age(outgoing, hold, false), until).await?;
         record(hold, question, outcome)?
     } else {
-        let outcome = call_method(client, outgoing, until, hold).await?;
+        let is_trusted = outgoing.is_trusted;
+        let outcome = call_method(client.clone(), outgoing, until, hold).await?;
         // The callee stores the outcome of a run. It does not store why there was none, such as wrong arguments.
         let is_stored = match &outcome {
             CallOutcome::Returned(_) => true,
             CallOutcome::Failed(problem) => is_outcome(problem),
         };
         if is_stored {
+            if !is_trusted {
+                record_foreign(&client, hold, question, &outcome)?;
+            }
             outcome
         } else {
             record(hold, question, outcome)?
@@ -120,6 +139,28 @@ pub(super) async fn call(
     };
     effect.set_state(state_of(&outcome));
     Ok(outcome)
+}
+
+/// Gets the stored outcome of a method again. `None` if the call is not possible any longer, and has none.
+async fn repeat(
+    client: Arc<ObjectClient>,
+    plan: CallPlan,
+    replaced: Option<Box<OutgoingCall>>,
+    until: Instant,
+    hold: &TurnHold,
+) -> Result<Option<CallOutcome>, Problem> {
+    match (replaced, plan) {
+        (Some(replaced), _) => withdraw_replaced(&client, &replaced, until, hold).await,
+        (None, CallPlan::Send(outgoing)) if !outgoing.reads_only() => {
+            call_method(client, outgoing, until, hold).await.map(Some)
+        }
+        (None, _) => Ok(None),
+    }
+}
+
+fn other_outcome(subject: &str) -> Problem {
+    let detail = format!("an earlier run of this turn got another answer from {subject}");
+    Problem::new(Code::NondeterministicRerun, detail)
 }
 
 fn state_of(outcome: &CallOutcome) -> EffectState {
@@ -310,19 +351,45 @@ fn record(
     question: Question,
     outcome: CallOutcome,
 ) -> Result<CallOutcome, Problem> {
-    let answer = match &outcome {
+    hold.journal().record(question, answer_of(&outcome))?;
+    Ok(outcome)
+}
+
+/// Records an outcome that the class of another owner stores, or only its digest.
+///
+/// # Errors
+/// Those of [`crate::journal::Journal::record`].
+fn record_foreign(
+    client: &ObjectClient,
+    hold: &TurnHold,
+    question: Question,
+    outcome: &CallOutcome,
+) -> Result<(), Problem> {
+    let journal = hold.journal();
+    let answer = answer_of(outcome);
+    if journal.has_room_for_outcome(&answer) {
+        journal.record(question, answer)
+    } else if client.catalog().log_version() >= ANSWER_DIGEST_VERSION {
+        journal.record(question, Answer::Digest(answer.digest()))
+    } else {
+        Ok(())
+    }
+}
+
+fn answer_of(outcome: &CallOutcome) -> Answer {
+    match outcome {
         CallOutcome::Returned(payload) => Answer::Returned(payload.clone()),
         CallOutcome::Failed(problem) => Answer::Failed(problem.clone()),
-    };
-    hold.journal().record(question, answer)?;
-    Ok(outcome)
+    }
 }
 
 fn recorded_outcome(answer: Answer) -> Result<CallOutcome, Problem> {
     match answer {
         Answer::Returned(payload) => Ok(CallOutcome::Returned(payload)),
         Answer::Failed(problem) => Ok(CallOutcome::Failed(problem)),
-        Answer::Field(_) | Answer::Objects(_) | Answer::Matches(_) => Err(Answer::unexpected()),
+        Answer::Field(_) | Answer::Objects(_) | Answer::Matches(_) | Answer::Digest(_) => {
+            Err(Answer::unexpected())
+        }
     }
 }
 

@@ -83,6 +83,8 @@ pub(super) struct OutgoingCall {
     pub(super) invoke: Invoke,
     /// The class of the callee has the same owner as the calling class.
     pub(super) has_same_owner: bool,
+    /// Also, no other team has deployed the class of the callee. This differs for a calling class without limits.
+    pub(super) is_trusted: bool,
     /// The end of the wait that the deadline of the run's caller allows. If it comes before the call's own deadline, a timeout
     /// ends the run. The guest must not see it, because the caller could then choose which call fails.
     pub(super) caller_limit: Instant,
@@ -202,10 +204,10 @@ impl CallingRun<'_> {
             .access
             .has_same_owner(self.call.class.as_str(), callee.class.as_str());
         // A client's headers can contain credentials, which it has entrusted only to the owner of the class that it called.
-        let gets_headers = has_same_owner && !self.is_of_another_team(class);
+        let is_trusted = has_same_owner && !self.is_of_another_team(class);
         let mut headers = self.call.headers.clone();
         headers.retain(|header| {
-            gets_headers || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
+            is_trusted || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
         });
         let invoke = Invoke {
             class: callee.class.as_str().to_owned(),
@@ -235,6 +237,7 @@ impl CallingRun<'_> {
             callee,
             invoke,
             has_same_owner,
+            is_trusted,
             caller_limit: call_deadline(self.call.deadline),
         }
     }

@@ -301,3 +301,16 @@ fn older_hosts_get_the_problem_of_a_dead_letter_alone() {
         (None, None)
     );
 }
+
+#[test]
+fn cancelled_call_is_neither_forwarded_nor_a_dead_letter() {
+    for action in [SettleAction::Forward, SettleAction::Dead] {
+        let mut partition = TestPartition::new(1);
+        enqueue(&mut partition, call("r", "k", b""));
+        partition.entry(1, |messages| mark_cancelled(messages, 7, "r", "k").unwrap());
+        assert!(find(&partition, "r", "k").unwrap().is_cancelled);
+        let key = first(&partition);
+        partition.settle(2, &settlement(key, action));
+        assert_eq!(partition.record_count(), 0, "{action:?}");
+    }
+}

@@ -119,6 +119,33 @@ pub(super) fn set_failure(
     Ok(())
 }
 
+/// Marks a call in a delivery queue as cancelled. The mark lasts until the call leaves the queue.
+pub(crate) fn mark_cancelled(
+    messages: &mut MessageTransaction<'_>,
+    class: u64,
+    object: &str,
+    invocation: &str,
+) -> Result<(), OdgmError> {
+    let key = message_keys::invocation(class, object, invocation);
+    let record = messages.get::<InvocationRecord>(&key)?;
+    if let Some(mut record) = record.filter(|record| record.dead.is_none()) {
+        record.is_cancelled = true;
+        messages.put(key, &record);
+    }
+    Ok(())
+}
+
+/// Whether a message in a delivery queue is a cancelled call.
+pub(super) fn is_cancelled(
+    messages: &MessageTransaction<'_>,
+    message: &Message,
+) -> Result<bool, OdgmError> {
+    let Some(call) = &message.async_invocation else {
+        return Ok(false);
+    };
+    Ok(find(messages, &message.object, call)?.is_some_and(|record| record.is_cancelled))
+}
+
 /// Adds a call that became a dead letter.
 pub(super) fn add_dead(
     messages: &mut MessageTransaction<'_>,

@@ -51,6 +51,7 @@ pub use self::commands::{ChangeDeadLetters, DeadLetterAction, EnqueueResult};
 pub(crate) use self::dead_letters::add_released;
 pub(crate) use self::delivery_queues::is_ready;
 pub use self::field_expiry::field_timer;
+pub(crate) use self::invocation_index::mark_cancelled;
 pub use self::message::{
     AsyncInvocation, Message, MessageEffects, OutgoingMessage, ReadyKey, ReleasedCall,
     SettleAction, SettleMessage,

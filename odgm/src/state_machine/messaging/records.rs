@@ -162,6 +162,9 @@ pub(crate) struct InvocationRecord {
     /// Set after a failed attempt, from log version 8 on.
     #[prost(message, optional, tag = "6")]
     pub(crate) failure: Option<InvocationFailure>,
+    /// The call must not run, even if its stored outcome has expired. From log version 11 on.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_cancelled: bool,
 }
 
 /// Why an asynchronous call waits for another attempt.

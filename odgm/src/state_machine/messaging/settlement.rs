@@ -38,11 +38,17 @@ pub(crate) fn settle(
         SettleAction::Postpone => run_again(messages, settle, &ready),
         SettleAction::Forward => {
             let message = delivery_queues::first(messages, &ready)?;
+            if invocation_index::is_cancelled(messages, &message)? {
+                return delivery_queues::pop(messages, &ready); // the mark would not move with it
+            }
             delivery_queues::pop(messages, &ready)?;
             outbox::route(messages, &message, settle.to_group)
         }
         SettleAction::Dead => {
             let message = delivery_queues::first(messages, &ready)?;
+            if invocation_index::is_cancelled(messages, &message)? {
+                return delivery_queues::pop(messages, &ready); // a retry of the letter would run it
+            }
             let letter = dead_letters::add(messages, message.clone(), &ready, settle)?;
             delivery_queues::pop(messages, &ready)?;
             // After `pop`, which removes the call from the index.

@@ -75,6 +75,9 @@ pub(crate) struct CommitRecord {
     /// The number of the team that `outcome` and a new hold count for; 0 for none. From log version 8 on.
     #[prost(fixed64, tag = "26")]
     pub(crate) team: u64,
+    /// The commit cancels the asynchronous call `invocation`. From log version 11 on.
+    #[prost(bool, tag = "27")]
+    pub(crate) cancels_invocation: bool,
 }
 
 impl CommitBatch {
@@ -166,6 +169,7 @@ impl From<Commit> for CommitRecord {
             linked: commit.linked.into_iter().map(Self::from).collect(),
             released: commit.messages.released,
             team: 0,
+            cancels_invocation: false,
         }
     }
 }

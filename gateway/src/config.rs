@@ -40,7 +40,7 @@ pub struct GatewayConfig {
     /// The adaptive limit falls if most calls wait longer than this in queues. Clients that wait for their
     /// responses are served best if none is rejected: a rejection costs processor time, and they retry.
     pub queue_delay_ms_max: u64,
-    /// Maximum of open connections. A further one evicts the connection that has been idle longest, or waits.
+    /// Maximum of open connections. A further one evicts an unauthenticated or idle connection, or waits.
     pub connections_max: usize,
     /// Maximum of open event streams, WebSockets and their subscriptions; beyond it, `overloaded` (429).
     pub open_streams_max: usize,

@@ -43,6 +43,8 @@ pub(crate) struct GatewayState {
     pub(crate) cors: Option<CorsLayer>,
     /// Notified when a new connection needs a place: the connection that has been idle longest then closes.
     pub(crate) evictions: Notify,
+    /// Connections that have had no authenticated request. They are evicted before idle ones.
+    pub(crate) unauthenticated_connections: Arc<WaitingRoom>,
     /// Short tasks that outlive their request, such as discarding an unread body. Shutdown waits for them.
     pub(crate) background_tasks: TaskTracker,
     /// Distributes events to subscribers.
@@ -120,6 +122,7 @@ impl GatewayState {
             class_documents: BlockingQueue::new(1),
             cors: config.cors_origins.layer(),
             evictions: Notify::new(),
+            unauthenticated_connections: WaitingRoom::new(config.connections_max),
             mesh,
             config,
             background_tasks,

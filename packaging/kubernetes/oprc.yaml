@@ -146,7 +146,7 @@ spec:
             periodSeconds: 5
           resources:
             limits:
-              memory: 4Gi
+              memory: 5Gi
             requests:
               cpu: 500m
               memory: 512Mi

@@ -42,6 +42,7 @@ mod clocks;
 mod compiler;
 mod concurrent_increments;
 mod conditional_create;
+mod connection_eviction;
 mod console;
 mod console_calls;
 mod console_objects;

@@ -54,6 +54,13 @@ impl WaitingRoom {
         }
     }
 
+    /// Ends the longest wait, and returns whether there was one.
+    pub(crate) fn end_longest_wait(&self) -> bool {
+        let mut waits = self.waits.lock();
+        let longest = waits.by_arrival.pop_first();
+        longest.inspect(|(_, abort)| abort.abort()).is_some()
+    }
+
     /// Waits for `future`; `None` if a later arrival needed its place. A future that is ready at once takes no place.
     pub(crate) async fn wait<F: Future>(self: &Arc<Self>, future: F) -> Option<F::Output> {
         let mut future = pin!(future);

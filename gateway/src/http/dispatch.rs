@@ -25,6 +25,7 @@ use crate::handlers::{
     rollback, timers, web_socket,
 };
 use crate::http::api_error::ApiError;
+use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
 use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
@@ -174,6 +175,9 @@ async fn admit(
     } else {
         state.authenticate(&parts.headers, Some(address)).await?
     };
+    if caller.is_authenticated() {
+        AuthenticationFlag::set_for(parts);
+    }
     *caller_name = caller.shared_name();
     caller.check(permission)?;
     match resource {

@@ -15,12 +15,14 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
 use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::upgraded_sessions::UpgradedSessions;
 use crate::server::connection_monitor::{ConnectionActivity, ConnectionMonitor};
 use crate::server::connection_timeouts::ConnectionAction;
+use crate::server::eviction::evicted_unauthenticated;
 use crate::server::http2::Http2Server;
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
 use crate::server::tls::Tls;
@@ -54,6 +56,18 @@ impl ConnectionHandler {
 
     /// Serves a connection until it is closed.
     pub(crate) async fn serve(self, stream: TcpStream) {
+        let state = self.state.clone();
+        let authenticated = AuthenticationFlag::default();
+        tokio::select! {
+            biased;
+            () = evicted_unauthenticated(&state, &authenticated) => {
+                tracing::debug!("connection aborted: it is unauthenticated, and a new one needs its place");
+            }
+            () = self.serve_socket(stream, authenticated.clone()) => {}
+        }
+    }
+
+    async fn serve_socket(self, stream: TcpStream, authenticated: AuthenticationFlag) {
         let ends = match stream
             .set_nodelay(true)
             .and_then(|()| ConnectionEnds::of(&stream))
@@ -62,7 +76,7 @@ impl ConnectionHandler {
             Err(error) => return tracing::debug!(%error, "connection closed before it was served"),
         };
         match self.tls.clone() {
-            None => self.serve_http(stream, ends).await,
+            None => self.serve_http(stream, ends, authenticated).await,
             Some(tls) => {
                 let accepted = self
                     .state
@@ -71,7 +85,7 @@ impl ConnectionHandler {
                     .run_until_cancelled_owned(tls.accept(stream))
                     .await;
                 if let Some(Some(stream)) = accepted {
-                    self.serve_http(stream, ends).await;
+                    self.serve_http(stream, ends, authenticated).await;
                 }
             }
         }
@@ -81,6 +95,7 @@ impl ConnectionHandler {
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         ends: ConnectionEnds,
+        authenticated: AuthenticationFlag,
     ) {
         let byte_counts = Arc::new(ByteCounts::default());
         let activity = Arc::new(ConnectionActivity::new(
@@ -93,6 +108,7 @@ impl ConnectionHandler {
             state: self.state.clone(),
             activity,
             ends,
+            authenticated,
         };
         let stream = CountedIo::new(stream, byte_counts);
         let close = self.state.shutdown.child_token();

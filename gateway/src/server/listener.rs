@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use oprc_mesh::{Mesh, MeshError, QueryServer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use crate::auth::{Access, Authenticator, IssuerKeysError, report_unconfirmed_keys};
 use crate::config::GatewayConfig;
 use crate::server::connection::ConnectionHandler;
+use crate::server::eviction::evict_one;
 use crate::server::tls::{Tls, TlsError};
 use crate::shared_state::GatewayState;
 use crate::zenoh_api;
@@ -139,9 +140,8 @@ impl Gateway {
     }
 }
 
-/// Accepts connections forever, within the configured maximum. Beyond it, a new connection evicts the one
-/// that has been idle longest; if none is idle, it waits, and later ones stay in the backlog of the operating
-/// system.
+/// Accepts connections forever, within the configured maximum. Beyond it, a new connection evicts an unauthenticated
+/// or idle one. If there is none, it waits, and later ones stay in the backlog of the operating system.
 async fn accept_connections(
     listener: &TcpListener,
     state: &GatewayState,
@@ -154,7 +154,7 @@ async fn accept_connections(
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let Some(permit) = acquire_permit(&permits, &state.evictions).await else {
+                let Some(permit) = acquire_permit(&permits, state).await else {
                     return;
                 }; // never closed
                 tasks.spawn(serve(handler.clone(), stream, permit));
@@ -169,15 +169,15 @@ async fn accept_connections(
 
 async fn acquire_permit(
     permits: &Arc<Semaphore>,
-    evictions: &Notify,
+    state: &GatewayState,
 ) -> Option<OwnedSemaphorePermit> {
     if let Ok(permit) = permits.clone().try_acquire_owned() {
         return Some(permit);
     }
-    evictions.notify_one();
+    evict_one(state);
     let permit = permits.clone().acquire_owned().await.ok();
     // if another connection closed by itself, take the notification back: none needs to be evicted
-    pin!(evictions.notified()).enable();
+    pin!(state.evictions.notified()).enable();
     permit
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod connection;
 mod connection_monitor;
 mod connection_timeouts;
+mod eviction;
 mod http2;
 mod http2_response;
 mod http2_retained_streams;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hyper::Request;
 
 use crate::auth::Access;
+use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::response::{ApiResponse, BodySource};
@@ -23,6 +24,7 @@ pub(super) struct Responder {
     pub(super) state: Arc<GatewayState>,
     pub(super) activity: Arc<ConnectionActivity>,
     pub(super) ends: ConnectionEnds,
+    pub(super) authenticated: AuthenticationFlag,
 }
 
 impl Responder {
@@ -32,16 +34,22 @@ impl Responder {
     /// [`BufferFull`] without memory for the head of the response. Reset the stream then, or close an HTTP/1.1 connection.
     pub(super) async fn respond(
         self,
-        request: Request<IncomingBody>,
+        mut request: Request<IncomingBody>,
     ) -> Result<ApiResponse, BufferFull> {
         let state = &self.state;
         let ends = &self.ends;
+        let is_open = matches!(state.config.access, Access::Open);
+        if is_open {
+            self.authenticated.set(); // no request needs credentials, so each one counts
+        } else if !self.authenticated.is_set() {
+            request.extensions_mut().insert(self.authenticated.clone());
+        }
         let guard = self.activity.begin_request();
         let handler = |request| request_spans::handle_traced(state, ends, request);
         let mut response = cors::apply(state.cors.as_ref(), request, handler).await;
         let content = response.body_mut();
         content.count_in(guard.buffer().clone());
-        if !matches!(state.config.access, Access::Open) {
+        if !is_open {
             content.count_unauthenticated();
         }
         match content.source_mut() {

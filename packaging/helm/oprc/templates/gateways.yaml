@@ -67,9 +67,9 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            - { name: OPRC_MAX_CONNECTIONS, value: {{ .Values.gateways.maxConnections | int | quote }} }
-            - { name: OPRC_MAX_STREAMS, value: {{ .Values.gateways.maxStreams | int | quote }} }
-            - { name: OPRC_RESPONSE_BUFFER_MIB, value: {{ .Values.gateways.responseBufferMib | int | quote }} }
+            - { name: OPRC_MAX_CONNECTIONS, value: {{ .Values.gateways.maxConnections | default 1024 | int | quote }} }
+            - { name: OPRC_MAX_STREAMS, value: {{ .Values.gateways.maxStreams | default 768 | int | quote }} }
+            - { name: OPRC_RESPONSE_BUFFER_MIB, value: {{ .Values.gateways.responseBufferMib | default 64 | int | quote }} }
           ports:
             - { name: http, containerPort: 8080 }
           lifecycle:

@@ -18,6 +18,7 @@ use oprc_types::wire::{Answer, ChangeDeadLetters, Invoke, Invoked, Op, Submit};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::function_reruns::run_for_message;
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::invocations::submit::submit;
@@ -65,6 +66,7 @@ pub(super) async fn deploy_caller(host: &TestHost, atomic: &[&str]) {
     settings.access = ClassSettings::of_team("A*").access;
     let reach = settings.access.as_mut().unwrap().reach.as_mut().unwrap();
     reach.callable.patterns.push("C".into());
+    reach.readable.patterns.push("C".into());
     let revision = NewRevision {
         generic: true,
         ..new_revision("A", digest, settings)
@@ -237,5 +239,24 @@ async fn stalled_message_becomes_a_dead_letter_that_a_retry_of_all_leaves_out() 
     }
     stop.cancel();
     delivery.await.unwrap();
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn malformed_query_after_an_effect_fails_at_once() {
+    let host = host_with_caller(&[]).await;
+    let problem = failure_of(&host, Some("o"), "call-and-find", "no operator").await;
+    assert_eq!(problem.kind(), Code::Invalid, "{problem}");
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timeout_of_a_message_is_an_attempt_if_a_rerun_repeats_effects() {
+    let host = host_with_caller(&[]).await;
+    for (function, is_attempt) in [("call-and-read", false), ("call-function-and-read", true)] {
+        let problem = run_for_message(&host, "A", function, "").await.unwrap_err();
+        assert_eq!(problem.kind(), Code::CallTimeout, "{problem}");
+        assert_eq!(problem.counts_as_attempt, is_attempt, "{function}");
+    }
     host.odgm.shutdown().await;
 }

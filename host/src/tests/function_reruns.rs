@@ -8,8 +8,10 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use oprc_mesh::OperationHandler;
 use oprc_odgm::NewRevision;
+use oprc_types::canary::CallTarget;
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, MethodName};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
@@ -18,6 +20,9 @@ use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy_revision, new_revision, soon};
 use crate::requests::invoke::invoke;
+use crate::turn::request::{Delivery, MethodCall, TurnSource};
+use crate::turn::stateless_function::run_function;
+use crate::turn::trigger_depth::TriggerDepth;
 use crate::wasm::bench::upload;
 use crate::wasm::tests::guest;
 
@@ -78,6 +83,34 @@ impl Scene {
         };
         invoke(turns, call, soon()).await
     }
+}
+
+/// Runs a function of `A` for a message of the class `sender`, always as the same attempt.
+pub(super) async fn run_for_message(
+    host: &TestHost,
+    sender: &str,
+    function: &str,
+    payload: &'static str,
+) -> Result<Invoked, Problem> {
+    let name = ClassName::parse("A").unwrap();
+    let target = CallTarget::new(None, "message");
+    let class = host.turns.classes.resolve(&name, target).await.unwrap();
+    let invoke = Invoke {
+        payload: payload.into(),
+        invocation: "message".into(),
+        sending_class: sender.into(),
+        ..Invoke::default()
+    };
+    let call = MethodCall {
+        method: &MethodName::parse(function).unwrap(),
+        invoke: &invoke,
+        source: TurnSource::Message {
+            delivery: Delivery::default(),
+            trigger_depth: TriggerDepth::default(),
+        },
+        deadline: soon(),
+    };
+    run_function(&host.turns.guests, &class, &call).await
 }
 
 fn function_of(team: &str) -> WaitingCaller {
@@ -142,4 +175,35 @@ async fn deterministic_function_skips_calls_for_another_team_only_with_the_same_
     let manifest = "[class]\ndeterministic = [\"call-all\"]";
     assert!(skips_first_call(method_of("Evil*"), manifest, SAME).await);
     assert!(!skips_first_call(method_of("Evil*"), manifest, DIFFERENT).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_of_another_team_cannot_make_a_function_skip_calls() {
+    let Scene { host, ids } = Scene::new(PLAIN).await;
+    let digest = upload(&host.runtime, &guest("guest_handler"))
+        .await
+        .unwrap();
+    for (sender, settings) in [
+        ("ASender", ClassSettings::of_team("A*")),
+        ("Evil", ClassSettings::of_team("Evil*")),
+        ("Teamless", ClassSettings::default()),
+    ] {
+        deploy_revision(&host.odgm, new_revision(sender, digest, settings)).await;
+    }
+    for (sender, skips) in [
+        ("A", true),
+        ("ASender", true),
+        ("Teamless", true),
+        ("Evil", false),
+        ("Purged", false),
+    ] {
+        for payload in SAME {
+            run_for_message(&host, sender, "call-all", payload)
+                .await
+                .unwrap();
+        }
+        let ids = std::mem::take(&mut *ids.0.lock());
+        assert_eq!(ids[0] == ids[2], skips, "{sender}");
+    }
+    host.odgm.shutdown().await;
 }

@@ -89,6 +89,7 @@ impl ReceiverCheck {
             "the outcome of the call stands, but the host has dropped {} of its messages: {}",
             self.dropped, refusal.detail
         );
+        // The code tells a partition without space that the turn was not released, so that it keeps the other messages.
         Some(Problem::new(Code::Denied, detail).hint(refusal.hint))
     }
 }

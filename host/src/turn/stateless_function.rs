@@ -6,7 +6,9 @@
 
 use std::sync::Arc;
 
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
 use oprc_types::wire::Invoked;
 use uuid::Uuid;
 
@@ -15,6 +17,7 @@ use super::guest_run::{GuestRunner, call_context, reply};
 use super::request::{MethodCall, TurnSource};
 use super::run_result::{checked, failed_attempt, final_failure, is_unfinished};
 use super::transaction::function_access::FunctionAccess;
+use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
 use crate::wasm::{CallContext, HttpRequest};
 
@@ -46,7 +49,9 @@ pub(crate) async fn run_function(
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     let mut context = call_context(class, call);
     let log_version = guests.objects.catalog().log_version();
-    let repeats_effects = repeats_effects(class, &context, call.source, log_version)?;
+    let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
+        && is_trusted_sender(&guests.objects, class, &call.invoke.sending_class);
+    let repeats_effects = repeats_effects(class, &context, is_trusted_message, log_version)?;
     // Without a key or a caller that can run again, no other run has this invocation id.
     if repeats_effects && (context.keyed || !context.chain.is_empty()) {
         context.run_id = Some(Uuid::new_v4().to_string());
@@ -54,8 +59,13 @@ pub(crate) async fn run_function(
     }
     let (result, access) = guests.call(class, context, access).await;
     let effects = access.effects();
+    // The next attempt makes all calls anew, and a function in `deterministic` relies on continuing after a timeout.
+    let repeats_some_effects = is_trusted_message
+        && access.has_repeating_effects()
+        && !class.class.settings.is_deterministic(call.method.as_str());
     let output = checked(call.invoke, effects, result).map_err(|problem| {
-        let is_retry_unsafe = repeats_effects && effects.any() && is_unfinished(&problem);
+        let is_retry_unsafe =
+            (repeats_effects || repeats_some_effects) && effects.any() && is_unfinished(&problem);
         match (call.source.delivery(), is_retry_unsafe) {
             (Some(_), false) => problem, // the host runs it again
             (Some(_), true) => failed_attempt(problem),
@@ -66,6 +76,24 @@ pub(crate) async fn run_function(
     Ok(reply(class, output))
 }
 
+/// Returns whether the class `sender` has the team of `class`, or none. Another team could cause reruns on purpose.
+///
+/// The sender of a schedule is the class itself. A purged sender is not trusted, because its team is unknown.
+fn is_trusted_sender(objects: &ObjectClient, class: &LoadedClass, sender: &str) -> bool {
+    if sender == class.name.as_str() {
+        return true;
+    }
+    let is_trusted = |sender: &Class| {
+        let mut teams = sender.variants().map(|version| version.settings.team());
+        teams.all(|team| team.is_none() || team == class.team)
+    };
+    if let Some(deployed) = objects.catalog().class(sender) {
+        return is_trusted(deployed);
+    }
+    let removed = ClassName::parse(sender).map(|name| objects.stored_versions(&name));
+    removed.is_ok_and(|versions| versions.last().is_some_and(is_trusted))
+}
+
 /// Returns whether each run of a function makes all its calls and HTTP requests anew.
 ///
 /// # Errors
@@ -73,12 +101,11 @@ pub(crate) async fn run_function(
 fn repeats_effects(
     class: &LoadedClass,
     call: &CallContext,
-    source: TurnSource,
+    is_trusted_message: bool,
     log_version: u32,
 ) -> Result<bool, Problem> {
     // The host chooses the id of a message. Within a team, a nested function gets its id from its caller.
-    let has_trusted_id =
-        matches!(source, TurnSource::Message { .. }) || call.trusted_callers().next().is_some();
+    let has_trusted_id = is_trusted_message || call.trusted_callers().next().is_some();
     if has_trusted_id || class.class.settings.is_deterministic(call.method.as_str()) {
         return Ok(false);
     }

@@ -108,7 +108,6 @@ pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
     let bytes = commit.bytes();
     let contents = Contents::of(commit);
     let omits_result = contents.ends_record() && contents.large_result_bytes() > 0;
-    let is_release = contents.release_bytes.is_some();
     let of_message = commit
         .settle
         .iter_mut()
@@ -130,10 +129,19 @@ pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
         }
     }
     // Only triggers have sent them. They must not keep the object held.
-    if is_release && growth(commit).is_some() {
+    if is_release(commit) && growth(commit).is_some() {
         commit.sends.clear();
     }
     commit.bytes() != bytes
+}
+
+/// Whether the commit fails a held turn by releasing it. A dead letter with `denied` only reports refused messages, and its
+/// turn may have succeeded.
+fn is_release(commit: &CommitRecord) -> bool {
+    let settle = commit.settle.as_ref();
+    let call = commit.released.as_ref();
+    settle.is_some_and(|settle| settle.effects.is_some())
+        || call.is_some_and(|call| call.problem.kind() != Code::Denied)
 }
 
 fn without_texts(problem: &Problem) -> Problem {

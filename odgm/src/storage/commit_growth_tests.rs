@@ -284,3 +284,12 @@ fn release_without_space_keeps_only_small_triggers() {
         }
     }
 }
+
+#[test]
+fn turn_with_refused_messages_keeps_the_others_without_space() {
+    let mut commit = sending(end(), HOLD_END_BYTES_MAX + 1);
+    commit.released.get_or_insert_default().problem = Problem::new(Code::Denied, "refused");
+    omit_details(&mut commit);
+    assert_eq!(commit.sends.len(), 1);
+    assert_eq!(growth(&commit), CLEANUP);
+}

@@ -13,6 +13,7 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
 use tokio::time::{Instant, timeout_at};
 
+use super::object_queries::check_query;
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Journal, OptionalBytes};
 use crate::turn::foreign_waits::{ForeignWaits, wait_deadline};
@@ -77,6 +78,11 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
+        let own = self.class.as_str();
+        // A malformed query is the reader's own error. It must not count as a read without an answer.
+        if !self.access.has_same_owner(own, class.as_str()) {
+            check_query(class, &query)?;
+        }
         let read = || self.client.find_objects(class, query, limit, until);
         self.read_in(class, until, read).await
     }

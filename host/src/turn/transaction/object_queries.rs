@@ -58,6 +58,20 @@ impl ObjectClient {
     }
 }
 
+/// Checks the parts of a query that no setting of `class` can make valid or invalid.
+///
+/// # Errors
+/// `invalid` for a malformed or oversized part, and if no index could fit.
+pub(super) fn check_query(class: &ClassName, query: &ObjectQuery) -> Result<(), Problem> {
+    let without_indexes = Class {
+        name: class.as_str().to_owned(),
+        ..Class::default()
+    };
+    let plan = query.clone().plan(&without_indexes);
+    plan.map(drop)
+        .map_err(|problem| cannot_find(&without_indexes, problem))
+}
+
 /// The error of a query that needs an index which a partition does not have.
 fn index_not_ready(class: &Class, query: &QueryObjects) -> Problem {
     if query.is_scan {

@@ -63,7 +63,7 @@ impl ObjectClient {
     }
 
     /// The versions of a class, oldest first, also if the class was removed.
-    pub(super) fn stored_versions(&self, class: &ClassName) -> Vec<Class> {
+    pub(in crate::turn) fn stored_versions(&self, class: &ClassName) -> Vec<Class> {
         self.odgm.catalog().stored_versions(class)
     }
 

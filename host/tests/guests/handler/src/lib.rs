@@ -31,6 +31,21 @@ impl Guest for Handler {
                 call("other", "echo", &[])?;
                 call("other", "value", &[])
             }
+            "call-and-find" => {
+                call("ok", "put", &[])?;
+                let query = objects::Query {
+                    conditions: vec![String::from_utf8_lossy(&payload).into()],
+                    order: String::new(),
+                    fields: Vec::new(),
+                    after: None,
+                };
+                objects::find("C", &query, 1);
+                Ok(Vec::new())
+            }
+            "call-function-and-read" => {
+                objects::call("C", "echo", &[]).map_err(|_| Error::Failed("echo".into()))?;
+                call("other", "value", &[])
+            }
             // The payload is `METHOD ID,ID,... ARGUMENT`.
             "call-all" => {
                 let text = String::from_utf8_lossy(&payload);

@@ -9,7 +9,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 /// Events that are no fault: the target, and a part of the text.
-const HARMLESS_EVENTS: [(&str, &str); 3] = [
+const HARMLESS_EVENTS: [(&str, &str); 4] = [
     // A stranger has sent a wrong message. The line would repeat it, a hundred times as long.
     (
         "zenoh_transport::unicast::establishment::accept",
@@ -22,7 +22,9 @@ const HARMLESS_EVENTS: [(&str, &str); 3] = [
     ),
     // A process has only checked that the port is open: a load balancer, or a member with this endpoint in `--join`. A refused
     // certificate has another text.
-    ("zenoh_link_tls::unicast", "tls handshake eof"),
+    ("zenoh_link_tls::listener", "tls handshake eof"),
+    // A stranger has sent an unknown extension. The line would repeat it, four times as long.
+    ("zenoh_codec::common::extension", "Unknown"),
 ];
 
 /// Zenoh's errors if the other side refuses the credentials of this process: wrong ones, and missing ones.

@@ -21,4 +21,6 @@ pub struct MeshConfig {
     pub zenoh_config: Option<PathBuf>,
     /// The secret that other processes must have to connect. Without one, any process can connect.
     pub secret: Option<MeshSecret>,
+    /// How many open files connections with an unfinished handshake may take, if the process has few.
+    pub handshakes_max: Option<usize>,
 }

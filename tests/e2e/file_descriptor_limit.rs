@@ -7,8 +7,8 @@ use tokio::net::TcpStream;
 /// The minimum for a server.
 const FILES: usize = 256;
 
-fn start(files: usize) -> Server {
-    let server = Server::prepare(Kind::Embedded);
+fn start(kind: Kind, files: usize) -> Server {
+    let server = Server::prepare(kind);
     server.start_host_with(&[("TEST_ULIMIT", &format!("ulimit -n {files}"))]);
     server
 }
@@ -16,7 +16,7 @@ fn start(files: usize) -> Server {
 #[test]
 fn idle_connections_leave_files_for_the_databases() {
     run(async {
-        let server = start(FILES);
+        let server = start(Kind::Embedded, FILES);
         let _logs_on_panic = server.show_logs_on_panic();
         server.ready().await;
         server.logged(&["fewer connections than configured"]).await;
@@ -44,9 +44,27 @@ fn idle_connections_leave_files_for_the_databases() {
 }
 
 #[test]
+fn silent_connections_to_the_mesh_leave_files_for_the_databases() {
+    run(async {
+        let server = start(Kind::Apart, FILES);
+        let _logs_on_panic = server.show_logs_on_panic();
+        server.launch().await;
+        let address = server.mesh_endpoint().replace("tcp/", "");
+        let mut silent = Vec::new();
+        for _ in 0..FILES + 20 {
+            silent.push(TcpStream::connect(&address).await.expect("it listens"));
+        }
+        // a deployment writes new files
+        Class::deploy(&server, "Files", guests::prober(), "").await;
+        let log = server.host_log();
+        assert!(!log.contains("Too many open files"), "{log}");
+    });
+}
+
+#[test]
 fn server_with_too_few_files_does_not_start() {
     run(async {
-        let server = start(FILES - 1);
+        let server = start(Kind::Embedded, FILES - 1);
         let mut process = server.take_host();
         assert_eq!(process.ended(PATIENCE).await.code(), Some(1));
         let log = process.log();

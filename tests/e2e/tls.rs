@@ -187,6 +187,24 @@ fn invalid_tls_files_are_reported_at_start() {
     });
 }
 
+#[test]
+fn client_certificates_require_a_mesh_secret() {
+    run(async {
+        let temp = tempfile::tempdir().unwrap();
+        for role in ["up", "gateway --join tls/127.0.0.1:1"] {
+            let line = format!(
+                "{role} --zenoh-config mesh.json5 --tls-cert a.pem --tls-key a.key --tls-client-ca ca.pem"
+            );
+            let args: Vec<_> = line.split(' ').collect();
+            let error = Cli::run(&args, temp.path(), &[], None).await.fails(2);
+            assert!(
+                error.contains("--tls-client-ca") && error.contains("--mesh-secret-file"),
+                "{error}"
+            );
+        }
+    });
+}
+
 both_kinds!(certificates_are_replaced);
 
 #[test]

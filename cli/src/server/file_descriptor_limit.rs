@@ -14,6 +14,8 @@ const FILES_MIN: u64 = 256;
 const RESERVED_FILES_MAX: u64 = 2_048;
 /// The part of all files that one of the two databases can open.
 const DATABASE_DIVISOR: u64 = 8;
+/// The part of all files that unfinished handshakes of the mesh can open. Strangers can begin them.
+const HANDSHAKES_DIVISOR: u64 = 16;
 
 /// How many files the parts of this process can open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +61,11 @@ impl OpenFiles {
             database_files_max: config.database_files_max.min(files),
             ..config
         }
+    }
+
+    /// The number of files for unfinished handshakes of the mesh.
+    pub(super) fn handshakes_max(self) -> usize {
+        usize::try_from(self.limit / HANDSHAKES_DIVISOR).unwrap_or(usize::MAX)
     }
 
     /// The number of files that are left for connections of clients.

@@ -18,6 +18,7 @@ pub(crate) async fn run(args: GatewayArgs) -> Result<(), Failure> {
     panic_hook::abort_on_mesh_panic();
     let mut signals = Signals::listen()?;
     check_join(&args.mesh.links)?;
+    mesh_config::check_client_certificates(&args)?;
     let access = authentication::access(&args.access, args.listen, None)?;
     let limits = OpenFiles::raise_limit()?.limit_connections(args.limits.config()?);
     let tls = args.tls.files()?;

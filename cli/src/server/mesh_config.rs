@@ -2,8 +2,9 @@
 
 use oprc_mesh::{Mesh, MeshConfig, MeshSecret};
 
+use super::file_descriptor_limit::OpenFiles;
 use super::secret_file;
-use crate::args::{LinkArgs, MeshArgs, MeshSecretArgs};
+use crate::args::{GatewayArgs, LinkArgs, MeshArgs, MeshSecretArgs};
 use crate::failure::Failure;
 
 /// Default endpoint of hosts and routers.
@@ -54,6 +55,7 @@ pub(super) fn of_links(
         connect,
         zenoh_config,
         secret,
+        handshakes_max: Some(OpenFiles::raise_limit()?.handshakes_max()),
         ..MeshConfig::default()
     };
     if args.allow_anonymous_mesh {
@@ -74,6 +76,26 @@ pub(super) fn of_links(
         "mesh endpoint {} {why}; add --mesh-secret-file, or --allow-anonymous-mesh to accept this",
         open.endpoint
     )))
+}
+
+/// Checks that the certificate of an API client cannot be all that a process needs to join the mesh.
+///
+/// # Errors
+/// Clients have certificates, and only a Zenoh configuration protects the mesh. Its authority may be that of the clients.
+pub(super) fn check_client_certificates(args: &GatewayArgs) -> Result<(), Failure> {
+    let links = &args.mesh.links;
+    let relies_on_file = links.zenoh_config.is_some()
+        && !links.secret.allow_anonymous_mesh
+        && links.secret.mesh_secret.is_none()
+        && links.secret.mesh_secret_file.is_none();
+    if relies_on_file && args.tls.tls_client_ca.is_some() {
+        return Err(Failure::Usage(
+            "with --tls-client-ca, the certificate of a client could also give full access to the mesh; add \
+             --mesh-secret-file, or --allow-anonymous-mesh if the mesh trusts another authority"
+                .to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// Checks the endpoints to listen on if there is no Zenoh configuration. Zenoh would only report a TLS error.

@@ -34,8 +34,9 @@ pub(crate) fn settings_errors(command: Command) -> Vec<Failure> {
     checks.into_iter().filter_map(Result::err).collect()
 }
 
-fn check_gateway(args: GatewayArgs) -> [Result<(), Failure>; 4] {
+fn check_gateway(args: GatewayArgs) -> [Result<(), Failure>; 5] {
     [
+        mesh_config::check_client_certificates(&args),
         authentication::check(&args.access, args.listen),
         args.limits.config().map(drop),
         check_tls(args.tls),

@@ -51,7 +51,8 @@ pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, 
     };
     // a process that does not listen must connect to all others itself
     let can_be_called = !config.listen.is_empty() || has_endpoints(&settings);
-    for (key, value) in defaults(router, can_be_called) {
+    let handshakes_max = HANDSHAKES_MAX.min(config.handshakes_max.unwrap_or(usize::MAX));
+    for (key, value) in defaults(router, can_be_called, handshakes_max) {
         if settings.get_json(key).ok() == zenoh::Config::default().get_json(key).ok() {
             set(&mut settings, key, &value)?;
         }
@@ -121,7 +122,11 @@ fn has_endpoints(settings: &zenoh::Config) -> bool {
 }
 
 /// Our defaults that differ from Zenoh's. `can_be_called` says whether others can connect to this process.
-fn defaults(router: bool, can_be_called: bool) -> [(&'static str, String); 11] {
+fn defaults(
+    router: bool,
+    can_be_called: bool,
+    handshakes_max: usize,
+) -> [(&'static str, String); 11] {
     // hosts and gateways connect to all others that they learn of; a router only accepts connections
     let autoconnect = if router {
         "{ router: [], peer: [], client: [] }"
@@ -153,7 +158,7 @@ fn defaults(router: bool, can_be_called: bool) -> [(&'static str, String); 11] {
         ("transport/link/tx/lease", LINK_LEASE_MS.to_string()),
         (
             "transport/unicast/accept_pending",
-            HANDSHAKES_MAX.to_string(),
+            handshakes_max.to_string(),
         ),
         (
             "transport/unicast/accept_timeout",

@@ -205,6 +205,30 @@ async fn failed_handshakes_keep_no_member_out() {
     router.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn oldest_silent_connection_is_closed_for_a_new_one() {
+    const HANDSHAKES_MAX: usize = 256;
+    let folder = tempfile::tempdir().unwrap();
+    let ours = authority(folder.path(), "ours");
+    let address = free_endpoint().replace("tcp/", "");
+    // No handshake times out during the test.
+    let config = MeshConfig {
+        listen: vec![format!("tls/{address}#tls_handshake_timeout_ms=600000")],
+        zenoh_config: Some(settings(folder.path(), "router", "ours", Some(&ours))),
+        ..MeshConfig::default()
+    };
+    let router = Router::open(&config).await.unwrap();
+    let mut silent = Vec::new();
+    for _ in 0..=HANDSHAKES_MAX {
+        silent.push(TcpStream::connect(&address).await.unwrap());
+    }
+    let end = timeout(Duration::from_mins(1), silent[0].peek(&mut [0])).await;
+    assert_eq!(end.expect("the oldest connection is closed").unwrap(), 0);
+    let is_open = |stream: &&TcpStream| stream.try_read(&mut [0]).is_err();
+    assert_eq!(silent.iter().filter(is_open).count(), HANDSHAKES_MAX);
+    router.close().await;
+}
+
 /// A server whose certificate names an authority of the web as its issuer, and has a false signature.
 fn server_of_public_authority() -> TlsAcceptor {
     let mut params = CertificateParams::new(Vec::new()).unwrap();

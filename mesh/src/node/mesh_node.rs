@@ -214,10 +214,6 @@ impl MeshNode {
             });
         }
         Box::pin(async move {
-            // Zenoh would drop the request silently. If the node disappears later, the call fails then.
-            if !self.directory.is_alive(node) {
-                return Err(unreachable(node));
-            }
             let reply = self
                 .round_trip(self.peer_routes.get(node), node, Some(op), deadline)
                 .await?;
@@ -253,6 +249,10 @@ impl MeshNode {
             return Err(unreachable(node));
         };
         let mut call = self.pending_calls.register(node);
+        // Zenoh would drop the request silently. If the node disappears after this check, the registered call fails then.
+        if op.is_some() && !self.directory.is_alive(node) {
+            return Err(unreachable(node));
+        }
         let owner = Owner::of(op.as_ref(), &self.directory.catalog());
         let request = Request {
             version: VERSION,

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -121,11 +121,15 @@ pub fn generation(number: u32) -> String {
 }
 
 /// Builds the project in `folder` (relative to the repository), unless this run did, and returns `<name>.wasm`.
+///
+/// A build can take minutes. Running tests get the other guests meanwhile.
 fn built(folder: &str, name: &str) -> Bytes {
-    static BUILT: LazyLock<Mutex<HashMap<String, Bytes>>> = LazyLock::new(Mutex::default);
-    let mut built = BUILT
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner);
+    type Guest = Arc<OnceLock<Bytes>>;
+    static GUESTS: LazyLock<Mutex<HashMap<String, Guest>>> = LazyLock::new(Mutex::default);
+    let guest = {
+        let mut guests = GUESTS.lock().expect("no holder panics");
+        guests.entry(folder.to_owned()).or_default().clone()
+    };
     let make = || {
         build(
             &["build", "--target", "wasm32-wasip2"],
@@ -133,7 +137,7 @@ fn built(folder: &str, name: &str) -> Bytes {
             &format!("wasm32-wasip2/release/{name}.wasm"),
         )
     };
-    built.entry(folder.to_owned()).or_insert_with(make).clone()
+    guest.get_or_init(make).clone()
 }
 
 /// The counter built by `cargo component`, if that is installed.

@@ -191,6 +191,8 @@ fn invalid_tls_files_are_reported_at_start() {
 fn client_certificates_require_a_mesh_secret() {
     run(async {
         let temp = tempfile::tempdir().unwrap();
+        let settings = json!({ "transport": { "link": { "tls": { "enable_mtls": true } } } });
+        fs::write(temp.path().join("mesh.json5"), settings.to_string()).unwrap();
         for role in ["up", "gateway --join tls/127.0.0.1:1"] {
             let line = format!(
                 "{role} --zenoh-config mesh.json5 --tls-cert a.pem --tls-key a.key --tls-client-ca ca.pem"

@@ -18,11 +18,10 @@ pub(crate) async fn run(args: GatewayArgs) -> Result<(), Failure> {
     panic_hook::abort_on_mesh_panic();
     let mut signals = Signals::listen()?;
     check_join(&args.mesh.links)?;
-    mesh_config::check_client_certificates(&args)?;
     let access = authentication::access(&args.access, args.listen, None)?;
     let limits = OpenFiles::raise_limit()?.limit_connections(args.limits.config()?);
+    let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls)?;
     let tls = args.tls.files()?;
-    let mesh = mesh_config::of_node(args.mesh, args.mesh_listen, args.access.auth)?;
     let mesh = mesh_config::open(mesh).await?;
     let config = GatewayConfig {
         listen: args.listen,

@@ -4,11 +4,34 @@ use oprc_mesh::{Mesh, MeshConfig, MeshSecret};
 
 use super::file_descriptor_limit::OpenFiles;
 use super::secret_file;
-use crate::args::{GatewayArgs, LinkArgs, MeshArgs, MeshSecretArgs};
+use crate::args::{LinkArgs, MeshArgs, MeshSecretArgs, TlsArgs};
 use crate::failure::Failure;
 
 /// Default endpoint of hosts and routers.
 const DEFAULT_ENDPOINT: &str = "tcp/127.0.0.1:7447";
+
+/// The configuration of a process with a gateway.
+///
+/// # Errors
+/// See [`of_links`]. Or API clients have certificates, and a certificate is enough to join the mesh.
+pub(super) fn of_gateway(
+    args: MeshArgs,
+    listen: Vec<String>,
+    auth: bool,
+    tls: &TlsArgs,
+) -> Result<MeshConfig, Failure> {
+    let needs_secret = tls.tls_client_ca.is_some() && !args.links.secret.allow_anonymous_mesh;
+    let config = of_node(args, listen, auth)?;
+    let failed = |error| Failure::operation("joining the mesh", error);
+    if needs_secret && config.relies_on_certificates().map_err(failed)? {
+        return Err(Failure::Usage(
+            "with --tls-client-ca, the certificate of a client could also give full access to the mesh; give every host, \
+             gateway and router --mesh-secret-file, or add --allow-anonymous-mesh if the mesh trusts another authority"
+                .to_owned(),
+        ));
+    }
+    Ok(config)
+}
 
 /// The configuration of a host or gateway.
 ///
@@ -76,26 +99,6 @@ pub(super) fn of_links(
         "mesh endpoint {} {why}; add --mesh-secret-file, or --allow-anonymous-mesh to accept this",
         open.endpoint
     )))
-}
-
-/// Checks that the certificate of an API client cannot be all that a process needs to join the mesh.
-///
-/// # Errors
-/// Clients have certificates, and only a Zenoh configuration protects the mesh. Its authority may be that of the clients.
-pub(super) fn check_client_certificates(args: &GatewayArgs) -> Result<(), Failure> {
-    let links = &args.mesh.links;
-    let relies_on_file = links.zenoh_config.is_some()
-        && !links.secret.allow_anonymous_mesh
-        && links.secret.mesh_secret.is_none()
-        && links.secret.mesh_secret_file.is_none();
-    if relies_on_file && args.tls.tls_client_ca.is_some() {
-        return Err(Failure::Usage(
-            "with --tls-client-ca, the certificate of a client could also give full access to the mesh; add \
-             --mesh-secret-file, or --allow-anonymous-mesh if the mesh trusts another authority"
-                .to_owned(),
-        ));
-    }
-    Ok(())
 }
 
 /// Checks the endpoints to listen on if there is no Zenoh configuration. Zenoh would only report a TLS error.

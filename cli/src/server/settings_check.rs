@@ -34,13 +34,13 @@ pub(crate) fn settings_errors(command: Command) -> Vec<Failure> {
     checks.into_iter().filter_map(Result::err).collect()
 }
 
-fn check_gateway(args: GatewayArgs) -> [Result<(), Failure>; 5] {
+fn check_gateway(args: GatewayArgs) -> [Result<(), Failure>; 4] {
+    let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls);
     [
-        mesh_config::check_client_certificates(&args),
         authentication::check(&args.access, args.listen),
         args.limits.config().map(drop),
         check_tls(args.tls),
-        mesh_config::of_node(args.mesh, args.mesh_listen, args.access.auth).map(drop),
+        mesh.map(drop),
     ]
 }
 

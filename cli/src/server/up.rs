@@ -54,9 +54,8 @@ pub(crate) async fn run_until(
     let compiler = args.compiler;
     let args = args.gateway;
     authentication::check(&args.access, args.listen)?;
-    mesh_config::check_client_certificates(&args)?;
     let mut signals = Signals::listen()?;
-    let mesh = mesh_config::of_node(args.mesh, args.mesh_listen, args.access.auth)?;
+    let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls)?;
     let tls = args.tls.files()?;
     let limits = files.limit_connections(args.limits.config()?);
     let scheme = if tls.is_some() { "https" } else { "http" };

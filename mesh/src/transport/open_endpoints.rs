@@ -28,19 +28,11 @@ impl MeshConfig {
             return Ok(Vec::new());
         }
         let settings = zenoh_config::build(self, false)?;
-        let value = |key: &str| -> Value {
-            settings
-                .get_json(key)
-                .ok()
-                .and_then(|text| serde_json::from_str(&text).ok())
-                .unwrap_or_default()
-        };
-        let requires_password = !value("transport/auth/usrpwd/dictionary_file").is_null();
-        if requires_password {
+        if requires_password(&settings) {
             return Ok(Vec::new());
         }
-        let has_mutual_tls = value("transport/link/tls/enable_mtls") == true;
-        let endpoints = texts(&value("listen/endpoints"));
+        let has_mutual_tls = has_mutual_tls(&settings);
+        let endpoints = texts(&value(&settings, "listen/endpoints"));
         let open = endpoints
             .into_iter()
             .filter(|endpoint| !(has_mutual_tls && endpoint.starts_with("tls/")));
@@ -51,6 +43,29 @@ impl MeshConfig {
             })
             .collect())
     }
+
+    /// Whether a certificate is all that another process needs to connect.
+    ///
+    /// # Errors
+    /// [`MeshError::Setting`].
+    pub fn relies_on_certificates(&self) -> Result<bool, MeshError> {
+        let settings = zenoh_config::build(self, false)?;
+        Ok(self.secret.is_none() && !requires_password(&settings) && has_mutual_tls(&settings))
+    }
+}
+
+fn requires_password(settings: &zenoh::Config) -> bool {
+    !value(settings, "transport/auth/usrpwd/dictionary_file").is_null()
+}
+
+fn has_mutual_tls(settings: &zenoh::Config) -> bool {
+    value(settings, "transport/link/tls/enable_mtls") == true
+}
+
+/// A setting as JSON; null if it is not set.
+fn value(settings: &zenoh::Config, key: &str) -> Value {
+    let text = settings.get_json(key).unwrap_or_default();
+    serde_json::from_str(&text).unwrap_or_default()
 }
 
 /// The texts in a JSON value: a list, or lists by Zenoh mode.

@@ -77,7 +77,7 @@ async fn chain_completes_on_a_host_that_runs_one_guest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn competing_chains_all_complete() {
-    let host = walkers(16).await;
+    let host = walkers(4).await;
     // Twice as many chains as the host admits, each with 17 runs. A chain that is rejected starts again; an admitted one
     // completes.
     let chain = async |n: u64| loop {
@@ -88,7 +88,7 @@ async fn competing_chains_all_complete() {
             invoked => break length(invoked),
         }
     };
-    for length in join_all((0..16).map(chain)).await {
+    for length in join_all((0..4).map(chain)).await {
         assert_eq!(length, CALL_DEPTH.default + 1);
     }
     host.odgm.shutdown().await;

@@ -136,8 +136,8 @@ fn stalled_reader_is_disconnected() {
         let class = Class::deploy(&server, "Slow", guests::prober(), limits).await;
         let mut stopped = request_large_result(&server, &class).await;
         let mut slow = request_large_result(&server, &class).await;
-        let mut taken = 0;
         let mut chunk = vec![0; 16 * 1024];
+        let mut taken = slow.read(&mut chunk).await.expect("the response begins");
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(15) {
             taken += slow.read(&mut chunk).await.expect("the transfer continues");

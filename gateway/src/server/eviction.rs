@@ -37,5 +37,5 @@ pub(super) async fn evicted_unauthenticated(state: &GatewayState, flag: &Authent
             evict_one(state); // it was authenticated just in time: evict another one
         }
     }
-    pending().await
+    pending::<()>().await;
 }

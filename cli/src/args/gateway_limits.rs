@@ -48,7 +48,7 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) max_queue_delay: Duration,
-    /// Maximum number of connections; another one replaces the connection that was idle longest
+    /// Maximum number of connections; another one replaces the oldest unauthenticated one, or the one that was idle longest
     #[arg(
         long,
         env = "OPRC_MAX_CONNECTIONS",

@@ -250,13 +250,14 @@ async fn malformed_query_after_an_effect_fails_at_once() {
     host.odgm.shutdown().await;
 }
 
+/// The next attempt would make its calls with new ids.
 #[tokio::test(flavor = "multi_thread")]
-async fn timeout_of_a_message_is_an_attempt_if_a_rerun_repeats_effects() {
+async fn timeout_of_a_message_after_a_call_is_no_attempt() {
     let host = host_with_caller(&[]).await;
-    for (function, is_attempt) in [("call-and-read", false), ("call-function-and-read", true)] {
+    for function in ["call-and-read", "call-function-and-read"] {
         let problem = run_for_message(&host, "A", function, "").await.unwrap_err();
         assert_eq!(problem.kind(), Code::CallTimeout, "{problem}");
-        assert_eq!(problem.counts_as_attempt, is_attempt, "{function}");
+        assert!(!problem.counts_as_attempt, "{function}");
     }
     host.odgm.shutdown().await;
 }

@@ -59,13 +59,8 @@ pub(crate) async fn run_function(
     }
     let (result, access) = guests.call(class, context, access).await;
     let effects = access.effects();
-    // The next attempt makes all calls anew, and a function in `deterministic` relies on continuing after a timeout.
-    let repeats_some_effects = is_trusted_message
-        && access.has_repeating_effects()
-        && !class.class.settings.is_deterministic(call.method.as_str());
     let output = checked(call.invoke, effects, result).map_err(|problem| {
-        let is_retry_unsafe =
-            (repeats_effects || repeats_some_effects) && effects.any() && is_unfinished(&problem);
+        let is_retry_unsafe = repeats_effects && effects.any() && is_unfinished(&problem);
         match (call.source.delivery(), is_retry_unsafe) {
             (Some(_), false) => problem, // the host runs it again
             (Some(_), true) => failed_attempt(problem),

@@ -22,6 +22,7 @@ hosts:
   storage:
     size: 20Gi
     className: "" # the default class of the Kubernetes cluster
+  # If teams do not trust each other, give hosts 8Gi: the stacks of guests are outside their shares.
   # Guests share half of the memory. A limit on processor time would also delay calls while a component is compiled.
   resources:
     requests: { cpu: "1", memory: 2Gi }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::FieldPage;
@@ -14,7 +13,6 @@ use tokio::time::Instant;
 use super::buckets;
 use super::external_access::ExternalAccess;
 use super::external_effects::ExternalEffects;
-use super::nested_calls::is_readonly;
 use super::remote_objects::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::external_write::{check_fields, check_size};
@@ -32,8 +30,6 @@ pub(crate) struct FunctionAccess {
     is_readonly: bool,
     /// Writes to buckets that the run has sent.
     writes: u64,
-    /// The run has called a function that makes all its calls anew in each run.
-    has_repeating_callee: bool,
 }
 
 impl FunctionAccess {
@@ -43,7 +39,6 @@ impl FunctionAccess {
             scope: None,
             is_readonly,
             writes: 0,
-            has_repeating_callee: false,
         }
     }
 
@@ -55,7 +50,6 @@ impl FunctionAccess {
             scope: Some(scope),
             is_readonly: false,
             writes: 0,
-            has_repeating_callee: false,
         }
     }
 
@@ -64,25 +58,6 @@ impl FunctionAccess {
         let mut effects = self.external.effects();
         effects.requests += self.writes;
         effects
-    }
-
-    /// Whether a rerun repeats an effect of this run, even if its calls have the same ids.
-    pub(crate) fn has_repeating_effects(&self) -> bool {
-        self.writes > 0 || self.has_repeating_callee
-    }
-
-    /// Whether `callee` is a function that takes `call` for a client, and so makes all its calls anew in each run.
-    fn is_repeating(&self, call: &CallContext, callee: &Callee) -> bool {
-        if callee.object.is_some() || call.team.is_none() {
-            return false;
-        }
-        let catalog = self.external.client.catalog();
-        let class = catalog.class(callee.class.as_str());
-        class.into_iter().flat_map(Class::variants).any(|version| {
-            version.settings.team() != call.team
-                && !version.settings.is_deterministic(callee.method.as_str())
-                && !is_readonly(version, &callee.method)
-        })
     }
 
     /// Checks a write to a bucket before it is sent.
@@ -151,7 +126,6 @@ impl ObjectAccess for FunctionAccess {
         callee: Callee,
         until: Instant,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
-        self.has_repeating_callee |= self.is_repeating(call, &callee);
         match &self.scope {
             Some(scope) => {
                 self.external

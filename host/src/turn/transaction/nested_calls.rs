@@ -433,7 +433,7 @@ pub(super) fn withdrawn(subject: &str) -> Problem {
     .with_execution(Execution::NotRun)
 }
 
-pub(super) fn is_readonly(class: &Class, method: &MethodName) -> bool {
+fn is_readonly(class: &Class, method: &MethodName) -> bool {
     // sorted by the manifest's parser
     class
         .settings

@@ -1,8 +1,12 @@
 //! A server that can open few files keeps some for its databases. With too few, it does not start.
 
-use oprc_tests::{Class, Kind, PATIENCE, Server, guests, run};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use oprc_tests::{Class, Kind, PATIENCE, Server, eventually, guests, run};
 use serde_json::json;
 use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 
 /// The minimum for a server.
 const FILES: usize = 256;
@@ -44,20 +48,27 @@ fn idle_connections_leave_files_for_the_databases() {
 }
 
 #[test]
-fn silent_connections_to_the_mesh_leave_files_for_the_databases() {
+fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
     run(async {
         let server = start(Kind::Apart, FILES);
         let _logs_on_panic = server.show_logs_on_panic();
         server.launch().await;
         let address = server.mesh_endpoint().replace("tcp/", "");
-        let mut silent = Vec::new();
-        for _ in 0..FILES + 20 {
-            silent.push(TcpStream::connect(&address).await.expect("it listens"));
-        }
-        // a deployment writes new files
-        Class::deploy(&server, "Files", guests::prober(), "").await;
-        let log = server.host_log();
-        assert!(!log.contains("Too many open files"), "{log}");
+        let connect = || async { TcpStream::connect(&address).await.expect("it listens") };
+        // On a busy machine, the first connections can time out too early.
+        eventually("only the connection past the limit is closed", || async {
+            let mut silent = Vec::new();
+            for _ in 0..FILES / 16 {
+                silent.push(connect().await);
+            }
+            // So the last connection would time out clearly after the others.
+            sleep(Duration::from_millis(500)).await;
+            let closed = timeout(PATIENCE, connect().await.peek(&mut [0])).await;
+            assert_eq!(closed.expect("it is closed").unwrap_or(0), 0);
+            let is_open = |stream: &TcpStream| stream.peek(&mut [0]).now_or_never().is_none();
+            silent.iter().all(is_open).then_some(())
+        })
+        .await;
     });
 }
 

@@ -12,14 +12,17 @@ use serde_json::json;
 use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
 
-both!(
+both!(storage_is_counted);
+// On a shared server, the classes of other tests can use up the series.
+both_kinds!(
     calls_are_counted_once_by_outcome,
-    storage_is_counted,
     messages_are_counted,
     removed_class_has_no_series,
 );
 
-async fn calls_are_counted_once_by_outcome(server: Server) {
+async fn calls_are_counted_once_by_outcome(kind: Kind) {
+    let server = Server::start(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(
         &server,
         "Counted",
@@ -201,7 +204,9 @@ async fn storage_is_counted(server: Server) {
     );
 }
 
-async fn messages_are_counted(server: Server) {
+async fn messages_are_counted(kind: Kind) {
+    let server = Server::start(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(
         &server,
         "Posted",
@@ -269,7 +274,9 @@ async fn messages_are_counted(server: Server) {
     .await;
 }
 
-async fn removed_class_has_no_series(server: Server) {
+async fn removed_class_has_no_series(kind: Kind) {
+    let server = Server::start(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Passing", guests::counter(), "").await;
     class
         .object("o")

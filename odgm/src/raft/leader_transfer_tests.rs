@@ -332,14 +332,21 @@ async fn commit_after_hibernation_renews_the_lease() {
     let [a, b, c] = three(&network).await;
     let all = [&a, &b, &c];
     committed(&all, "x", "1").await;
-    for round in 0..ROUNDS {
+    let mut round: usize = 0;
+    for _ in 0..10 * ROUNDS {
         let old = hibernated(&all).await;
         let partition = ready(old).await;
         let expired = Duration::from_millis(2 * LEASE_MS);
-        until("the lease has expired", || {
-            old.group.since_quorum_ack().filter(|ago| *ago > expired)
+        // On a busy machine, a late heartbeat of a host can wake the group.
+        let has_expired = until("the lease has expired, or the group is awake", || {
+            let has_expired = old.group.since_quorum_ack() > Some(expired);
+            let is_awake = !all.iter().all(|host| host.group.is_hibernating());
+            (has_expired || is_awake).then_some(has_expired)
         })
         .await;
+        if !has_expired {
+            continue;
+        }
         let term = old.leads();
         let proposed = if round.is_multiple_of(2) {
             commit_to(&partition, &format!("o{round}"))
@@ -357,5 +364,10 @@ async fn commit_after_hibernation_renews_the_lease() {
                 "{proposed:?}"
             );
         }
+        round += 1;
+        if round == ROUNDS {
+            return;
+        }
     }
+    panic!("the group wakes before its lease expires");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Kind, Server, eventually, guests, run};
+use oprc_tests::{Class, Kind, Server, eventually, guests, run, within};
 use serde_json::json;
 
 use crate::async_invocations::{accepted, add, decided, fresh, keyed, later, read_invocation};
@@ -35,6 +35,9 @@ fn cancelled_function_takes_no_effect() {
         let location = accepted(&later(relay).send().await);
         eventually("the function waits for the object", || has_calls(2)).await;
         cancel(&class, &location).await;
+        // The function stops after the response. Without the cancellation, its call would wait for 10 s.
+        let patience = Duration::from_secs(8);
+        within(patience, "its call is dropped", || has_calls(1)).await;
         busy.abort();
         assert_eq!(add(&object, 1).send().await.expect(200).json(), 1);
     });

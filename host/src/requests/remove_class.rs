@@ -46,7 +46,7 @@ pub(super) async fn remove_class(
             .purge(&class, request.keeps_suspended, drained_at, operation)
             .await?
     } else {
-        catalog.remove(&class, false, operation).await?
+        catalog.remove(&class, operation).await?
     };
     host.deployments.replace(&class);
     Ok(Revision { revision })
@@ -70,7 +70,7 @@ async fn remove_and_drain(
         name: "remove-class".to_owned(),
         ..purge.clone()
     };
-    match catalog.remove(class, false, &removal).await {
+    match catalog.remove(class, &removal).await {
         Ok(_) => host.deployments.replace(class),
         Err(problem) if problem.kind() == Code::NotFound => {} // it was removed before
         Err(problem) => return Err(problem),

@@ -230,7 +230,7 @@ impl Catalog {
         deployed(reply.map_err(|problem| problem.on("roll back", class))?)
     }
 
-    /// Removes a class. Its objects remain, and a new deployment restores the class; `purge` deletes both.
+    /// Removes a class. Its objects remain, and a new deployment restores the class.
     /// Returns the new revision of the catalog.
     ///
     /// # Errors
@@ -239,12 +239,11 @@ impl Catalog {
     pub async fn remove(
         &self,
         class: &ClassName,
-        purge: bool,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
         let record = RemoveRecord {
             class: class.as_str().to_owned(),
-            purge,
+            purge: false,
             keeps_suspended: false,
             drained_at: None,
         };
@@ -254,7 +253,7 @@ impl Catalog {
         changed(&reply.map_err(|problem| problem.on("remove", class))?)
     }
 
-    /// Purges a class under conditions. Returns the new revision of the catalog.
+    /// Deletes a class and its objects. Returns the new revision of the catalog.
     ///
     /// # Errors
     /// `denied` with `keeps_suspended`, if the class is read-only or has a quarantined method; `conflict` if it has its own grid

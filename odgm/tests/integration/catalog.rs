@@ -46,10 +46,7 @@ async fn deployments_are_visible_at_once_and_after_a_restart() {
         .await
         .unwrap();
     assert_eq!((second.class.version, second.unchanged), (2, false));
-    let removed = catalog
-        .remove(&class("A"), false, &operation())
-        .await
-        .unwrap();
+    let removed = catalog.remove(&class("A"), &operation()).await.unwrap();
     assert!(removed > second.revision && catalog.view().class("A").is_none());
     assert_eq!(
         catalog.versions(&class("A")).unwrap_err().kind(),
@@ -57,7 +54,7 @@ async fn deployments_are_visible_at_once_and_after_a_restart() {
     );
     assert_eq!(
         catalog
-            .remove(&class("A"), false, &operation())
+            .remove(&class("A"), &operation())
             .await
             .unwrap_err()
             .kind(),
@@ -136,7 +133,7 @@ async fn own_grid_starts_with_the_class_and_stops_with_its_purge() {
         1
     );
     odgm.catalog()
-        .remove(&class("A"), true, &operation())
+        .purge(&class("A"), false, None, &operation())
         .await
         .unwrap();
     let mut leads = odgm.leadership();
@@ -191,7 +188,7 @@ async fn objects_remain_after_a_removal_and_are_deleted_by_a_purge() {
     )
     .await;
     odgm.catalog()
-        .remove(&class("A"), false, &operation())
+        .remove(&class("A"), &operation())
         .await
         .unwrap();
     let redeployed = odgm
@@ -215,7 +212,7 @@ async fn objects_remain_after_a_removal_and_are_deleted_by_a_purge() {
         .unwrap()
         .unwrap();
     odgm.catalog()
-        .remove(&class("A"), true, &operation())
+        .purge(&class("A"), false, None, &operation())
         .await
         .unwrap();
     let new = odgm
@@ -274,13 +271,13 @@ async fn changes_are_recorded_once_and_remain_after_a_restart() {
     );
     assert!(
         catalog
-            .remove(&class("B"), false, &named("rejected"))
+            .remove(&class("B"), &named("rejected"))
             .await
             .is_err()
     );
     catalog.record_operation(&named("verify")).await.unwrap();
     catalog
-        .remove(&class("A"), true, &named("purge"))
+        .purge(&class("A"), false, None, &named("purge"))
         .await
         .unwrap();
     let records = audit_log(&odgm).await;
@@ -425,7 +422,7 @@ async fn classes_of_a_team_have_limited_space_in_the_catalog() {
         "{refused}"
     );
     odgm.catalog()
-        .remove(&class("Shop1"), true, &operation())
+        .purge(&class("Shop1"), false, None, &operation())
         .await
         .unwrap();
     odgm.catalog()

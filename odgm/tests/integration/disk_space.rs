@@ -149,7 +149,7 @@ async fn quota_applies_to_new_and_removed_classes() {
 
     deploy("RNew").await;
     host.catalog()
-        .remove(&class("R"), false, &operation())
+        .remove(&class("R"), &operation())
         .await
         .unwrap();
     let of_class = |class, messages| Commit {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{Class, DETERMINISTIC_VERSION};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::Invoked;
@@ -24,9 +24,6 @@ use crate::wasm::{CallContext, HttpRequest};
 /// Replaces the usual advice to retry.
 const REPEATED_CALLS_HINT: &str = "read the state before you retry: the function would repeat its calls, because the \
                                    manifest does not list it in `deterministic`";
-
-/// The log version from which on a manifest can list a function in `deterministic`.
-const DETERMINISTIC_VERSION: u32 = 11;
 
 /// Runs a function.
 ///

@@ -25,7 +25,7 @@ pub const SUSPENSIONS_VERSION: u32 = 8;
 /// The version of log entries whose hosts know [`crate::limits::UPLOAD_MIB`].
 const UPLOADS_VERSION: u32 = 8;
 /// The version of log entries whose hosts know [`ClassSettings::deterministic`].
-const DETERMINISTIC_VERSION: u32 = 11;
+pub const DETERMINISTIC_VERSION: u32 = 11;
 
 impl CatalogView {
     /// Checks that every host knows the settings of a class.

@@ -4,12 +4,13 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{Change, Commit, CommitReply, MessageEffects, Rejection};
+use oprc_odgm::{Change, Commit, CommitReply, Rejection};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{DrainPartition, Tag};
+use oprc_types::wire::DrainPartition;
 
 use super::test_host::{TestHost, soon};
 use crate::turn::atomic::grid_drain::drain_partition;
+use crate::turn::commit::empty_commit;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drained_partition_rejects_commits_until_the_next_deployment() {
@@ -31,18 +32,9 @@ async fn drained_partition_rejects_commits_until_the_next_deployment() {
     let commit = |revision| {
         partition.commit(Commit {
             term: partition.leader_term().unwrap(),
-            class: location.class,
             revision,
-            object: object.clone(),
-            base: Tag::default(),
             change: Change::Merge,
-            writes: Vec::new(),
-            invocation: String::new(),
-            outcome: None,
-            emitted: Vec::new(),
-            messages: MessageEffects::default(),
-            hold: None,
-            linked: Vec::new(),
+            ..empty_commit(location.class, object.clone(), String::new())
         })
     };
     let late = commit(host.revision).await.unwrap();

@@ -5,13 +5,14 @@
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{FutureExt as _, StreamExt as _};
-use oprc_odgm::{Change, Commit, CommitReply, FieldRange, MessageEffects, Partition};
+use oprc_odgm::{Change, Commit, CommitReply, FieldRange, Partition};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject, Written};
 
 use super::test_host::{TestHost, soon};
 use crate::requests::write_object::write_object;
+use crate::turn::commit::empty_commit;
 use crate::turn::mailbox::QueuedCall;
 
 const WRITES: usize = 400;
@@ -199,21 +200,14 @@ async fn turns_built_on_failed_commits_run_again() {
         for _ in 0..200 {
             let commit = Commit {
                 term: partition.leader_term().unwrap(),
-                class,
                 revision: host.revision,
-                object: ObjectId::parse("o").unwrap(),
                 base: host.tag(),
                 change: Change::Merge,
                 writes: vec![FieldWrite {
                     key: "other".into(),
                     value: Some(Bytes::new()),
                 }],
-                invocation: String::new(),
-                outcome: None,
-                emitted: Vec::new(),
-                messages: MessageEffects::default(),
-                hold: None,
-                linked: Vec::new(),
+                ..empty_commit(class, ObjectId::parse("o").unwrap(), String::new())
             };
             match partition.commit(commit).await.unwrap() {
                 CommitReply::Committed(_) => done += 1,

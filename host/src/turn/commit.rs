@@ -158,7 +158,7 @@ impl VisibleChange {
 }
 
 /// A commit that changes nothing. Set what it is to change, and its term, which is 0.
-pub(super) fn empty_commit(class: u64, object: ObjectId, invocation: String) -> Commit {
+pub(crate) fn empty_commit(class: u64, object: ObjectId, invocation: String) -> Commit {
     Commit {
         term: 0,
         class,

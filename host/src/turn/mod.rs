@@ -14,7 +14,7 @@
 
 pub(crate) mod atomic;
 mod attempt_end;
-mod commit;
+pub(crate) mod commit;
 mod commit_pipeline;
 mod completed_run;
 mod duplicate_check;

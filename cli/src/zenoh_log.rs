@@ -9,7 +9,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 /// Events that are no fault: the target, and a part of the text.
-const HARMLESS_EVENTS: [(&str, &str); 4] = [
+const HARMLESS_EVENTS: [(&str, &str); 3] = [
     // A stranger has sent a wrong message. The line would repeat it, a hundred times as long.
     (
         "zenoh_transport::unicast::establishment::accept",
@@ -20,9 +20,6 @@ const HARMLESS_EVENTS: [(&str, &str); 4] = [
         "zenoh_transport::unicast::establishment::open",
         "(reason INVALID) in response to an OpenSyn",
     ),
-    // A process has only checked that the port is open: a load balancer, or a member with this endpoint in `--join`. A refused
-    // certificate has another text.
-    ("zenoh_link_tls::listener", "tls handshake eof"),
     // A stranger has sent an unknown extension. The line would repeat it, four times as long.
     ("zenoh_codec::common::extension", "Unknown"),
 ];

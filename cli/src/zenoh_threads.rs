@@ -11,8 +11,7 @@ use std::num::NonZero;
 
 pub(crate) const VARIABLE: &str = "ZENOH_RUNTIME";
 
-/// As many threads as Zenoh has for the three runtimes. Closing the link to a machine that has vanished
-/// blocks one of them for up to 1 s.
+/// As many threads as Zenoh has for the three runtimes. A thread can block while a link is congested.
 const THREADS_MIN: usize = 4;
 /// Receiving takes less than a quarter of the processor time of a busy process.
 const PROCESSORS_PER_THREAD: usize = 4;

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::join_all;
 use oprc_tests::{Class, Kind, PATIENCE, Server, eventually, guests, run};
 use serde_json::json;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -69,6 +71,29 @@ fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
             silent.iter().all(is_open).then_some(())
         })
         .await;
+    });
+}
+
+#[test]
+fn burst_of_connections_to_the_mesh_leaves_files() {
+    run(async {
+        let server = start(Kind::Apart, FILES);
+        let _logs_on_panic = server.show_logs_on_panic();
+        server.launch().await;
+        let address = server.mesh_endpoint().replace("tcp/", "");
+        for _ in 0..5 {
+            // The kernel completes the connections of a stopped process, so the host gets them all at once.
+            server.signal_host("STOP");
+            let connect = || timeout(Duration::from_millis(200), TcpStream::connect(&address));
+            let burst = join_all((0..3 * FILES).map(|_| connect())).await;
+            server.signal_host("CONT");
+            let mut last = TcpStream::connect(&address).await.expect("it listens");
+            last.shutdown().await.expect("it is connected");
+            let closed = timeout(PATIENCE, last.peek(&mut [0])).await;
+            assert_eq!(closed.expect("it is closed").unwrap_or(0), 0);
+            drop(burst);
+        }
+        assert!(!server.host_log().contains("Too many open files"));
     });
 }
 

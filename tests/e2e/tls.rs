@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use oprc_tests::{Cli, Kind, Process, Server, both_kinds, eventually, free_port, run};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -237,6 +238,14 @@ fn mesh_logs_explain_a_refused_secret_and_omit_harmless_events() {
         // It ends when the router has given up the handshake, perhaps with a reset.
         let _ = probe.read_to_end(&mut Vec::new()).await;
 
+        let began = Instant::now();
+        for _ in 0..100 {
+            let mut stranger = TcpStream::connect(&address).await.unwrap();
+            stranger.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
+            let _ = stranger.read_to_end(&mut Vec::new()).await;
+        }
+        let warnings_max = usize::try_from(began.elapsed().as_secs()).unwrap() + 2;
+
         let join = format!("gateway --listen 127.0.0.1:0 --join tls/{address}");
         let wrong = spawn("wrong", format!("{join} {}", secret("b")));
         let missing = spawn("missing", join);
@@ -256,6 +265,8 @@ fn mesh_logs_explain_a_refused_secret_and_omit_harmless_events() {
         router.kill();
         let log = router.log();
         assert!(!log.contains("handshake eof"), "{log}");
+        let warnings = log.matches("TLS handshake with").count();
+        assert!((1..=warnings_max).contains(&warnings), "{log}");
     });
 }
 

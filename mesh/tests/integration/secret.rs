@@ -103,6 +103,33 @@ async fn silent_connections_keep_no_member_out() {
     router.close().await;
 }
 
+/// With `SO_LINGER`, each of these connections would block a thread of the router for seconds. See `vendor/zenoh-link-tcp`.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn strangers_that_acknowledge_nothing_keep_no_member_out() {
+    use socket2::{SockFilter, SockRef};
+    /// `BPF_RET | BPF_K`: keeps no byte of a packet.
+    const DROP_PACKET: SockFilter = SockFilter::new(0x06, 0, 0, 0);
+    const INVALID_MESSAGE: [u8; 3] = [1, 0, 0xff];
+
+    let (router, endpoint) = router(Some(OURS)).await;
+    let address = endpoint.strip_prefix("tcp/").unwrap();
+    let mut strangers = Vec::new();
+    for _ in 0..100 {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let socket = SockRef::from(&stream);
+        socket.attach_filter(&[DROP_PACKET]).unwrap();
+        stream.write_all(&INVALID_MESSAGE).await.unwrap();
+        strangers.push(stream);
+    }
+    let member = ForeignClient::connect(&endpoint, &client(Some(("oprc", OURS))))
+        .await
+        .unwrap();
+    member.leave().await;
+    drop(strangers);
+    router.close().await;
+}
+
 /// A host with a secret connects to the configured router, but not to processes without a secret.
 #[tokio::test(flavor = "multi_thread")]
 async fn host_with_secret_connects_only_to_others_with_the_secret() {

@@ -262,8 +262,9 @@ impl Shared {
             Ok(code)
         } else {
             let compile = || {
-                self.memory
-                    .run(move |attempt| self.run_compiler(digest, limits, attempt))
+                self.memory.run(holder, purpose, move |attempt| {
+                    self.run_compiler(digest, limits, attempt)
+                })
             };
             self.lanes.run(holder, compile).await
         };
@@ -290,7 +291,7 @@ impl Shared {
             Err(CompileError::Problem(problem)) => Err(problem),
             Err(CompileError::Displaced) => Err(Problem::new(
                 Code::Internal,
-                "a compilation with priority was displaced",
+                "a displaced compilation was not repeated",
             )),
             Err(CompileError::GivenUp(reason)) => {
                 shared.refused.increment();

@@ -49,7 +49,7 @@ pub enum CompilerProgram {
     ThisProcess,
 }
 
-/// Why a component is loaded. That decides how long its compilation may take.
+/// Why a component is loaded. That decides how long its compilation may take, and how soon it gets priority for memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoadPurpose {
     /// A client deploys it. Possibly no host has compiled it before.

@@ -1,41 +1,60 @@
 //! One limit on the memory of all compiler processes together. A container that runs out of memory loses all its processes.
 //!
 //! The size of a component does not tell how much memory its compilation needs, so the host measures its compilers. Beyond the
-//! budget, it ends the largest one. That one runs again with priority, which only one compilation has at a time. So each
+//! budget, it ends the largest one. That one runs again with priority, which only one compilation has at a time. So a
 //! component compiles if it fits into the budget alone.
+//!
+//! A compilation loses priority if its time slice has ended and others wait; see [`PriorityQueue`]. It goes on without priority. If
+//! the host then ends it, its next slice is longer. Otherwise two long compilations could end each other forever.
 
 use std::collections::HashMap;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::compile_error::{CompileError, GiveUpReason};
+use super::config::LoadPurpose;
+use super::priority_queue::{Claim, PriorityQueue, Ticket};
+use crate::fairness::Shareholder;
 
 /// Time between two measurements. A thread can fill about 20 MiB in it.
 const MEASUREMENT_INTERVAL: Duration = Duration::from_millis(10);
+/// The time slices of a compilation's attempts with priority. A Python component takes about 20 s on an idle machine.
+const SLICES: [Duration; 4] = [
+    Duration::from_mins(1),
+    Duration::from_mins(2),
+    Duration::from_mins(4),
+    Duration::from_mins(8),
+];
 
 /// The memory of the compiler processes of a host.
 pub(super) struct MemoryBudget {
     bytes_max: u64,
     /// The last measurement of each process, by its id.
     processes: Mutex<HashMap<u32, Usage>>,
-    /// Held by the compilation with priority. Others get it in the order of their arrival.
-    priority: tokio::sync::Mutex<()>,
+    priority: Mutex<PriorityQueue>,
 }
 
 #[derive(Clone, Copy)]
 struct Usage {
     bytes: u64,
-    has_priority: bool,
+    ticket: Option<Ticket>,
 }
 
 /// One attempt of a compilation to stay within the budget.
 #[derive(Clone, Copy)]
 pub(super) struct Attempt<'b> {
     budget: &'b MemoryBudget,
-    has_priority: bool,
+    /// `None` in the first attempt, which has no priority.
+    ticket: Option<Ticket>,
+}
+
+/// Removes a claim from the queue when it is dropped.
+struct ClaimGuard<'b> {
+    budget: &'b MemoryBudget,
+    ticket: Ticket,
 }
 
 /// Counts a process for the budget until it is dropped.
@@ -49,25 +68,64 @@ impl MemoryBudget {
         Self {
             bytes_max: mib.saturating_mul(1024 * 1024),
             processes: Mutex::default(),
-            priority: tokio::sync::Mutex::default(),
+            priority: Mutex::default(),
         }
     }
 
-    /// Runs the compilation that `start` returns, and once more with priority if it had to make room for others.
+    /// Runs the compilation that `start` returns, and repeats it with priority if it had to make room for others.
+    ///
+    /// # Errors
+    /// Those of the compilation; [`GiveUpReason::Interrupted`] if it had to make room after each of its [`SLICES`].
     pub(super) async fn run<'b, T, F: Future<Output = Result<T, CompileError>>>(
         &'b self,
+        holder: &Shareholder,
+        purpose: LoadPurpose,
         start: impl Fn(Attempt<'b>) -> F,
     ) -> Result<T, CompileError> {
-        let attempt = |has_priority| Attempt {
+        let attempt = |ticket| Attempt {
             budget: self,
-            has_priority,
+            ticket,
         };
-        match start(attempt(false)).await {
+        match start(attempt(None)).await {
             Err(CompileError::Displaced) => {}
             result => return result,
         }
-        let _priority = self.priority.lock().await;
-        start(attempt(true)).await
+        for slice in SLICES {
+            let claim = Claim {
+                holder: holder.clone(),
+                purpose,
+                slice,
+            };
+            let guard = self.wait_for_priority(claim).await;
+            match start(attempt(Some(guard.ticket))).await {
+                Err(CompileError::Displaced) => {}
+                result => return result,
+            }
+        }
+        Err(CompileError::GivenUp(GiveUpReason::Interrupted))
+    }
+
+    /// Polls like the measurements do: the lanes admit only a few compilations.
+    async fn wait_for_priority(&self, claim: Claim) -> ClaimGuard<'_> {
+        let ticket = self.priority.lock().add(claim);
+        let guard = ClaimGuard {
+            budget: self,
+            ticket,
+        };
+        while !self.try_grant(ticket) {
+            sleep(MEASUREMENT_INTERVAL).await;
+        }
+        guard
+    }
+
+    fn try_grant(&self, ticket: Ticket) -> bool {
+        self.priority.lock().try_grant(ticket, Instant::now())
+    }
+}
+
+impl Drop for ClaimGuard<'_> {
+    fn drop(&mut self) {
+        self.budget.priority.lock().remove(self.ticket);
     }
 }
 
@@ -91,18 +149,10 @@ impl MeasuredProcess<'_> {
 
     /// Stores a measurement. Returns an error if the process must end.
     fn record(&self, bytes: u64) -> Option<CompileError> {
-        let Attempt {
-            budget,
-            has_priority,
-        } = self.attempt;
+        let Attempt { budget, ticket } = self.attempt;
+        let granted = budget.priority.lock().granted();
         let mut processes = budget.processes.lock();
-        processes.insert(
-            self.pid,
-            Usage {
-                bytes,
-                has_priority,
-            },
-        );
+        processes.insert(self.pid, Usage { bytes, ticket });
         if bytes > budget.bytes_max {
             return Some(CompileError::GivenUp(GiveUpReason::Memory));
         }
@@ -111,7 +161,7 @@ impl MeasuredProcess<'_> {
         }
         let (largest, _) = processes
             .iter()
-            .filter(|(_, usage)| !usage.has_priority)
+            .filter(|(_, usage)| granted.is_none() || usage.ticket != granted)
             .max_by_key(|(pid, usage)| (usage.bytes, **pid))?;
         (*largest == self.pid).then_some(CompileError::Displaced)
     }
@@ -135,23 +185,30 @@ fn resident_bytes(pid: u32) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
     const MIB: u64 = 1024 * 1024;
 
-    #[test]
-    fn largest_process_without_priority_makes_room() {
-        let budget = &MemoryBudget::new(10);
-        let process = |pid, has_priority| {
-            Attempt {
-                budget,
-                has_priority,
-            }
-            .measure(pid)
+    /// Waits for priority with a slice that has already ended.
+    async fn priority<'b>(budget: &'b MemoryBudget, class: &str) -> ClaimGuard<'b> {
+        let claim = Claim {
+            holder: Shareholder::class(class),
+            purpose: LoadPurpose::Deployment,
+            slice: Duration::ZERO,
         };
-        let first = process(1, true);
-        let small = process(2, false);
-        let large = process(3, false);
+        budget.wait_for_priority(claim).await
+    }
+
+    #[tokio::test]
+    async fn largest_process_without_priority_makes_room() {
+        let budget = &MemoryBudget::new(10);
+        let process = |pid, ticket| Attempt { budget, ticket }.measure(pid);
+        let guard = priority(budget, "A").await;
+        let first = process(1, Some(guard.ticket));
+        let small = process(2, None);
+        let large = process(3, None);
         assert_eq!(first.record(6 * MIB), None);
         assert_eq!(small.record(MIB), None);
         assert_eq!(large.record(3 * MIB), None);
@@ -166,12 +223,41 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn displaced_compilation_runs_again_with_priority() {
+    async fn process_past_its_slice_makes_room_for_another_team() {
+        let budget = &MemoryBudget::new(10);
+        let process = |pid, ticket| Attempt { budget, ticket }.measure(pid);
+        let first_guard = priority(budget, "A").await;
+        let first = process(1, Some(first_guard.ticket));
+        assert_eq!(first.record(9 * MIB), None);
+        let second_guard = priority(budget, "B").await;
+        let second = process(2, Some(second_guard.ticket));
+        assert_eq!(second.record(MIB), None);
+        assert_eq!(first.record(9 * MIB), None, "both fit");
+        assert_eq!(second.record(2 * MIB), None);
+        assert_eq!(first.record(9 * MIB), Some(CompileError::Displaced));
+    }
+
+    #[tokio::test]
+    async fn displaced_compilation_runs_again_with_priority_once_for_each_slice() {
         let budget = MemoryBudget::new(10);
-        let compile = |attempt: Attempt<'_>| {
-            let result = attempt.has_priority.then_some(());
-            std::future::ready(result.ok_or(CompileError::Displaced))
-        };
-        assert_eq!(budget.run(compile).await, Ok(()));
+        let holder = Shareholder::class("A");
+        let given_up = CompileError::GivenUp(GiveUpReason::Interrupted);
+        for (displacements, expected) in [
+            (1, Ok(())),
+            (SLICES.len(), Ok(())),
+            (SLICES.len() + 1, Err(given_up)),
+        ] {
+            let starts = Cell::new(0_usize);
+            let compile = |attempt: Attempt<'_>| {
+                let earlier = starts.replace(starts.get() + 1);
+                assert_eq!(attempt.ticket.is_some(), earlier > 0);
+                assert_eq!(attempt.ticket, budget.priority.lock().granted());
+                let result = (earlier == displacements).then_some(());
+                std::future::ready(result.ok_or(CompileError::Displaced))
+            };
+            let result = budget.run(&holder, LoadPurpose::Calls, compile).await;
+            assert_eq!(result, expected);
+            assert_eq!(budget.priority.lock().granted(), None);
+        }
     }
 }

@@ -15,6 +15,7 @@ mod failure_cache;
 mod interrupt_checks;
 mod invalid_component;
 mod memory_budget;
+mod priority_queue;
 mod process;
 mod rewriter;
 

@@ -5,9 +5,10 @@
 use std::os::fd::AsRawFd as _;
 use std::time::Instant;
 
-use super::super::config::CompileLimits;
+use super::super::config::{CompileLimits, LoadPurpose};
 use super::super::memory_budget::MemoryBudget;
 use super::*;
+use crate::fairness::Shareholder;
 
 /// Runs a shell script as the compiler. The component is on its standard input.
 async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError> {
@@ -40,7 +41,8 @@ async fn compile_alone(
             attempt,
         )
     };
-    budget.run(start).await
+    let holder = Shareholder::class("A");
+    budget.run(&holder, LoadPurpose::Deployment, start).await
 }
 
 async fn end_of(script: &str) -> CompileError {

@@ -1,4 +1,40 @@
 ---
+# Source: oprc/templates/network-policy.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: oprc
+  labels:
+    app.kubernetes.io/name: oprc
+    app.kubernetes.io/instance: oprc
+    app.kubernetes.io/component: mesh
+spec:
+  podSelector:
+    matchExpressions:
+    - key: app.kubernetes.io/component
+      operator: In
+      values:
+      - host
+      - gateway
+    matchLabels:
+      app.kubernetes.io/instance: oprc
+      app.kubernetes.io/name: oprc
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: 7447 }] # the mesh
+      from:
+        - podSelector:
+            matchExpressions:
+            - key: app.kubernetes.io/component
+              operator: In
+              values:
+              - host
+              - gateway
+            matchLabels:
+              app.kubernetes.io/instance: oprc
+              app.kubernetes.io/name: oprc
+    - ports: [{ port: 8080 }, { port: 8081 }] # the API of gateways; health and metrics of hosts
+---
 # Source: oprc/templates/gateways.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -32,6 +68,32 @@ spec:
       app.kubernetes.io/name: oprc
       app.kubernetes.io/instance: oprc
       app.kubernetes.io/component: host
+---
+# Source: oprc/templates/mesh-tls.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: oprc-mesh
+  labels:
+    app.kubernetes.io/name: oprc
+    app.kubernetes.io/instance: oprc
+    app.kubernetes.io/component: mesh
+data:
+  # Processes also connect to addresses that they learn of, which are not in certificates. So any certificate of the authority is accepted:
+  # use one that signs for this mesh only.
+  zenoh.json5: |
+    {
+      transport: { link: {
+        protocols: ["tls"],
+        tls: {
+          enable_mtls: true,
+          verify_name_on_connect: false,
+          root_ca_certificate: "/etc/oprc/mesh/ca.crt",
+          listen_certificate: "/etc/oprc/mesh/tls.crt", listen_private_key: "/etc/oprc/mesh/tls.key",
+          connect_certificate: "/etc/oprc/mesh/tls.crt", connect_private_key: "/etc/oprc/mesh/tls.key",
+        },
+      } },
+    }
 ---
 # Source: oprc/templates/gateways.yaml
 apiVersion: v1
@@ -123,9 +185,10 @@ spec:
             - --auth
             - --root-key-file=/etc/oprc/secret/root-key
             - --mesh-secret-file=/etc/oprc/secret/mesh-secret
-            - --join=tcp/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tcp/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tcp/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --zenoh-config=/etc/oprc/mesh/zenoh.json5
+            - --join=tls/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=tls/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=tls/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
@@ -156,9 +219,16 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: secret, mountPath: /etc/oprc/secret }
+            - { name: mesh, mountPath: /etc/oprc/mesh }
       volumes:
         - name: secret
           secret: { secretName: oprc, defaultMode: 0440 }
+        - name: mesh
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap: { name: oprc-mesh }
+              - secret: { name: oprc-mesh-tls }
 ---
 # Source: oprc/templates/hosts.yaml
 apiVersion: apps/v1
@@ -221,12 +291,13 @@ spec:
             - host
             - --data-dir=/var/lib/oprc/data
             - --health-listen=0.0.0.0:8081
-            - --mesh-listen=tcp/$(POD_NAME).oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --mesh-listen=tls/$(POD_NAME).oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
             - --bootstrap-expect=3
             - --mesh-secret-file=/etc/oprc/secret/mesh-secret
-            - --join=tcp/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tcp/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tcp/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --zenoh-config=/etc/oprc/mesh/zenoh.json5
+            - --join=tls/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=tls/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=tls/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -262,12 +333,19 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/oprc }
             - { name: secret, mountPath: /etc/oprc/secret }
+            - { name: mesh, mountPath: /etc/oprc/mesh }
       volumes:
         - name: secret
           secret:
             secretName: oprc
             defaultMode: 0440
             items: [{ key: mesh-secret, path: mesh-secret }]
+        - name: mesh
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap: { name: oprc-mesh }
+              - secret: { name: oprc-mesh-tls }
   volumeClaimTemplates:
     - metadata:
         name: data

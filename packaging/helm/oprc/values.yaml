@@ -12,8 +12,18 @@ secret: oprc
 clusterDomain: cluster.local
 
 mesh:
-  # An existing Secret with `tls.crt`, `tls.key` and `ca.crt`: enables mutual TLS between hosts and gateways.
-  tlsSecret: ""
+  # An existing Secret with `tls.crt`, `tls.key` and `ca.crt`, for mutual TLS between hosts and gateways. "" turns TLS off.
+  tlsSecret: oprc-mesh-tls
+
+# Closes the mesh port for pods of other releases and applications. Peers have the format of `from` in a NetworkPolicy.
+networkPolicy:
+  enabled: true
+  # More peers of the mesh, such as Zenoh clients: [{ podSelector: { matchLabels: { app: sensors } } }].
+  meshPeers: []
+  # Peers that may reach the HTTP ports of gateways and hosts. An empty list allows all.
+  httpClients: []
+  # Lets hosts and gateways connect to port 7447 only of members, and to all other ports anywhere. Needs a network plugin with `endPort`.
+  restrictMeshEgress: false
 
 hosts:
   replicas: 3

@@ -1,5 +1,9 @@
 # Sets what the default values leave out, for scripts/check-packages.
-mesh: { tlsSecret: mesh-tls }
+mesh: { tlsSecret: "" }
+networkPolicy:
+  meshPeers: [{ podSelector: { matchLabels: { app: sensors } } }]
+  httpClients: [{ ipBlock: { cidr: 10.0.0.0/8 } }]
+  restrictMeshEgress: true
 hosts:
   storage: { className: fast }
   args: [--logs=3]

@@ -1,3 +1,11 @@
+{{- /* Pods with and without TLS cannot connect, so a rolling update would split the cluster. `helm template` finds no hosts. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-host" .Release.Name) }}
+{{- $hasTls := toJson .spec.template.spec.containers | contains "--mesh-listen=tls/" }}
+{{- if eq $hasTls (empty $.Values.mesh.tlsSecret) }}
+{{- $advice := ternary "set mesh.tlsSecret to their Secret" "set mesh.tlsSecret=\"\"" $hasTls }}
+{{- fail (printf "running hosts cannot turn mesh TLS on or off: %s, or stop all pods first (docs/guide/kubernetes.md#tls)" $advice) }}
+{{- end }}
+{{- end }}
 {{- if .Values.mesh.tlsSecret }}
 apiVersion: v1
 kind: ConfigMap

@@ -40,7 +40,8 @@ pub struct GatewayConfig {
     /// The adaptive limit falls if most calls wait longer than this in queues. Clients that wait for their
     /// responses are served best if none is rejected: a rejection costs processor time, and they retry.
     pub queue_delay_ms_max: u64,
-    /// Maximum of open connections. A further one evicts an unauthenticated or idle connection, or waits.
+    /// Maximum of open connections. A further one evicts an unauthenticated or idle connection, or waits. If the gateway
+    /// requires credentials, it has spare places beyond this, and callers evict each other's connections down to equal shares.
     pub connections_max: usize,
     /// Maximum of open event streams, WebSockets and their subscriptions; beyond it, `overloaded` (429).
     pub open_streams_max: usize,
@@ -116,7 +117,29 @@ impl Default for GatewayConfig {
     }
 }
 
+impl GatewayConfig {
+    /// Returns a value for `connections_max` with which the gateway has at most `sockets` connections, including spare places.
+    pub fn connections_within(&self, sockets: usize) -> usize {
+        sockets - self.spare_places(sockets)
+    }
+
+    /// Maximum of open connections, including spare places.
+    pub(crate) fn sockets_max(&self) -> usize {
+        let spare = self.spare_places(self.connections_max);
+        self.connections_max.saturating_add(spare)
+    }
+
+    /// Places that callers cannot keep. In them, a full gateway reads the credentials of new connections.
+    fn spare_places(&self, connections: usize) -> usize {
+        match self.access {
+            Access::Open => 0,
+            Access::Keys { .. } => connections.div_ceil(CONNECTIONS_PER_SPARE_PLACE),
+        }
+    }
+}
+
 const CONNECTIONS_DEFAULT: usize = 16_384;
+const CONNECTIONS_PER_SPARE_PLACE: usize = 16;
 const STREAMS_DEFAULT: usize = 10_000;
 const REQUEST_BUFFER_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
 

@@ -28,6 +28,7 @@ use crate::config::{
 };
 use crate::event_stream::hubs::HubRegistry;
 use crate::http::api_error::ApiError;
+use crate::http::connection_places::ConnectionPlaces;
 use crate::http::request::body::BodyDiscarder;
 use crate::http::request::deadline::Deadline;
 use crate::metrics::Metrics;
@@ -45,6 +46,8 @@ pub(crate) struct GatewayState {
     pub(crate) evictions: Notify,
     /// Connections that have had no authenticated request. They are evicted before idle ones.
     pub(crate) unauthenticated_connections: Arc<WaitingRoom>,
+    /// Limits the connections of callers with credentials.
+    pub(crate) connection_places: Arc<ConnectionPlaces>,
     /// Short tasks that outlive their request, such as discarding an unread body. Shutdown waits for them.
     pub(crate) background_tasks: TaskTracker,
     /// Distributes events to subscribers.
@@ -122,7 +125,8 @@ impl GatewayState {
             class_documents: BlockingQueue::new(1),
             cors: config.cors_origins.layer(),
             evictions: Notify::new(),
-            unauthenticated_connections: WaitingRoom::new(config.connections_max),
+            unauthenticated_connections: WaitingRoom::new(config.sockets_max()),
+            connection_places: ConnectionPlaces::new(config.connections_max),
             mesh,
             config,
             background_tasks,

@@ -1,15 +1,18 @@
-//! Clients without a key cannot hold all connections of a gateway.
+//! No client, with or without a key, can keep others from connecting to a gateway.
 
 use std::time::Duration;
 
-use oprc_tests::{Kind, Server, raw_http, run};
+use futures::StreamExt as _;
+use oprc_tests::{Http, Kind, Server, raw_http, run};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tokio_tungstenite::tungstenite::Message;
 
-use crate::authorization::close;
+use crate::authorization::{close, key};
 use crate::tls::{self, Authority, Files};
+use crate::web_sockets::connect;
 
 const LIMIT: [&str; 2] = ["--max-connections", "4"];
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -26,10 +29,27 @@ async fn exchange(stream: &mut TcpStream, request: &str) -> Option<String> {
     Some(head)
 }
 
+/// A HEAD request with the key of `client`.
+fn with_key(client: &Http) -> String {
+    format!(
+        "HEAD /api/v1/classes HTTP/1.1\r\nhost: localhost\r\nauthorization: {}\r\n\r\n",
+        client.authorization().unwrap()
+    )
+}
+
 /// Opens a connection with the request `first`. The returned future keeps it busy until it is closed.
 async fn busy_connection(server: &Server, first: &str) -> impl Future<Output = ()> + use<> {
     let mut stream = TcpStream::connect(server.http().address()).await.unwrap();
-    let head = exchange(&mut stream, first).await.unwrap();
+    let admitted = timeout(PATIENCE, async {
+        loop {
+            let head = exchange(&mut stream, first).await.unwrap();
+            if !head.starts_with("HTTP/1.1 429 ") {
+                return head;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    });
+    let head = admitted.await.unwrap();
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     async move {
         while exchange(&mut stream, HEALTH).await.is_some() {
@@ -43,13 +63,10 @@ fn busy_connection_without_a_key_is_evicted() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let root = close(&server, &LIMIT).await;
-        let with_key = format!(
-            "HEAD /api/v1/classes HTTP/1.1\r\nhost: localhost\r\nauthorization: {}\r\n\r\n",
-            root.authorization().unwrap()
-        );
-        let oldest = tokio::spawn(busy_connection(&server, &with_key).await);
+        let oldest = tokio::spawn(busy_connection(&server, &with_key(&root)).await);
         let mut keyless = JoinSet::new();
-        for _ in 0..3 {
+        // the last one has the spare place
+        for _ in 0..4 {
             keyless.spawn(busy_connection(&server, HEALTH).await);
         }
         let answer = raw_http::exchange(server.http().address().port(), PROBE, PATIENCE).await;
@@ -57,6 +74,41 @@ fn busy_connection_without_a_key_is_evicted() {
         let evicted = timeout(PATIENCE, keyless.join_next()).await;
         assert!(evicted.is_ok(), "a connection without a key was closed");
         assert!(!oldest.is_finished(), "the connection with a key stays");
+    });
+}
+
+#[test]
+fn key_with_all_connections_loses_them_only_to_other_keys() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let root = close(&server, &LIMIT).await;
+        let (_, greedy) = key(&root, &["read".to_owned()]).await;
+        let credentials = [("authorization", greedy.authorization().unwrap())];
+        let open_socket = || connect(&greedy, "/api/v1/ws", &credentials);
+        let mut sockets = Vec::new();
+        for _ in 0..3 {
+            sockets.push(open_socket().await.unwrap());
+        }
+        // gets the place of the connection that has created the key, when that is idle
+        let busy = tokio::spawn(busy_connection(&server, &with_key(&greedy)).await);
+        assert_eq!(open_socket().await.err(), Some(429));
+        let answer = raw_http::exchange(server.http().address().port(), PROBE, PATIENCE).await;
+        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        assert!(!busy.is_finished(), "a client without a key evicts none");
+
+        let credentials = [("authorization", root.authorization().unwrap())];
+        let _first = connect(&root, "/api/v1/ws", &credentials).await.unwrap();
+        let evicted = timeout(PATIENCE, busy).await;
+        assert!(evicted.is_ok(), "the newest connection was closed");
+        let _second = connect(&root, "/api/v1/ws", &credentials).await.unwrap();
+        let closed = timeout(PATIENCE, async {
+            loop {
+                if let Message::Close(frame) = sockets[2].next().await.unwrap().unwrap() {
+                    return u16::from(frame.unwrap().code);
+                }
+            }
+        });
+        assert_eq!(closed.await.unwrap(), 1013);
     });
 }
 

@@ -49,6 +49,8 @@ pub(crate) struct LimitArgs {
     )]
     pub(crate) max_queue_delay: Duration,
     /// Maximum number of connections; another one replaces the oldest unauthenticated one, or the one that was idle longest
+    ///
+    /// With --auth, callers share them, and a sixteenth more are spare.
     #[arg(
         long,
         env = "OPRC_MAX_CONNECTIONS",

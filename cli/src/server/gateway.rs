@@ -19,7 +19,8 @@ pub(crate) async fn run(args: GatewayArgs) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     check_join(&args.mesh.links)?;
     let access = authentication::access(&args.access, args.listen, None)?;
-    let limits = OpenFiles::raise_limit()?.limit_connections(args.limits.config()?);
+    let files = OpenFiles::raise_limit()?;
+    let limits = args.limits.config()?;
     let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls)?;
     let tls = args.tls.files()?;
     let mesh = mesh_config::open(mesh).await?;
@@ -29,7 +30,7 @@ pub(crate) async fn run(args: GatewayArgs) -> Result<(), Failure> {
         tls,
         ..limits
     };
-    let gateway = bind(config, mesh.clone()).await?;
+    let gateway = bind(files.limit_connections(config), mesh.clone()).await?;
     tracing::info!(address = %gateway.local_addr(), "the gateway is ready");
     let stop = CancellationToken::new();
     let serving = gateway.run(stop.clone().cancelled_owned());

@@ -57,7 +57,7 @@ pub(crate) async fn run_until(
     let mut signals = Signals::listen()?;
     let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls)?;
     let tls = args.tls.files()?;
-    let limits = files.limit_connections(args.limits.config()?);
+    let limits = args.limits.config()?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     check_port(args.listen).await?;
     let node = Node::start(store, &compiler, secret_keys, mesh, None).await?;
@@ -72,7 +72,7 @@ pub(crate) async fn run_until(
             metric_sources: node.sources(),
             ..limits
         };
-        gateway::bind(config, node.mesh().clone()).await
+        gateway::bind(files.limit_connections(config), node.mesh().clone()).await
     };
     let gateway = match started.await {
         Ok(gateway) => gateway,

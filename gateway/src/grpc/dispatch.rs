@@ -27,8 +27,8 @@ use super::pb::object_service_server::{self, ObjectServiceServer};
 use super::{health, reflection, request_parsing, status};
 use crate::admission::RequestKind;
 use crate::http::api_error::ApiError;
-use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
+use crate::http::connection_places::PlaceClaim;
 use crate::http::csrf_protection;
 use crate::http::request::body::{RequestBody, read_to_end};
 use crate::http::request::incoming_body::IncomingBody;
@@ -161,7 +161,7 @@ async fn admit_and_call(
 ) -> Result<Response<Body>, ApiError> {
     let deadline = request_parsing::deadline(&parts.headers)?;
     let caller = state.authenticate(&parts.headers, Some(address)).await?;
-    AuthenticationFlag::set_for(&parts);
+    PlaceClaim::take_for(&parts, &caller)?;
     *caller_name = caller.shared_name();
     // `GetInvocation` may wait for the end of a call
     let is_stream = parts.uri.path().ends_with("/GetInvocation")

@@ -25,8 +25,8 @@ use crate::handlers::{
     rollback, timers, web_socket,
 };
 use crate::http::api_error::ApiError;
-use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
+use crate::http::connection_places::PlaceClaim;
 use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
@@ -175,9 +175,7 @@ async fn admit(
     } else {
         state.authenticate(&parts.headers, Some(address)).await?
     };
-    if caller.is_authenticated() {
-        AuthenticationFlag::set_for(parts);
-    }
+    PlaceClaim::take_for(parts, &caller)?;
     *caller_name = caller.shared_name();
     caller.check(permission)?;
     match resource {

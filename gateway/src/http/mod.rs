@@ -2,8 +2,8 @@
 
 pub(crate) mod allowed_hosts;
 pub(crate) mod api_error;
-pub(crate) mod authentication_flag;
 pub(crate) mod client_address;
+pub(crate) mod connection_places;
 pub(crate) mod cors;
 pub(crate) mod counted_io;
 pub(crate) mod csrf_protection;

@@ -15,22 +15,30 @@ pub(crate) struct UpgradedSessions {
     sessions: TaskTracker,
     /// Ends the sessions at once when cancelled.
     abort: CancellationToken,
+    place_lost: CancellationToken,
     byte_counts: Arc<ByteCounts>,
 }
 
 /// A session that begins when the client has received the response to its handshake.
 pub(crate) struct UpgradedSession {
     abort: CancellationToken,
+    /// Cancelled when the connection has lost its place. The session then has to close it.
+    pub(crate) place_lost: CancellationToken,
     /// What the connection has read and written.
     pub(crate) byte_counts: Arc<ByteCounts>,
     _token: TaskTrackerToken,
 }
 
 impl UpgradedSessions {
-    pub(crate) fn new(abort: CancellationToken, byte_counts: Arc<ByteCounts>) -> Self {
+    pub(crate) fn new(
+        abort: CancellationToken,
+        place_lost: CancellationToken,
+        byte_counts: Arc<ByteCounts>,
+    ) -> Self {
         Self {
             sessions: TaskTracker::new(),
             abort,
+            place_lost,
             byte_counts,
         }
     }
@@ -39,6 +47,7 @@ impl UpgradedSessions {
     pub(crate) fn begin(&self) -> UpgradedSession {
         UpgradedSession {
             abort: self.abort.clone(),
+            place_lost: self.place_lost.clone(),
             byte_counts: self.byte_counts.clone(),
             _token: self.sessions.token(),
         }

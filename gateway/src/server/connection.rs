@@ -15,14 +15,14 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
+use crate::http::connection_places::PlaceClaim;
 use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::upgraded_sessions::UpgradedSessions;
 use crate::server::connection_monitor::{ConnectionActivity, ConnectionMonitor};
 use crate::server::connection_timeouts::ConnectionAction;
-use crate::server::eviction::evicted_unauthenticated;
+use crate::server::eviction::evicted;
 use crate::server::http2::Http2Server;
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
 use crate::server::tls::Tls;
@@ -57,17 +57,17 @@ impl ConnectionHandler {
     /// Serves a connection until it is closed.
     pub(crate) async fn serve(self, stream: TcpStream) {
         let state = self.state.clone();
-        let authenticated = AuthenticationFlag::default();
+        let guard = state.connection_places.open();
         tokio::select! {
             biased;
-            () = evicted_unauthenticated(&state, &authenticated) => {
-                tracing::debug!("connection aborted: it is unauthenticated, and a new one needs its place");
+            reason = evicted(&state, &guard.0) => {
+                tracing::debug!(reason, "connection aborted");
             }
-            () = self.serve_socket(stream, authenticated.clone()) => {}
+            () = self.serve_socket(stream, guard.0.clone()) => {}
         }
     }
 
-    async fn serve_socket(self, stream: TcpStream, authenticated: AuthenticationFlag) {
+    async fn serve_socket(self, stream: TcpStream, claim: Arc<PlaceClaim>) {
         let ends = match stream
             .set_nodelay(true)
             .and_then(|()| ConnectionEnds::of(&stream))
@@ -76,7 +76,7 @@ impl ConnectionHandler {
             Err(error) => return tracing::debug!(%error, "connection closed before it was served"),
         };
         match self.tls.clone() {
-            None => self.serve_http(stream, ends, authenticated).await,
+            None => self.serve_http(stream, ends, claim).await,
             Some(tls) => {
                 let accepted = self
                     .state
@@ -85,7 +85,7 @@ impl ConnectionHandler {
                     .run_until_cancelled_owned(tls.accept(stream))
                     .await;
                 if let Some(Some(stream)) = accepted {
-                    self.serve_http(stream, ends, authenticated).await;
+                    self.serve_http(stream, ends, claim).await;
                 }
             }
         }
@@ -95,20 +95,24 @@ impl ConnectionHandler {
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         ends: ConnectionEnds,
-        authenticated: AuthenticationFlag,
+        claim: Arc<PlaceClaim>,
     ) {
         let byte_counts = Arc::new(ByteCounts::default());
         let activity = Arc::new(ConnectionActivity::new(
             byte_counts.clone(),
             &self.state.admission.response_memory,
         ));
-        let mut monitor = ConnectionMonitor::new(&self.state, activity.clone());
-        let upgraded = UpgradedSessions::new(self.abort.clone(), byte_counts.clone());
+        let mut monitor = ConnectionMonitor::new(&self.state, &claim, activity.clone());
+        let upgraded = UpgradedSessions::new(
+            self.abort.clone(),
+            claim.lost().clone(),
+            byte_counts.clone(),
+        );
         let responder = Responder {
             state: self.state.clone(),
             activity,
             ends,
-            authenticated,
+            claim: claim.clone(),
         };
         let stream = CountedIo::new(stream, byte_counts);
         let close = self.state.shutdown.child_token();
@@ -124,6 +128,7 @@ impl ConnectionHandler {
                     return upgraded.ended().await;
                 }
                 () = self.abort.cancelled() => return,
+                () = claim.lost().cancelled(), if !close.is_cancelled() => close.cancel(),
                 action = monitor.next_action() => match action {
                     ConnectionAction::Keep => {}
                     ConnectionAction::Close => close.cancel(),

@@ -11,6 +11,7 @@ use tokio::sync::futures::Notified;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::config::GatewayConfig;
+use crate::http::connection_places::PlaceClaim;
 use crate::http::counted_io::ByteCounts;
 use crate::response_buffer::{BufferMemory, ConnectionBuffer};
 use crate::server::connection_timeouts::{
@@ -95,6 +96,7 @@ impl Drop for RequestGuard {
 pub(super) struct ConnectionMonitor<'a> {
     /// Notified once for each idle connection that has to make room for a new one.
     evictions: &'a Notify,
+    claim: &'a PlaceClaim,
     activity: Arc<ConnectionActivity>,
     start: Instant,
     checks: Interval,
@@ -108,7 +110,11 @@ pub(super) struct ConnectionMonitor<'a> {
 }
 
 impl<'a> ConnectionMonitor<'a> {
-    pub(super) fn new(state: &'a GatewayState, activity: Arc<ConnectionActivity>) -> Self {
+    pub(super) fn new(
+        state: &'a GatewayState,
+        claim: &'a PlaceClaim,
+        activity: Arc<ConnectionActivity>,
+    ) -> Self {
         let GatewayConfig {
             idle_ms,
             header_ms,
@@ -123,6 +129,7 @@ impl<'a> ConnectionMonitor<'a> {
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             evictions: &state.evictions,
+            claim,
             activity,
             start,
             checks,
@@ -146,6 +153,7 @@ impl<'a> ConnectionMonitor<'a> {
                 if !self.activity.is_active() {
                     return ConnectionAction::Abort("idle for longest, and a new connection needs its place");
                 }
+                self.claim.set_idle(false);
                 self.evictions.notify_one(); // it has become active: evict another one
                 ConnectionAction::Keep
             }
@@ -163,8 +171,11 @@ impl<'a> ConnectionMonitor<'a> {
         let was_active = state.is_active || state.requests != self.requests;
         self.requests = state.requests;
         if was_active {
-            self.eviction = None;
+            if self.eviction.take().is_some() {
+                self.claim.set_idle(false);
+            }
         } else if self.eviction.is_none() {
+            self.claim.set_idle(true);
             self.eviction = Some(Box::pin(self.evictions.notified()));
         }
         self.timeouts

@@ -140,8 +140,8 @@ impl Gateway {
     }
 }
 
-/// Accepts connections forever, within the configured maximum. Beyond it, a new connection evicts an unauthenticated
-/// or idle one. If there is none, it waits, and later ones stay in the backlog of the operating system.
+/// Accepts connections forever, within the configured maximum and the spare places. Beyond them, a new connection evicts an
+/// unauthenticated or idle one. If there is none, it waits, and later ones stay in the backlog of the operating system.
 async fn accept_connections(
     listener: &TcpListener,
     state: &GatewayState,
@@ -149,7 +149,7 @@ async fn accept_connections(
     handler: ConnectionHandler,
 ) {
     let permits = Arc::new(Semaphore::new(
-        state.config.connections_max.min(Semaphore::MAX_PERMITS),
+        state.config.sockets_max().min(Semaphore::MAX_PERMITS),
     ));
     loop {
         match listener.accept().await {

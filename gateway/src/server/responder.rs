@@ -5,8 +5,8 @@ use std::sync::Arc;
 use hyper::Request;
 
 use crate::auth::Access;
-use crate::http::authentication_flag::AuthenticationFlag;
 use crate::http::client_address::ConnectionEnds;
+use crate::http::connection_places::PlaceClaim;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::response::{ApiResponse, BodySource};
 use crate::http::{cors, request_spans};
@@ -24,7 +24,7 @@ pub(super) struct Responder {
     pub(super) state: Arc<GatewayState>,
     pub(super) activity: Arc<ConnectionActivity>,
     pub(super) ends: ConnectionEnds,
-    pub(super) authenticated: AuthenticationFlag,
+    pub(super) claim: Arc<PlaceClaim>,
 }
 
 impl Responder {
@@ -40,9 +40,9 @@ impl Responder {
         let ends = &self.ends;
         let is_open = matches!(state.config.access, Access::Open);
         if is_open {
-            self.authenticated.set(); // no request needs credentials, so each one counts
-        } else if !self.authenticated.is_set() {
-            request.extensions_mut().insert(self.authenticated.clone());
+            self.claim.set_authenticated(); // no request needs credentials, so each one counts
+        } else {
+            request.extensions_mut().insert(self.claim.clone());
         }
         let guard = self.activity.begin_request();
         let handler = |request| request_spans::handle_traced(state, ends, request);

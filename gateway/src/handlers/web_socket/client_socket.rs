@@ -10,10 +10,12 @@ use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, close_code};
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::requests::Client;
 use crate::admission::StreamBuffer;
 use crate::http::counted_io::ByteCounts;
+use crate::http::upgraded_sessions::UpgradedSession;
 
 /// The gateway disconnects a client that does not read a message for this time.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,7 +32,7 @@ pub(super) struct Disconnected;
 /// What [`ClientSocket::receive`] returns.
 pub(super) enum Received {
     Message(Message),
-    /// The caller has no memory for the message that is arriving.
+    /// The caller has no memory for the message that is arriving, or the connection has lost its place.
     Overloaded,
     /// The connection has ended or failed.
     End,
@@ -42,6 +44,7 @@ pub(super) struct ClientSocket {
     send_buffer: StreamBuffer,
     receive_buffer: StreamBuffer,
     byte_counts: Arc<ByteCounts>,
+    place_lost: CancellationToken,
     /// The bytes read from the connection that belong to complete messages. The others are in the receive buffer.
     consumed_bytes: u64,
     /// The client has sent something since the last ping.
@@ -51,14 +54,15 @@ pub(super) struct ClientSocket {
 }
 
 impl ClientSocket {
-    pub(super) fn new(socket: WebSocket, client: &Client, byte_counts: Arc<ByteCounts>) -> Self {
+    pub(super) fn new(socket: WebSocket, client: &Client, session: &UpgradedSession) -> Self {
         let buffer = || StreamBuffer::new(&client.state.stream_buffers, client.caller.name());
         Self {
             socket,
             send_buffer: buffer(),
             receive_buffer: buffer(),
-            consumed_bytes: byte_counts.read(),
-            byte_counts,
+            consumed_bytes: session.byte_counts.read(),
+            byte_counts: session.byte_counts.clone(),
+            place_lost: session.place_lost.clone(),
             is_alive: true,
             control_frames: 0,
         }
@@ -66,7 +70,12 @@ impl ClientSocket {
 
     /// Waits for a message, for [`Self::accept`]. Cancel safe.
     pub(super) async fn receive(&mut self) -> Received {
-        poll_fn(|cx| self.poll_receive(cx)).await
+        let place_lost = self.place_lost.clone();
+        tokio::select! {
+            biased;
+            () = place_lost.cancelled() => Received::Overloaded,
+            received = poll_fn(|cx| self.poll_receive(cx)) => received,
+        }
     }
 
     /// Counts a message while it arrives, because a client could leave it incomplete. The library does not show the
@@ -98,8 +107,8 @@ impl ClientSocket {
     /// Returns a received message. The answer to a ping is sent before.
     ///
     /// # Errors
-    /// The client has left, or does not read. Or its caller has no memory for the message; the client then gets
-    /// the code 1013. Or it has sent too many pings and pongs, and gets the code 1008.
+    /// The client has left, or does not read. Or its caller has no memory for the message or no place for the connection; the
+    /// client then gets the code 1013. Or it has sent too many pings and pongs, and gets the code 1008.
     pub(super) async fn accept(&mut self, received: Received) -> Result<Message, Disconnected> {
         let message = match received {
             Received::Message(message) => message,

@@ -137,8 +137,10 @@ impl Handshake {
             .read_buffer_size(READ_BUFFER_BYTES)
             .write_buffer_size(WRITE_BUFFER_BYTES)
             .on_upgrade(move |socket| {
-                let socket = ClientSocket::new(socket, &client, session.byte_counts.clone());
-                session.run(serve(client, socket))
+                let socket = ClientSocket::new(socket, &client, &session);
+                // shutdown has to wait for `on_close` also if the connection was evicted
+                let tasks = client.state.background_tasks.clone();
+                tasks.track_future(session.run(serve(client, socket)))
             });
         let (head, _) = response.into_parts();
         let mut response = empty(head.status);

@@ -1,0 +1,300 @@
+//! Shares the places for authenticated connections among callers. One caller can have all places, but loses them to others.
+//!
+//! The caller of a new connection is unknown, so the listener has spare places for it. Only a request with valid credentials evicts
+//! a busy connection. A connection counts for the caller of its latest such request, because a proxy uses it for many callers.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use hyper::http::request::Parts;
+use oprc_types::error::{Code, Execution};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::auth::Caller;
+use crate::http::api_error::ApiError;
+
+/// The places of a gateway for connections with an authenticated request.
+pub(crate) struct ConnectionPlaces {
+    places_max: usize,
+    next_id: AtomicU64,
+    table: Mutex<Table>,
+}
+
+/// The claim of one connection to a place. If the gateway requires credentials, requests carry it as an extension.
+pub(crate) struct PlaceClaim {
+    places: Arc<ConnectionPlaces>,
+    id: u64,
+    authenticated: CancellationToken,
+    /// Cancelled when the connection has lost its place or has ended. It gets no place afterwards.
+    lost: CancellationToken,
+}
+
+/// Frees the place of a connection when it is dropped. Requests can keep the claim longer than their connection lasts.
+pub(crate) struct ClaimGuard(pub(crate) Arc<PlaceClaim>);
+
+#[derive(Default)]
+struct Table {
+    by_id: HashMap<u64, Place>,
+    by_caller: HashMap<Arc<str>, BTreeSet<Rank>>,
+    /// Each caller with the number of its places.
+    by_count: BTreeSet<(usize, Arc<str>)>,
+    /// The ids of idle connections, with the start of their idle time.
+    idle: BTreeSet<(Instant, u64)>,
+}
+
+struct Place {
+    caller: Arc<str>,
+    rank: Rank,
+    idle_since: Option<Instant>,
+    lost: CancellationToken,
+}
+
+/// Orders the connections of a caller. It loses the greatest one first: the newest that no other caller has used.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    has_one_caller: bool,
+    id: u64,
+}
+
+impl ConnectionPlaces {
+    pub(crate) fn new(places_max: usize) -> Arc<Self> {
+        Arc::new(Self {
+            places_max,
+            next_id: AtomicU64::new(0),
+            table: Mutex::default(),
+        })
+    }
+
+    /// Returns the claim of a new connection, which has no place yet.
+    pub(crate) fn open(self: &Arc<Self>) -> ClaimGuard {
+        ClaimGuard(Arc::new(PlaceClaim {
+            places: self.clone(),
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
+            authenticated: CancellationToken::new(),
+            lost: CancellationToken::new(),
+        }))
+    }
+}
+
+impl PlaceClaim {
+    /// Counts the connection of `request` for `caller`, if the caller has a name. This can evict another connection.
+    ///
+    /// # Errors
+    /// `overloaded` if all places are busy, and the caller has its share of them. The connection then stays unauthenticated.
+    pub(crate) fn take_for(request: &Parts, caller: &Caller) -> Result<(), ApiError> {
+        match (request.extensions.get::<Arc<Self>>(), caller.shared_name()) {
+            (Some(claim), Some(name)) => claim.take(name, caller.is_admin()),
+            _ => Ok(()),
+        }
+    }
+
+    fn take(&self, caller: Arc<str>, is_admin: bool) -> Result<(), ApiError> {
+        let mut table = self.places.table.lock();
+        let place = table.by_id.get(&self.id);
+        if place.is_some_and(|place| place.caller == caller) {
+            table.set_idle(self.id, false);
+            return Ok(());
+        }
+        if self.lost.is_cancelled() {
+            return Ok(()); // the client has sent this request before it learned of the end
+        }
+        let had_other_caller = table.remove(self.id).is_some();
+        if table.by_id.len() >= self.places.places_max {
+            let held = table.by_caller.get(&caller).map_or(0, BTreeSet::len);
+            let victim = table.victim(held, is_admin);
+            let evicted = victim.and_then(|id| table.remove(id));
+            evicted.ok_or_else(|| share_in_use(held))?.lost.cancel();
+        }
+        table.insert(Place {
+            caller,
+            rank: Rank {
+                has_one_caller: !had_other_caller,
+                id: self.id,
+            },
+            idle_since: None,
+            lost: self.lost.clone(),
+        });
+        self.set_authenticated();
+        Ok(())
+    }
+
+    /// Records whether the connection is idle. An idle one loses its place to any caller.
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        self.places.table.lock().set_idle(self.id, is_idle);
+    }
+
+    /// The token that is cancelled when the connection has to close for another one.
+    pub(crate) fn lost(&self) -> &CancellationToken {
+        &self.lost
+    }
+
+    /// From now on, a client without credentials cannot evict the connection while it is busy.
+    pub(crate) fn set_authenticated(&self) {
+        self.authenticated.cancel();
+    }
+
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.authenticated.is_cancelled()
+    }
+
+    /// Waits for `future`; `None` if the connection is authenticated first.
+    pub(crate) async fn run_until_authenticated<F: Future>(&self, future: F) -> Option<F::Output> {
+        self.authenticated.run_until_cancelled(future).await
+    }
+}
+
+impl Drop for ClaimGuard {
+    fn drop(&mut self) {
+        self.0.lost.cancel(); // first, so that no late request takes a place again
+        self.0.places.table.lock().remove(self.0.id);
+    }
+}
+
+impl Table {
+    /// Chooses the connection that makes room for a caller with `held` places.
+    fn victim(&self, held: usize, is_admin: bool) -> Option<u64> {
+        if let Some((_, id)) = self.idle.first() {
+            return Some(*id);
+        }
+        let (most, caller) = self.by_count.last()?;
+        // Without the margin, two callers would take a place from each other forever. An administrator has to get in
+        // also if each other caller has one place.
+        let margin = usize::from(!is_admin || held > 0);
+        let rank = self.by_caller.get(caller)?.last()?;
+        (*most > held + margin).then_some(rank.id)
+    }
+
+    fn insert(&mut self, place: Place) {
+        self.change_ranks(&place.caller, |ranks| ranks.insert(place.rank));
+        self.by_id.insert(place.rank.id, place);
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Place> {
+        self.set_idle(id, false);
+        let place = self.by_id.remove(&id)?;
+        self.change_ranks(&place.caller, |ranks| ranks.remove(&place.rank));
+        Some(place)
+    }
+
+    /// Adds or removes a connection of `caller`, and updates its count.
+    fn change_ranks(
+        &mut self,
+        caller: &Arc<str>,
+        change: impl FnOnce(&mut BTreeSet<Rank>) -> bool,
+    ) {
+        let mut ranks = self.by_caller.remove(caller).unwrap_or_default();
+        self.by_count.remove(&(ranks.len(), caller.clone()));
+        let has_changed = change(&mut ranks);
+        debug_assert!(has_changed, "each place has one rank");
+        if !ranks.is_empty() {
+            self.by_count.insert((ranks.len(), caller.clone()));
+            self.by_caller.insert(caller.clone(), ranks);
+        }
+    }
+
+    fn set_idle(&mut self, id: u64, is_idle: bool) {
+        let Some(place) = self.by_id.get_mut(&id) else {
+            return;
+        };
+        if let Some(since) = place.idle_since {
+            self.idle.remove(&(since, id));
+        }
+        place.idle_since = is_idle.then(Instant::now);
+        if let Some(since) = place.idle_since {
+            self.idle.insert((since, id));
+        }
+    }
+}
+
+fn share_in_use(held: usize) -> ApiError {
+    let detail = format!(
+        "all connections of the gateway are in use, and this caller has {held}, which is its fair share"
+    );
+    ApiError::new(Code::Overloaded, detail)
+        .hint("retry later, use fewer connections, or raise --max-connections")
+        .execution(Execution::NotRun)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// Opens a connection with one request of `caller`; `None` if the request is rejected.
+    fn connect(places: &Arc<ConnectionPlaces>, caller: &str) -> Option<ClaimGuard> {
+        let guard = places.open();
+        let result = guard.0.take(caller.into(), caller == "admin");
+        assert_eq!(guard.0.is_authenticated(), result.is_ok());
+        result.is_ok().then_some(guard)
+    }
+
+    /// Opens connections until the caller gets no more.
+    fn connect_all(places: &Arc<ConnectionPlaces>, caller: &str) -> Vec<ClaimGuard> {
+        std::iter::from_fn(|| connect(places, caller)).collect()
+    }
+
+    fn lost(guards: &[ClaimGuard]) -> Vec<bool> {
+        let is_lost = |guard: &ClaimGuard| guard.0.lost().is_cancelled();
+        guards.iter().map(is_lost).collect()
+    }
+
+    #[test]
+    fn one_caller_gets_all_places_and_loses_the_newest_to_others() {
+        let places = ConnectionPlaces::new(5);
+        let first = connect_all(&places, "a");
+        assert_eq!(lost(&first), [false; 5]);
+        let second = connect_all(&places, "b");
+        assert_eq!(lost(&first), [false, false, false, true, true]);
+        assert!(connect(&places, "a").is_none());
+        let third = connect_all(&places, "c");
+        assert_eq!(lost(&first), [false, false, true, true, true]);
+        assert_eq!(lost(&second), [false; 2]);
+        assert_eq!(lost(&third), [false]);
+    }
+
+    #[test]
+    fn only_an_administrator_takes_the_last_place_of_a_caller() {
+        let places = ConnectionPlaces::new(2);
+        let held = ["a", "b"].map(|caller| connect(&places, caller).unwrap());
+        assert!(connect(&places, "c").is_none());
+        assert_eq!(connect_all(&places, "admin").len(), 1);
+        assert_eq!(lost(&held), [false, true]);
+    }
+
+    #[test]
+    fn idle_connection_goes_first_until_its_next_request() {
+        let places = ConnectionPlaces::new(3);
+        let held = ["a", "b", "b"].map(|caller| connect(&places, caller).unwrap());
+        held[1].0.set_idle(true);
+        held[0].0.set_idle(true);
+        held[1].0.take("b".into(), false).unwrap();
+        assert_eq!(connect_all(&places, "b").len(), 1);
+        assert_eq!(lost(&held), [true, false, false]);
+    }
+
+    #[test]
+    fn connection_of_a_proxy_counts_for_its_latest_caller_and_goes_last() {
+        let places = ConnectionPlaces::new(3);
+        let held = ["a", "b", "b"].map(|caller| connect(&places, caller).unwrap());
+        held[2].0.take("a".into(), false).unwrap();
+        assert_eq!(lost(&held), [false; 3]);
+        assert!(connect(&places, "c").is_some());
+        assert_eq!(lost(&held), [true, false, false]);
+    }
+
+    #[test]
+    fn late_request_of_a_closed_connection_takes_no_place() {
+        let places = ConnectionPlaces::new(1);
+        let guard = connect(&places, "a").unwrap();
+        let claim = guard.0.clone();
+        claim.set_idle(true);
+        drop(guard);
+        claim.take("a".into(), false).unwrap();
+        let table = places.table.lock();
+        assert!(table.by_id.is_empty() && table.idle.is_empty());
+        assert!(table.by_caller.is_empty() && table.by_count.is_empty());
+    }
+}

@@ -174,7 +174,7 @@ fn check_not_run(result: Result<(), Problem>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_messages_of_turns_and_writes_need_the_memory_of_their_class() {
     let host = start().await;
-    let memory = take_memory(&host, 5);
+    let memory = take_memory(&host, 6);
     check_not_run(call(&host, "put", value()).await);
     check_not_run(write(&host, OBJECT, "value", VALUE_BYTES).await);
     assert_eq!(stored(&host, OBJECT), None);
@@ -190,7 +190,7 @@ async fn trigger_messages_of_turns_and_writes_need_the_memory_of_their_class() {
 #[tokio::test(flavor = "multi_thread")]
 async fn held_turn_without_memory_for_its_triggers_is_finished_later() {
     let host = start().await;
-    let memory = take_memory(&host, 5);
+    let memory = take_memory(&host, 6);
     let problem = call(&host, "call-and-put", value()).await.unwrap_err();
     assert_eq!(problem.execution(), Execution::Unknown, "{problem}");
     assert!(problem.detail.contains("share of the memory"), "{problem}");
@@ -207,7 +207,7 @@ async fn held_turn_without_memory_for_its_triggers_is_finished_later() {
 #[tokio::test(flavor = "multi_thread")]
 async fn trigger_messages_of_called_objects_need_the_memory_of_their_class() {
     let host = start().await;
-    let memory = take_memory(&host, 5);
+    let memory = take_memory(&host, 6);
     for location in LOCATIONS {
         let ids = objects(&host, location, 1);
         check_not_run(call_all(&host, "put", &ids).await);
@@ -220,7 +220,7 @@ async fn trigger_messages_of_called_objects_need_the_memory_of_their_class() {
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_change_needs_memory_for_its_record_too() {
     let host = start().await;
-    let _memory = take_memory(&host, 12);
+    let _memory = take_memory(&host, 14);
     check_not_run(call_all(&host, "put", &objects(&host, Location::OtherLog, 1)).await);
     let in_one_entry = objects(&host, Location::SameLog, 1);
     call_all(&host, "put", &in_one_entry).await.unwrap();

@@ -22,7 +22,7 @@ use super::component_interface::{
     ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
 };
 use super::cpu_time_and_deadline;
-use super::engine_config::places_of;
+use super::engine_config::{STACK_BYTES, places_of};
 use super::error::invalid;
 use super::error_mapping;
 use super::exported_functions::ExportedFunction;
@@ -287,7 +287,8 @@ impl LoadedComponent {
         &self,
         store: &mut Store<StoreData>,
     ) -> wasmtime::Result<Instance> {
-        if !store.data_mut().memory.grow_overhead(self.instance_bytes) {
+        let memory = &mut store.data_mut().memory;
+        if !memory.add_stack(STACK_BYTES) || !memory.grow_overhead(self.instance_bytes) {
             // the limiter has the reason for the caller
             wasmtime::bail!("no memory for the instances of the component");
         }

@@ -6,7 +6,7 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
 use std::num::NonZeroUsize;
 
-use oprc_types::limits::{MEMORY_MIB, MIB};
+use oprc_types::limits::{KIB, MEMORY_MIB, MIB};
 use wasmtime::component::Component;
 use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
@@ -27,12 +27,17 @@ const ASYNC_STACKS_PER_PLACE: u32 = 2;
 /// The places that one turn can need.
 pub(super) const PLACES_PER_TURN_MAX: u32 =
     places_for(MEMORIES_PER_COMPONENT_MAX, TABLES_PER_COMPONENT_MAX);
-/// Bytes of a linear memory that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning
-/// them to the system and faulting them in again.
-const MEMORY_RESIDENT_BYTES: usize = 512 * 1024;
-/// The same for a table.
-const TABLE_RESIDENT_BYTES: usize = 64 * 1024;
-/// Free slots that keep the pages of a component. Bounds the memory of idle components.
+/// The memory that counts for the stack of an instance. The engine does not tell how much of it is in use.
+///
+/// A guest can use 512 KiB, and as much again in the `realloc` that an import calls. The rest is for the frames of the host,
+/// and for the small allocations that a turn does not count.
+pub(super) const STACK_BYTES: usize = MIB + 256 * KIB;
+/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
+/// system and faulting them in again. No share counts them, and each slot that was ever used keeps them.
+const STACK_RESIDENT_BYTES: usize = 32 * KIB;
+/// The same for a table. A linear memory keeps nothing: the pool could keep only its first pages, which few guests use.
+const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
+/// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
 /// Frames in the backtrace of a trap.
@@ -51,9 +56,7 @@ const CODE_FORMAT: u32 = 5;
 /// # Errors
 /// If the address space is too small for the pool.
 pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
-    let mut config = code_config();
-    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(places)));
-    Engine::new(&config)
+    Engine::new(&host_config(pool(places)))
 }
 
 /// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] runs its code.
@@ -72,9 +75,7 @@ pub(super) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<En
 pub(super) fn new_async_engine(places: u32) -> wasmtime::Result<Engine> {
     let mut pool = pool(places);
     pool.total_stacks(places.saturating_mul(ASYNC_STACKS_PER_PLACE));
-    let mut config = code_config();
-    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
-    Engine::new(config.concurrency_support(true))
+    Engine::new(host_config(pool).concurrency_support(true))
 }
 
 /// Like [`new_compiler_engine`], for the engine of [`new_async_engine`].
@@ -83,6 +84,15 @@ pub(super) fn new_async_engine(places: u32) -> wasmtime::Result<Engine> {
 /// If the processor is not supported.
 pub(super) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
     Engine::new(compiler_config(component_bytes).concurrency_support(true))
+}
+
+fn host_config(pool: PoolingAllocationConfig) -> Config {
+    let mut config = code_config();
+    config
+        .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
+        // otherwise the pool never returns the pages of a stack
+        .async_stack_zeroing(true);
+    config
 }
 
 fn compiler_config(component_bytes: usize) -> Config {
@@ -148,8 +158,62 @@ fn pool(places: u32) -> PoolingAllocationConfig {
         .max_memory_size(memory_bytes_max)
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_unused_warm_slots(WARM_SLOTS_MAX)
-        .linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
+        .async_stack_keep_resident(STACK_RESIDENT_BYTES)
         .table_keep_resident(TABLE_RESIDENT_BYTES)
-        .pagemap_scan(Enabled::Auto);
+        // A scan keeps changed pages at any address, and sees only the size of the last instance. So turns with ever smaller
+        // memories could leave a whole memory resident. It also skips pages in swap space, which the next guest could read.
+        .pagemap_scan(Enabled::No);
     pool
+}
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt as _;
+
+    use wasmtime::{Caller, Func, Instance, Module, Store};
+
+    use super::*;
+
+    /// Its start function writes to its memory, and calls the host from a deep recursion.
+    const DEEP_GUEST: &str = r#"(module
+        (import "" "bottom" (func $bottom))
+        (memory (export "memory") 1)
+        (func $descend (param $n i32)
+            (if (local.get $n)
+                (then (call $descend (i32.sub (local.get $n) (i32.const 1))))
+                (else (call $bottom)))
+            (i32.store (i32.const 0) (local.get $n)))
+        (func $start (call $descend (i32.const 4000)))
+        (start $start))"#;
+
+    /// Reads the bit "present" of a page; see `proc_pid_pagemap(5)`.
+    fn is_resident(address: usize) -> bool {
+        let mut entry = [0; 8];
+        let offset = address / (4 * KIB) * entry.len();
+        let pages = File::open("/proc/self/pagemap").unwrap();
+        pages.read_exact_at(&mut entry, offset as u64).unwrap();
+        u64::from_le_bytes(entry) >> 63 == 1
+    }
+
+    #[tokio::test]
+    async fn free_slots_keep_neither_a_deep_stack_nor_a_linear_memory() {
+        let engine = new_engine(1).unwrap();
+        let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
+        let mut store = Store::new(&engine, 0_usize);
+        store.set_epoch_deadline(1);
+        let bottom = Func::wrap(&mut store, |mut caller: Caller<'_, usize>| {
+            let on_stack = std::hint::black_box(1_u8);
+            *caller.data_mut() = std::ptr::from_ref(&on_stack).addr();
+        });
+        let instance = Instance::new_async(&mut store, &module, &[bottom.into()])
+            .await
+            .unwrap();
+        let memory = instance.get_memory(&mut store, "memory").unwrap();
+        let addresses = [*store.data(), memory.data_ptr(&store).addr()];
+        assert_eq!(addresses.map(is_resident), [true, true]);
+        drop(store);
+        assert_eq!(addresses.map(is_resident), [false, false]);
+    }
 }

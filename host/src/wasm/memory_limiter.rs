@@ -18,6 +18,8 @@ const UNCOUNTED_BYTES: usize = 64 * KIB;
 pub(super) struct MemoryLimiter {
     bytes_max: usize,
     share: Share,
+    /// The part of `share` that is for the stack. It does not count towards `bytes_max`.
+    stack_bytes: usize,
     /// What is left of [`UNCOUNTED_BYTES`].
     uncounted_bytes: usize,
     /// The guest requested more than its own limit, or the system had none left.
@@ -31,15 +33,16 @@ impl MemoryLimiter {
         Self {
             bytes_max,
             share,
+            stack_bytes: 0,
             uncounted_bytes: UNCOUNTED_BYTES,
             denied: false,
             exhausted: None,
         }
     }
 
-    /// The memory of the turn in bytes. It never shrinks.
+    /// The memory of the turn in bytes, without its stack. It never shrinks.
     pub(super) fn bytes(&self) -> usize {
-        self.share.units()
+        self.share.units() - self.stack_bytes
     }
 
     /// The share that counts the memory.
@@ -60,10 +63,20 @@ impl MemoryLimiter {
     /// Counts the memory for the next turn of the instance, whose `share` is empty. Returns whether that turn may have it.
     pub(super) fn transfer_to(&mut self, share: Share) -> bool {
         let bytes = self.bytes();
+        let stack_bytes = std::mem::take(&mut self.stack_bytes);
         self.share = share;
         self.denied = false;
         self.exhausted = None;
-        bytes == 0 || self.grow(bytes)
+        self.add_stack(stack_bytes) && (bytes == 0 || self.grow(bytes))
+    }
+
+    /// Counts a stack for the class, but not for the limit of the turn. Returns whether the class may have it.
+    pub(super) fn add_stack(&mut self, bytes: usize) -> bool {
+        let is_granted = self.grow_share(bytes);
+        if is_granted {
+            self.stack_bytes += bytes;
+        }
+        is_granted
     }
 
     /// Counts memory for instances or tables. Returns whether the turn may have it.
@@ -77,10 +90,14 @@ impl MemoryLimiter {
     }
 
     fn grow(&mut self, bytes: usize) -> bool {
-        if self.share.units().saturating_add(bytes) > self.bytes_max {
+        if self.bytes().saturating_add(bytes) > self.bytes_max {
             self.denied = true;
             return false;
         }
+        self.grow_share(bytes)
+    }
+
+    fn grow_share(&mut self, bytes: usize) -> bool {
         if let Err(reached) = self.share.grow(bytes) {
             self.exhausted = Some(reached);
             return false;
@@ -148,5 +165,19 @@ mod tests {
                 .table_growing(0, TABLE_ELEMENTS_MAX, None)
                 .is_err()
         );
+    }
+
+    #[test]
+    fn stack_counts_for_the_class_but_not_for_the_limit_of_the_turn() {
+        let pool = FairPool::new(8 * MIB);
+        let share = || pool.share(Shareholder::class("A"), 0);
+        let mut limiter = MemoryLimiter::new(MIB, share());
+        assert!(limiter.add_stack(3 * MIB));
+        assert!(limiter.memory_growing(0, MIB, None).unwrap());
+        assert!(limiter.transfer_to(share()));
+        assert_eq!((limiter.bytes(), pool.usage().in_use), (MIB, 4 * MIB));
+        let mut other = MemoryLimiter::new(MIB, share());
+        assert!(!other.add_stack(1));
+        assert!(other.exhausted.is_some() && other.bytes() == 0);
     }
 }

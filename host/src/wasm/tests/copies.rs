@@ -9,6 +9,7 @@ use oprc_types::manifest::Manifest;
 use super::hostile::unlimited;
 use super::{Fixture, MapObject, call_error, class, run};
 use crate::fairness::Share;
+use crate::wasm::engine_config::STACK_BYTES;
 use crate::wasm::{CallContext, LoadedComponent};
 
 /// The memory of the components in this file.
@@ -35,7 +36,7 @@ fn component(signature: &str, core_params: &str, body: &str, post_return: &str) 
 
 const SPIN: &str = "(loop (br 0))";
 
-/// Returns the memory that the class uses after its turn was interrupted many times.
+/// Returns the memory that the class uses besides the stack, after its turn was interrupted many times.
 pub(super) async fn memory_of_spinning(
     fixture: &Fixture,
     component: &LoadedComponent,
@@ -49,7 +50,7 @@ pub(super) async fn memory_of_spinning(
         assert!(ended.is_none(), "{:?}", ended.map(|(result, _)| result));
         tokio::task::yield_now().await; // a busy turn gets its permit from another task
     }
-    fixture.runtime.usage().memory_bytes
+    fixture.runtime.usage().memory_bytes - STACK_BYTES
 }
 
 /// Takes memory until the class has between 8 and 16 MiB left.

@@ -1,4 +1,4 @@
-//! What a turn takes besides linear memory counts for its class: instances, tables, handles and slots of the pool.
+//! What a turn takes besides linear memory counts for its class: its stack, instances, tables, handles and slots of the pool.
 
 use std::time::Duration;
 
@@ -8,8 +8,9 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
 
-use super::{CallContext, CallOutput, Fixture, call_error, json, run};
+use super::{CallContext, CallOutput, Fixture, call_error, class, json, run};
 use crate::wasm::LoadedComponent;
+use crate::wasm::engine_config::STACK_BYTES;
 use crate::wasm::memory_footprint::{HANDLES_MAX, MANY_RESOURCE_TYPES, RESOURCE_TYPES_MAX};
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
@@ -118,9 +119,23 @@ async fn instances_use_the_memory_share_of_their_class() {
     let text = component(&passive_elements(1_000), 120);
     let component = fixture.load_text(&text).await.unwrap();
     let turn = spinning(&fixture, &component, call("spin", "", 64)).await;
-    assert!(fixture.runtime.usage().memory_bytes > 3 * MIB / 2);
+    assert!(fixture.runtime.usage().memory_bytes > STACK_BYTES + 3 * MIB / 2);
     drop(turn);
     assert_eq!(fixture.runtime.usage().memory_bytes, 0);
+}
+
+#[tokio::test]
+async fn turn_needs_memory_of_its_class_for_its_stack() {
+    let fixture = Fixture::new();
+    let component = fixture.load_text(&component("", 1)).await.unwrap();
+    let turn = spinning(&fixture, &component, call("spin", "", 64)).await;
+    assert_eq!(fixture.runtime.usage().memory_bytes, STACK_BYTES);
+    drop(turn);
+    let take = || fixture.runtime.take_mib(class("Bench"));
+    let all: Vec<_> = std::iter::from_fn(take).collect();
+    call_error(&component, call("run", "", 64), Code::Overloaded).await;
+    drop(all);
+    run(&component, call("run", "", 64)).await.unwrap();
 }
 
 /// A component whose method `create` creates handles of its own resource.

@@ -234,6 +234,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: OPRC_ZONE # empty before Kubernetes 1.35
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - name: TOKIO_WORKER_THREADS
+              value: "4"
           ports:
             - { name: mesh, containerPort: 7447 }
             - { name: health, containerPort: 8081 }
@@ -251,10 +253,10 @@ spec:
             periodSeconds: 5
           resources:
             limits:
-              memory: 2Gi
+              memory: 8Gi
             requests:
               cpu: "1"
-              memory: 2Gi
+              memory: 8Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -13,6 +13,7 @@ mod record_memory;
 mod shareholder;
 mod shareholder_queues;
 mod step_permits;
+mod threads;
 
 pub(crate) use class_share_pool::{Evictable, FairPool, PoolSize, PoolUsage, Share, ShareReached};
 pub(crate) use payload_memory::PayloadMemory;
@@ -22,3 +23,4 @@ pub(crate) use shareholder::Shareholder;
 #[cfg(test)]
 pub(crate) use step_permits::FIRST_SLICE;
 pub(crate) use step_permits::StepPermits;
+pub(crate) use threads::runtime_threads;

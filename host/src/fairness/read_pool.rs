@@ -4,9 +4,7 @@
 //! again on a spare thread. Scans are known to be large, and can take seconds, so they have threads of their own. Classes and
 //! teams get both kinds of threads in rotation.
 
-use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 
 use oprc_odgm::{OdgmError, bytes_read, read_within};
 use oprc_types::catalog::CatalogView;
@@ -22,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 use super::step_permits::StepPermits;
+use super::threads::runtime_threads;
 
 /// A read is large if it goes on after this much. Up to there, it takes about as long as the first step of a turn. A full page
 /// of events, or one of a query with 1,000 ids, is not large.
@@ -32,7 +31,7 @@ const SCANS_MAX: usize = 2;
 /// The threads for large reads and scans on a host. A read counts for the class that it reads.
 pub(crate) struct ReadPool {
     catalog: watch::Receiver<Arc<CatalogView>>,
-    /// One for every two processors.
+    /// One for every two runtime threads.
     large_reads: StepPermits,
     scans: Arc<StepPermits>,
     /// A class or team has one scan at a time, so that its long scans leave a thread for others.
@@ -44,10 +43,9 @@ pub(crate) struct ReadPool {
 
 impl ReadPool {
     pub(crate) fn new(catalog: watch::Receiver<Arc<CatalogView>>) -> Self {
-        let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
             catalog,
-            large_reads: StepPermits::new(processors.div_ceil(2)),
+            large_reads: StepPermits::new(runtime_threads().div_ceil(2)),
             scans: Arc::new(StepPermits::new(SCANS_MAX)),
             scanners: ShareholderQueues::default(),
             #[cfg(test)]

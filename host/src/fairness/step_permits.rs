@@ -1,7 +1,7 @@
 //! Permits for the steps of busy turns and of their HTTP connections, which classes and teams get in rotation.
 //!
 //! Without them, each busy turn would be in the run queue, and other tasks would wait for one step of each. With one permit for
-//! each processor, they wait for about one step.
+//! each runtime thread, they wait for about one step.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

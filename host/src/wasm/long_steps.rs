@@ -9,12 +9,10 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::ready;
-use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -24,7 +22,7 @@ use tokio::task::block_in_place;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::{nanos, thread_nanos};
 use super::epoch_ticker::TICK;
-use crate::fairness::{FairPool, Shareholder, StepPermits};
+use crate::fairness::{FairPool, Shareholder, StepPermits, runtime_threads};
 
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);
@@ -39,9 +37,9 @@ thread_local! {
 /// Measures the steps of all turns of a host, and decides where they run.
 #[derive(Debug)]
 pub(super) struct LongSteps {
-    /// One class can have one for each processor.
+    /// One class can have one for each runtime thread.
     spare_threads: FairPool,
-    /// One for each processor.
+    /// One for each runtime thread.
     pub(super) permits: Arc<StepPermits>,
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
@@ -52,10 +50,10 @@ pub(super) struct LongSteps {
 
 impl LongSteps {
     pub(super) fn new() -> Self {
-        let processors = available_parallelism().map_or(1, NonZeroUsize::get);
+        let threads = runtime_threads();
         Self {
-            spare_threads: FairPool::new(2 * processors),
-            permits: Arc::new(StepPermits::new(processors)),
+            spare_threads: FairPool::new(2 * threads),
+            permits: Arc::new(StepPermits::new(threads)),
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),

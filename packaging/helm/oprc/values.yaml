@@ -22,11 +22,12 @@ hosts:
   storage:
     size: 20Gi
     className: "" # the default class of the Kubernetes cluster
-  # If teams do not trust each other, give hosts 8Gi: the stacks of guests are outside their shares.
-  # Guests share half of the memory. A limit on processor time would also delay calls while a component is compiled.
+  # Threads for calls, which can keep as many processors busy. Add 384Mi of memory for each further one: see docs/guide/kubernetes.md.
+  threads: 4
+  # With less memory, guests can get the pod killed. A limit on processor time would delay calls while a component is compiled.
   resources:
-    requests: { cpu: "1", memory: 2Gi }
-    limits: { memory: 2Gi }
+    requests: { cpu: "1", memory: 8Gi }
+    limits: { memory: 8Gi }
   # More flags of `oprc host`, such as --logs=3.
   args: []
   # More fields of the pods, such as nodeSelector, tolerations or imagePullSecrets.

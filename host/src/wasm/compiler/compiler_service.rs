@@ -34,15 +34,13 @@ use crate::wasm::component_store::ComponentStore;
 use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
 use crate::wasm::memory_footprint::Footprint;
-use crate::wasm::total_memory::machine_bytes;
+use crate::wasm::total_memory::compiler_memory_mib;
 
 /// Components that are being compiled or wait for it; half of them can be of one class. The host rejects further ones with
 /// `overloaded`.
 pub(in crate::wasm) const COMPILATIONS_MAX: usize = 64;
 /// When a rejected caller may retry.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// All compilations together may use this part of the machine's memory. Guests can use half, and storage needs the rest.
-const MACHINE_DIVISOR: u64 = 3;
 
 /// Compiles components. Clones share everything.
 #[derive(Clone)]
@@ -96,8 +94,7 @@ type CompileResult = watch::Receiver<Option<Result<CompiledCode, Problem>>>;
 impl Compiler {
     /// Creates a compiler. Blocks on the file system.
     pub(in crate::wasm) fn new(config: &CompilerConfig, parts: CompilerParts) -> Self {
-        let machine_mib = machine_bytes().map_or(u64::MAX, |bytes| bytes as u64 / (1024 * 1024));
-        let memory_mib = config.memory_mib.min(machine_mib / MACHINE_DIVISOR);
+        let memory_mib = config.memory_mib.min(compiler_memory_mib());
         let refusals = Refusals::open(parts.refusals, engine_config::code_version(&parts.engine));
         let exchange = parts
             .peers

@@ -30,7 +30,7 @@ pub struct CompilerConfig {
     pub program: CompilerProgram,
     /// Processor time for a component of up to 2 MiB. A larger one gets more in proportion to its size.
     pub cpu_time: Duration,
-    /// Memory for all compilations together, and at most a third of the machine's. Enforced on Linux only.
+    /// Memory for all compilations together, and at most a third of the host's usable memory. Enforced on Linux only.
     pub memory_mib: u64,
 }
 

@@ -74,6 +74,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: OPRC_ZONE # empty before Kubernetes 1.35
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - name: TOKIO_WORKER_THREADS
+              value: {{ .Values.hosts.threads | default 4 | quote }}
           ports:
             - { name: mesh, containerPort: 7447 }
             - { name: health, containerPort: 8081 }

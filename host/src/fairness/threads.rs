@@ -1,0 +1,28 @@
+//! The number of threads from which a host derives its step permits, its spare threads and the memory for their copies.
+
+use std::num::NonZeroUsize;
+use std::thread::available_parallelism;
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// Returns the number of runtime threads: one for each processor, unless `TOKIO_WORKER_THREADS` is set.
+///
+/// A container without a limit on processor time sees all processors of its machine, however little memory it has.
+pub(crate) fn runtime_threads() -> usize {
+    match Handle::try_current() {
+        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {
+            runtime.metrics().num_workers()
+        }
+        _ => available_parallelism().map_or(1, NonZeroUsize::get),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn threads_are_those_of_the_runtime() {
+        assert_eq!(runtime_threads(), 3);
+    }
+}

@@ -209,8 +209,7 @@ impl Host {
             drain_token: self.drain_token.clone(),
             metrics: turns.metrics.clone(),
         };
-        let response_streams = Arc::new(ResponseStreams::new(odgm.node_id()));
-        self.spawn(response_streams.clone().end_unread());
+        let response_streams = ResponseStreams::new(odgm.node_id());
         let draining = self.draining.clone();
         Server {
             odgm,

@@ -50,7 +50,7 @@ pub(crate) struct Server {
     pub(crate) invocations: Arc<RunningInvocations>,
     pub(crate) events: EventReader,
     /// Slow responses of HTTP handlers.
-    pub(crate) response_streams: Arc<ResponseStreams>,
+    pub(crate) response_streams: ResponseStreams,
     pub(crate) uploads: Arc<Uploads>,
     /// Set once the host drains.
     pub(crate) draining: Arc<AtomicBool>,
@@ -197,6 +197,9 @@ impl Server {
             Op::WriteUpload(write) => {
                 self.uploads.write(write).await?;
                 Answer::UploadWritten(Empty {})
+            }
+            Op::ReadResponse(read) if read.cancels => {
+                Answer::ResponseRead(self.response_streams.cancel(read.stream))
             }
             Op::ReadResponse(read) if read.wants_head => {
                 Answer::HttpHandled(self.response_streams.read_head(read.stream).await?)

@@ -64,11 +64,26 @@ impl CallerPool {
         caller: &str,
         units: usize,
     ) -> Result<CallerShare, NoUnits> {
+        self.take_within(caller, units, usize::MAX)
+    }
+
+    /// As [`Self::take`], but a caller with a name can hold at most `held_max` units.
+    ///
+    /// # Errors
+    /// [`NoUnits`]
+    pub(super) fn take_within(
+        self: &Arc<Self>,
+        caller: &str,
+        units: usize,
+        held_max: usize,
+    ) -> Result<CallerShare, NoUnits> {
         let mut usage = self.usage.lock();
         let free = (self.units_max - usage.in_use).checked_sub(units);
         let free = free.ok_or(NoUnits::AllInUse(self.units_max))?;
+        // plus one: otherwise no caller could take the last unit
+        let held_max = held_max.min(FREE_FACTOR.saturating_mul(free.saturating_add(1)));
         let caller = (!caller.is_empty())
-            .then(|| usage.take_share(caller, units, free))
+            .then(|| usage.take_share(caller, units, held_max))
             .transpose()?;
         usage.in_use += units;
         Ok(CallerShare {
@@ -88,15 +103,19 @@ impl CallerPool {
 }
 
 impl Usage {
-    /// Counts units for a caller. `free` are left after that.
-    fn take_share(&mut self, caller: &str, units: usize, free: usize) -> Result<Arc<str>, NoUnits> {
+    /// Counts units for a caller, unless it would then hold more than `held_max`.
+    fn take_share(
+        &mut self,
+        caller: &str,
+        units: usize,
+        held_max: usize,
+    ) -> Result<Arc<str>, NoUnits> {
         let known = self.by_caller.get_key_value(caller);
         let (name, held) = known.map_or_else(
             || (Arc::from(caller), 0),
             |(name, held)| (name.clone(), *held),
         );
-        // plus one: otherwise no caller could take the last unit
-        if held + units > FREE_FACTOR.saturating_mul(free.saturating_add(1)) {
+        if held + units > held_max {
             return Err(NoUnits::ShareInUse(held));
         }
         self.by_caller.insert(name.clone(), held + units);

@@ -7,6 +7,7 @@ use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
 
 use super::caller_share_pool::{CallerPool, CallerShare};
+use super::handler_limits::HandlerLimits;
 use super::latency_monitor::LatencyMonitor;
 use super::load_metrics::{AdmissionLoad, RejectionCounters};
 use super::tenant_limits::{Capacity, LimitReached, TenantLimits, TenantPermit};
@@ -48,6 +49,7 @@ pub(crate) struct Admission {
     rejected: RejectionCounters,
     callers: TenantLimits,
     classes: TenantLimits,
+    handlers: HandlerLimits,
     /// Measures calls, and adapts the number of call slots.
     pub(crate) latency: Arc<LatencyMonitor>,
     pub(crate) response_memory: Arc<BufferMemory>,
@@ -108,6 +110,7 @@ impl Admission {
             rejected: RejectionCounters::default(),
             callers: TenantLimits::new(),
             classes: TenantLimits::new(),
+            handlers: HandlerLimits::new(),
             latency: Arc::new(LatencyMonitor::new(
                 limits.calls_max,
                 limits.calls_min,
@@ -252,6 +255,21 @@ impl Admission {
             self.rejected.bodies.increment();
             reached.error("requests that are sending their bodies")
         })
+    }
+
+    /// Admits an HTTP handler of `caller`; see [`HandlerLimits::admit`].
+    ///
+    /// # Errors
+    /// `overloaded` if the caller has too many.
+    pub(crate) fn admit_handler(
+        &self,
+        caller: &str,
+        rates: RateLimits,
+        is_admin: bool,
+    ) -> Result<CallerShare, ApiError> {
+        self.handlers
+            .admit(caller, rates, is_admin)
+            .inspect_err(|_| self.rejected.calls.increment())
     }
 
     fn all_slots_in_use(&self, limit: usize) -> ApiError {

@@ -9,6 +9,7 @@
 //! The number of slots adapts to the latency of the cluster ([`adaptive_limit`], [`latency_monitor`]). Once
 //! more than half are in use, each caller and class gets a fair share ([`fair_share`], [`tenant_limits`]).
 //! Places for other requests, and the memory of bodies, are shared by another rule ([`caller_share_pool`]).
+//! An HTTP handler can outlive its call, so each caller has a limit for these ([`handler_limits`]).
 //! Rejections are immediate: the gateway itself queues no call.
 //!
 //! Long computations wait for a thread ([`cpu_work_queue`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
@@ -19,6 +20,7 @@ mod adaptive_limit_tests;
 mod caller_share_pool;
 mod cpu_work_queue;
 mod fair_share;
+mod handler_limits;
 mod latency_monitor;
 mod load_metrics;
 mod load_shedding;

@@ -20,6 +20,7 @@ use oprc_types::limits::{
 use oprc_types::wire::{Answer, HandleHttp, HttpHeader, HttpResponse, Op};
 
 use super::class_http_confinement::request_headers;
+use super::class_http_guard::HandlerGuard;
 use super::class_http_response::{StreamedResponse, detached_body, read_rest};
 use super::class_http_upload::{upload, upload_bytes_max};
 use crate::handlers::invoke::guest_headers;
@@ -99,6 +100,7 @@ async fn forward_whole(
             ..request.clone()
         })
     };
+    let mut handler = HandlerGuard::admit(context, class)?;
     let target = Target::Function(class);
     let deadline = context.state.call_deadline(class, context.deadline);
     let answer = context
@@ -108,9 +110,9 @@ async fn forward_whole(
     let Answer::HttpHandled(head) = answer else {
         return Err(ApiError::unexpected_answer());
     };
-    Ok(StreamedResponse::new(context, class, head, |rest| {
-        read_rest(context.state.clone(), class.clone(), rest, deadline)
-    }))
+    handler.set_rest(head.rest);
+    let rest = read_rest(handler, deadline);
+    Ok(StreamedResponse::new(context, class, head, rest))
 }
 
 /// The path and query that the handler receives.

@@ -1,22 +1,20 @@
 //! Responses that the HTTP handler of a class sends piece by piece.
 
-use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
-use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
-use oprc_types::id::{ClassName, NodeId};
+use oprc_types::id::ClassName;
 use oprc_types::limits::CLASS_HTTP_HEADERS_BYTES_MAX;
-use oprc_types::wire::{Answer, HttpResponse, Op, ReadResponse, ResponseRest};
+use oprc_types::wire::HttpResponse;
 use tokio::time::Instant;
 
+use super::class_http_guard::HandlerGuard;
 use crate::http::api_error::ApiError;
 use crate::http::request_context::RequestContext;
 use crate::http::response::HandlerBody;
-use crate::shared_state::GatewayState;
 
 /// The response of a handler that may still run.
 pub(super) struct StreamedResponse {
@@ -26,19 +24,19 @@ pub(super) struct StreamedResponse {
 }
 
 impl StreamedResponse {
-    /// If `head` is incomplete, `read` returns the further pieces. They end with an error when the caller may no longer call `class`.
+    /// If `head` is incomplete, `rest` has the further pieces. They end with an error when the caller may no longer call `class`.
     pub(super) fn new<S>(
         context: &RequestContext<'_>,
         class: &ClassName,
         head: HttpResponse,
-        read: impl FnOnce(ResponseRest) -> S,
+        rest: S,
     ) -> Self
     where
         S: Stream<Item = Result<Bytes, ApiError>> + Send + 'static,
     {
-        let body = head.rest.map(|rest| {
+        let body = head.rest.is_some().then(|| {
             let first = detached_body(head.body.clone());
-            let pieces = stream::iter([Ok(first)]).chain(read(rest));
+            let pieces = stream::iter([Ok(first)]).chain(rest);
             let pieces = while_permitted(context, class, pieces.boxed());
             let pieces = pieces.map_err(|error| {
                 tracing::debug!(problem = %error.problem(), "a response of an HTTP handler is incomplete");
@@ -86,33 +84,11 @@ fn while_permitted(
 /// Reads the rest of a response from the host that runs the handler. The next piece is read when the client has taken the one
 /// before.
 pub(super) fn read_rest(
-    state: Arc<GatewayState>,
-    class: ClassName,
-    rest: ResponseRest,
+    handler: HandlerGuard,
     deadline: Instant,
 ) -> impl Stream<Item = Result<Bytes, ApiError>> + Send {
-    stream::try_unfold(true, move |has_more| {
-        let state = state.clone();
-        let class = class.clone();
-        async move {
-            if !has_more {
-                return Ok(None);
-            }
-            let operation = |_| {
-                Op::ReadResponse(ReadResponse {
-                    stream: rest.stream,
-                    wants_head: false,
-                    class: class.as_str().to_owned(),
-                })
-            };
-            let host = Target::Node(NodeId(rest.node));
-            match state
-                .call_admitted(host, deadline, Idempotency::None, operation)
-                .await?
-            {
-                Answer::ResponseRead(piece) => Ok(Some((piece.data, piece.has_more))),
-                _ => Err(ApiError::unexpected_answer()),
-            }
-        }
+    stream::try_unfold(handler, move |mut handler| async move {
+        let piece = handler.read_piece(deadline).await;
+        piece.map(|piece| piece.map(|data| (data, handler)))
     })
 }

@@ -1,7 +1,7 @@
 //! Uploads: requests to the HTTP handler of a class whose body the gateway forwards while it arrives.
 //!
 //! The gateway stores only the next piece, so it never repeats an upload. A task of its own serves each one. It outlives a client
-//! that disconnects, so that the handler gets an error from its body and can clean up.
+//! that disconnects, so that the handler gets an error from its body and can clean up. The handler counts for the caller meanwhile.
 
 use std::future::pending;
 use std::pin::pin;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::{StreamExt as _, stream};
+use futures::stream;
 use hyper::Method;
 use hyper::header::CONTENT_LENGTH;
 use oprc_mesh::cluster_client::{Idempotency, Target};
@@ -26,7 +26,8 @@ use oprc_types::wire::{
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::class_http_response::{StreamedResponse, read_rest};
+use super::class_http_guard::HandlerGuard;
+use super::class_http_response::StreamedResponse;
 use crate::auth::{Caller, Permission};
 use crate::http::api_error::ApiError;
 use crate::http::request::body::{RequestBody, too_large};
@@ -87,6 +88,7 @@ pub(super) async fn upload(
         });
     }
     let caller = context.caller.name();
+    let handler = HandlerGuard::admit(context, class)?;
     let body_permit = state.admission.admit_body(caller)?;
     let memory = state.admission.reserve_body_memory(caller, MEMORY_BYTES)?;
     let _call_permit = state.admit_call(Target::Function(class))?;
@@ -108,7 +110,7 @@ pub(super) async fn upload(
         client,
     };
     let task = Span::current().within(async move {
-        if let Err(error) = Box::pin(upload.run(request, source)).await {
+        if let Err(error) = Box::pin(upload.run(handler, request, source)).await {
             upload.send(Err(error)).await;
         }
         drop((body_permit, memory));
@@ -145,7 +147,7 @@ async fn receive_response(
             Some(Ok(ResponsePart::Head(_))) | None => Err(ApiError::unexpected_answer()),
         }
     });
-    Ok(StreamedResponse::new(context, class, head, |_| rest))
+    Ok(StreamedResponse::new(context, class, head, rest))
 }
 
 /// The task of one upload.
@@ -159,8 +161,14 @@ struct Upload {
 
 impl Upload {
     /// Starts the handler, and forwards both bodies until it has ended.
-    async fn run(&self, request: HandleHttp, source: PieceReader) -> Result<(), ApiError> {
+    async fn run(
+        &self,
+        mut handler: HandlerGuard,
+        request: HandleHttp,
+        source: PieceReader,
+    ) -> Result<(), ApiError> {
         let begun = self.begin(request).await?;
+        handler.set_rest(begun.rest);
         let Some(rest) = begun.rest else {
             self.send(Ok(ResponsePart::Head(begun))).await;
             return Ok(());
@@ -176,7 +184,7 @@ impl Upload {
         };
         tokio::select! {
             result = forward_request => result,
-            result = self.forward_response(rest, begun) => result,
+            result = self.forward_response(&mut handler, rest, begun) => result,
         }
     }
 
@@ -229,6 +237,7 @@ impl Upload {
     /// Sends the handler's response to the client. `begun` has no status if the handler has not set one yet.
     async fn forward_response(
         &self,
+        handler: &mut HandlerGuard,
         rest: ResponseRest,
         begun: HttpResponse,
     ) -> Result<(), ApiError> {
@@ -236,15 +245,14 @@ impl Upload {
             0 => self.read_head(rest).await?,
             _ => begun,
         };
+        handler.set_rest(head.rest);
         let is_complete = head.rest.is_none();
         self.send(Ok(ResponsePart::Head(head))).await;
         if is_complete {
             return Ok(());
         }
-        let class = self.class.clone();
-        let mut pieces = pin!(read_rest(self.state.clone(), class, rest, self.deadline));
-        while let Some(data) = pieces.next().await {
-            self.send(Ok(ResponsePart::Data(data?))).await;
+        while let Some(data) = handler.read_piece(self.deadline).await? {
+            self.send(Ok(ResponsePart::Data(data))).await;
         }
         self.send(Ok(ResponsePart::End)).await;
         Ok(())
@@ -255,6 +263,7 @@ impl Upload {
             stream: rest.stream,
             wants_head: true,
             class: self.class.as_str().to_owned(),
+            cancels: false,
         });
         match self.call_host(rest, operation).await {
             Ok(Answer::HttpHandled(response)) => Ok(response),

@@ -12,6 +12,7 @@ pub(crate) mod canary_promotion;
 pub(crate) mod class_config;
 pub(crate) mod class_http;
 pub(crate) mod class_http_confinement;
+mod class_http_guard;
 pub(crate) mod class_http_redirects;
 mod class_http_response;
 mod class_http_upload;

@@ -7,12 +7,15 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use oprc_mesh::request_cancelled;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{HttpResponse, ResponsePiece, ResponseRest};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::wasm::ReceivedResponse;
@@ -21,8 +24,6 @@ use crate::wasm::ReceivedResponse;
 const STREAM_DELAY: Duration = Duration::from_millis(250);
 /// A handler ends if the gateway does not read its response for this long.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
-/// How often the host looks for such handlers.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A handler that runs, and what it has sent so far.
 pub(crate) struct RunningHandler {
@@ -34,12 +35,13 @@ pub(crate) struct RunningHandler {
 pub(crate) struct ResponseStreams {
     node: NodeId,
     /// By the number of the stream.
-    waiting: Mutex<HashMap<u64, WaitingHandler>>,
+    waiting: Arc<Mutex<HashMap<u64, WaitingHandler>>>,
 }
 
 struct WaitingHandler {
     handler: RunningHandler,
-    since: Instant,
+    /// Ends the handler if no further read will come.
+    _watchdog: AbortOnDropHandle<()>,
 }
 
 /// Returns the number of a new stream. It is random: after a restart of the host, a client must not reach the stream of another one.
@@ -52,7 +54,7 @@ impl ResponseStreams {
     pub(crate) fn new(node: NodeId) -> Self {
         Self {
             node,
-            waiting: Mutex::default(),
+            waiting: Arc::default(),
         }
     }
 
@@ -69,8 +71,7 @@ impl ResponseStreams {
     /// # Errors
     /// `unavailable` for an unknown stream, or what the handler fails with.
     pub(crate) async fn read_head(&self, stream: u64) -> Result<HttpResponse, Problem> {
-        let waiting = self.waiting.lock().remove(&stream);
-        let Some(WaitingHandler { handler, .. }) = waiting else {
+        let Some(handler) = self.take(stream) else {
             let detail = "the HTTP handler has ended during the upload";
             return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown));
         };
@@ -108,8 +109,7 @@ impl ResponseStreams {
     /// # Errors
     /// `not-found` for an unknown stream, or what the handler fails with.
     pub(crate) async fn read(&self, stream: u64) -> Result<ResponsePiece, Problem> {
-        let waiting = self.waiting.lock().remove(&stream);
-        let Some(WaitingHandler { mut handler, .. }) = waiting else {
+        let Some(mut handler) = self.take(stream) else {
             return Err(Problem::new(
                 Code::NotFound,
                 "the HTTP handler has ended, because its response was not read",
@@ -129,60 +129,89 @@ impl ResponseStreams {
         })
     }
 
+    /// Ends a handler that waits for a read, and returns an empty last piece. A running one ends with the cancellation of its read.
+    pub(crate) fn cancel(&self, stream: u64) -> ResponsePiece {
+        drop(self.take(stream));
+        ResponsePiece::default()
+    }
+
+    fn take(&self, stream: u64) -> Option<RunningHandler> {
+        let waiting = self.waiting.lock().remove(&stream);
+        waiting.map(|waiting| waiting.handler)
+    }
+
     /// Keeps a handler until the next read, and returns the number of its stream.
     fn keep(&self, stream: Option<u64>, handler: RunningHandler) -> u64 {
         let stream = stream.unwrap_or_else(new_stream);
-        self.waiting.lock().insert(
-            stream,
-            WaitingHandler {
-                handler,
-                since: Instant::now(),
-            },
-        );
+        // a gateway that cancels this request misses the reply, so it may not know the stream
+        let abandoned = timeout(UNREAD_TIME_MAX, request_cancelled()).map(drop);
+        self.keep_until(stream, handler, abandoned);
         stream
     }
 
-    /// Ends handlers whose responses are not read, until the host stops.
-    pub(crate) async fn end_unread(self: Arc<Self>) {
-        loop {
-            sleep(CHECK_INTERVAL).await;
-            self.end_unread_for(UNREAD_TIME_MAX);
-        }
-    }
-
-    fn end_unread_for(&self, time: Duration) {
-        let is_unread = |handler: &WaitingHandler| handler.since.elapsed() >= time;
-        let unread: Vec<_> = self
-            .waiting
-            .lock()
-            .extract_if(|_, handler| is_unread(handler))
-            .collect();
-        drop(unread); // outside the lock: it ends instances
+    /// Keeps a handler until the next read. Ends it if `abandoned` completes before.
+    fn keep_until(
+        &self,
+        stream: u64,
+        handler: RunningHandler,
+        abandoned: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let streams = Arc::downgrade(&self.waiting);
+        let watchdog = async move {
+            abandoned.await;
+            if let Some(streams) = streams.upgrade() {
+                let ended = streams.lock().remove(&stream);
+                drop(ended); // outside the lock: it ends an instance
+            }
+        };
+        // locked first, so that the watchdog finds the handler
+        let mut waiting = self.waiting.lock();
+        let handler = WaitingHandler {
+            handler,
+            _watchdog: AbortOnDropHandle::new(tokio::spawn(watchdog)),
+        };
+        waiting.insert(stream, handler);
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use futures::FutureExt as _;
+    use tokio::sync::oneshot;
 
     use super::*;
 
-    #[tokio::test]
-    async fn unread_handler_ends() {
-        let streams = ResponseStreams::new(NodeId(7));
+    /// A handler that never completes. The receiver fails when it is dropped.
+    fn endless_handler() -> (RunningHandler, oneshot::Receiver<()>) {
+        let (sender, dropped) = oneshot::channel::<()>();
+        let run = async move {
+            let _sender = sender;
+            pending::<Result<(), Problem>>().await
+        };
         let handler = RunningHandler {
-            run: pending().boxed(),
+            run: run.boxed(),
             response: Arc::default(),
         };
+        (handler, dropped)
+    }
+
+    #[tokio::test]
+    async fn abandoned_handler_ends() {
+        let streams = ResponseStreams::new(NodeId(7));
+        let (handler, dropped) = endless_handler();
+        streams.keep_until(1, handler, async {});
+        dropped.await.unwrap_err();
+        assert_eq!(streams.read(1).await.unwrap_err().kind(), Code::NotFound);
+    }
+
+    #[tokio::test]
+    async fn cancelled_handler_ends_at_once() {
+        let streams = ResponseStreams::new(NodeId(7));
+        let (handler, mut dropped) = endless_handler();
         let stream = streams.keep(None, handler);
-        streams.end_unread_for(UNREAD_TIME_MAX);
-        assert_eq!(streams.waiting.lock().len(), 1);
-        streams.end_unread_for(Duration::ZERO);
-        assert_eq!(
-            streams.read(stream).await.unwrap_err().kind(),
-            Code::NotFound
-        );
+        assert!((&mut dropped).now_or_never().is_none());
+        assert!(!streams.cancel(stream).has_more);
+        assert!(dropped.now_or_never().is_some());
     }
 
     #[tokio::test]

@@ -3,6 +3,7 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
+use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -145,6 +146,25 @@ impl Drop for RequestGuard {
     }
 }
 
+tokio::task_local! {
+    /// The request that the task serves.
+    static CURRENT_REQUEST: Arc<RequestGuard>;
+}
+
+/// Returns a future that completes when the caller cancels the request that this task serves, even after the reply.
+///
+/// A cancellation can cross the reply. The caller then never learns of what the operation has left running for it.
+/// This cannot happen to a call within one process, for which the future never completes.
+pub fn request_cancelled() -> impl Future<Output = ()> + Send + 'static {
+    let request = CURRENT_REQUEST.try_with(Arc::clone).ok();
+    async move {
+        match request {
+            Some(request) => request.cancellation.cancelled().await,
+            None => pending().await,
+        }
+    }
+}
+
 impl RequestServer {
     pub(crate) fn new(node: Weak<MeshNode>, handler: Arc<dyn OperationHandler>) -> Self {
         Self {
@@ -189,7 +209,7 @@ impl RequestServer {
             return reply_route.reply(&node, Err(problem));
         };
         let key = (reply_route.inbox.clone(), reply_route.correlation);
-        let guard = RequestGuard::register(&self.running, key);
+        let guard = Arc::new(RequestGuard::register(&self.running, key));
         let handler = self.handler.clone();
         let span = Span::from_wire(request.trace.as_ref());
         let tasks = node.tasks.clone();
@@ -197,6 +217,7 @@ impl RequestServer {
             let work = run(&*handler, request.version, request.op, request.timeout_ms);
             // a panic of the handler still leads to a reply
             let work = AssertUnwindSafe(span.within(work)).catch_unwind();
+            let work = CURRENT_REQUEST.scope(guard.clone(), work);
             if let Some(result) = guard.cancellation.run_until_cancelled(work).await {
                 reply_route.reply(&node, result.unwrap_or_else(|_| Err(panicked())));
             }
@@ -280,6 +301,19 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn request_can_be_cancelled_after_its_reply_while_a_future_waits_for_that() {
+        let running = Arc::<RunningRequests>::default();
+        let key = ("inbox".to_owned(), 1);
+        let guard = Arc::new(RequestGuard::register(&running, key.clone()));
+        let mut cancelled = Box::pin(CURRENT_REQUEST.sync_scope(guard, request_cancelled));
+        assert!(cancelled.as_mut().now_or_never().is_none());
+        running.lock()[&key].cancel();
+        assert!(cancelled.now_or_never().is_some());
+        assert!(running.lock().is_empty());
+        assert!(request_cancelled().now_or_never().is_none());
+    }
 
     #[test]
     fn polls_and_other_requests_do_not_keep_each_other_out() {

@@ -96,6 +96,9 @@ pub struct ReadResponse {
     /// The class of the handler, for whose shares the request counts; empty from an older gateway.
     #[prost(string, tag = "3")]
     pub class: String,
+    /// Ends the handler instead. An older host ignores this, and reads a piece.
+    #[prost(bool, tag = "4")]
+    pub cancels: bool,
 }
 
 /// The next piece of an upload. The gateway sends one at a time, and repeats none.

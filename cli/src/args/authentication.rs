@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use oprc_gateway::TlsFiles;
 use oprc_types::access::Scope;
 use oprc_types::id::KeyName;
-use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, PAYLOAD_KIB};
+use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, PAYLOAD_KIB};
 
 use super::client::ClientArgs;
 use super::jwt::JwtArgs;
+use super::limit_values::up_to;
 use crate::duration;
 use crate::failure::Failure;
 
@@ -181,10 +181,6 @@ impl KeyAction {
             Self::Token => None,
         }
     }
-}
-
-fn up_to(setting: LimitSetting) -> RangedU64ValueParser {
-    RangedU64ValueParser::new().range(1..=setting.cap)
 }
 
 fn scope(text: &str) -> Result<String, String> {

@@ -2,7 +2,10 @@
 
 use clap::Args;
 use oprc_gateway::{JwtConfig, KeySource};
+use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY};
+use oprc_types::rate_limits::RateLimits;
 
+use super::limit_values::up_to;
 use crate::failure::Failure;
 
 const SUBJECT_CLAIM: &str = "sub";
@@ -69,6 +72,33 @@ pub(crate) struct JwtArgs {
         hide_short_help = true
     )]
     pub(crate) jwt_subject_claim: Option<String>,
+    /// Maximum rate of calls of each subject at this gateway [default: no limit]
+    #[arg(
+        long,
+        env = "OPRC_JWT_RATE",
+        value_name = "CALLS_PER_S",
+        value_parser = up_to(CALLS_PER_S),
+        hide_short_help = true
+    )]
+    pub(crate) jwt_rate: Option<u64>,
+    /// Maximum burst of calls of each subject after a pause [default: the calls of one second]
+    #[arg(
+        long,
+        env = "OPRC_JWT_BURST",
+        value_name = "CALLS",
+        value_parser = up_to(BURST),
+        hide_short_help = true
+    )]
+    pub(crate) jwt_burst: Option<u64>,
+    /// Maximum number of concurrent calls of each subject at this gateway [default: no limit]
+    #[arg(
+        long,
+        env = "OPRC_JWT_CONCURRENCY",
+        value_name = "CALLS",
+        value_parser = up_to(CONCURRENCY),
+        hide_short_help = true
+    )]
+    pub(crate) jwt_concurrency: Option<u64>,
 }
 
 impl JwtArgs {
@@ -84,6 +114,9 @@ impl JwtArgs {
                 Some(flag) => Err(Failure::Usage(format!("{flag} needs --jwt-jwks"))),
             };
         };
+        if self.jwt_burst.is_some() && self.jwt_rate.is_none() {
+            return Err(Failure::Usage("--jwt-burst needs --jwt-rate".to_owned()));
+        }
         let required = |value: Option<&str>, flag: &str, why: &str| match value {
             None | Some("") => Err(Failure::Usage(format!("--jwt-jwks needs {flag}: {why}"))),
             Some(value) => Ok(value.to_owned()),
@@ -99,6 +132,12 @@ impl JwtArgs {
             subject_claim: or_default(self.jwt_subject_claim.as_deref(), SUBJECT_CLAIM),
             scopes_claim: or_default(self.jwt_scopes_claim.as_deref(), SCOPES_CLAIM),
             scope_prefix: or_default(self.jwt_scope_prefix.as_deref(), ""),
+            rate_limits: RateLimits {
+                calls_per_s: self.jwt_rate.unwrap_or_default(),
+                burst: self.jwt_burst.unwrap_or_default(),
+                concurrency: self.jwt_concurrency.unwrap_or_default(),
+                payload_kib: 0,
+            },
         }))
     }
 
@@ -111,6 +150,9 @@ impl JwtArgs {
             (self.jwt_scopes_claim.is_some(), "--jwt-scopes-claim"),
             (self.jwt_scope_prefix.is_some(), "--jwt-scope-prefix"),
             (self.jwt_subject_claim.is_some(), "--jwt-subject-claim"),
+            (self.jwt_rate.is_some(), "--jwt-rate"),
+            (self.jwt_burst.is_some(), "--jwt-burst"),
+            (self.jwt_concurrency.is_some(), "--jwt-concurrency"),
         ];
         flags
             .into_iter()
@@ -175,5 +217,23 @@ mod tests {
             ..JwtArgs::default()
         };
         assert!(error(prefix_alone).contains("--jwt-scope-prefix"));
+    }
+
+    #[test]
+    fn limits_reach_the_gateway_and_a_burst_needs_a_rate() {
+        let mut args = JwtArgs {
+            jwt_jwks: Some("keys.json".parse().unwrap()),
+            jwt_issuer: Some("https://issuer.example".into()),
+            jwt_audience: Some("oprc".into()),
+            jwt_rate: Some(1),
+            jwt_burst: Some(2),
+            jwt_concurrency: Some(3),
+            ..JwtArgs::default()
+        };
+        let config = args.config().unwrap().unwrap();
+        assert_eq!(config.rate_limits.values(), [1, 2, 3, 0]);
+        args.jwt_rate = None;
+        let error = args.config().unwrap_err().to_string();
+        assert!(error.contains("--jwt-burst needs --jwt-rate"), "{error}");
     }
 }

@@ -27,6 +27,7 @@ mod gateway_limits;
 mod held_turns;
 mod invoke;
 mod jwt;
+mod limit_values;
 mod logs;
 mod mesh;
 mod objects;

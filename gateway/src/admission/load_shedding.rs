@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use oprc_types::access::KEY_CALLER_PREFIX;
 use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
 
@@ -164,9 +165,13 @@ impl Admission {
             total: limit,
         };
         let admit_caller = || self.callers.admit(caller, &rates, capacity, now_ms);
+        let (tenant, owner) = if caller.starts_with(KEY_CALLER_PREFIX) {
+            ("this API key", "key")
+        } else {
+            ("the subject of this JWT", "subject")
+        };
         let caller = (!caller.is_empty()).then(admit_caller).transpose();
-        let caller =
-            caller.map_err(|reached| limit_error(&reached, &rates, "this API key", "key"))?;
+        let caller = caller.map_err(|reached| limit_error(&reached, &rates, tenant, owner))?;
         Ok(RequestPermit {
             _place: place,
             _caller: caller,

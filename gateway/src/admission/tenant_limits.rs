@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use oprc_types::access::KEY_CALLER_PREFIX;
+use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
 
@@ -20,7 +20,7 @@ const IDLE_MS_MAX: u64 = 60_000;
 /// Minimum time between two removals of idle tenants.
 const CLEANUP_INTERVAL_MS: u64 = 10_000;
 /// Maximum of tenants with limits of their own; further ones share the entry [`OVERFLOW`]. API keys never share it, because
-/// their rates differ. The catalog limits their number.
+/// their rates differ. The catalog limits their number. Subjects of JWTs in it have only its fair share.
 const TENANTS_MAX: usize = 10_000;
 const OVERFLOW: &str = "";
 
@@ -32,6 +32,8 @@ pub(super) struct TenantLimits {
 
 #[derive(Default)]
 struct Tenant {
+    /// The entry is shared by subjects of JWTs. Together they would use up the limits that are meant for one.
+    has_many_subjects: bool,
     in_progress: AtomicUsize,
     last_request_ms: AtomicU64,
     /// Time of the last rejection plus one; 0 if there was none.
@@ -90,6 +92,11 @@ impl TenantLimits {
         let in_progress = tenant.in_progress.fetch_add(1, Ordering::Relaxed);
         let permit = TenantPermit(tenant);
         let tenant = &*permit.0;
+        let rates = if tenant.has_many_subjects {
+            RateLimits::default()
+        } else {
+            *rates
+        };
         if rates.concurrency > 0 && in_progress as u64 >= rates.concurrency {
             return Err(LimitReached::Concurrency);
         }
@@ -104,7 +111,7 @@ impl TenantLimits {
         }
         tenant
             .rate_limiter
-            .check(rates)
+            .check(&rates)
             .map_err(LimitReached::Rate)?;
         Ok(permit)
     }
@@ -158,12 +165,19 @@ impl TenantLimits {
             self.next_cleanup_ms
                 .store(now_ms + CLEANUP_INTERVAL_MS, Ordering::Relaxed);
         }
-        let name = if tenants.len() < TENANTS_MAX || name.starts_with(KEY_CALLER_PREFIX) {
-            name
-        } else {
-            OVERFLOW
+        if tenants.len() < TENANTS_MAX || name.starts_with(KEY_CALLER_PREFIX) {
+            return tenants.entry(name.into()).or_default().clone();
+        }
+        let overflow = || {
+            Arc::new(Tenant {
+                has_many_subjects: name.starts_with(JWT_CALLER_PREFIX),
+                ..Tenant::default()
+            })
         };
-        tenants.entry(name.into()).or_default().clone()
+        tenants
+            .entry(OVERFLOW.into())
+            .or_insert_with(overflow)
+            .clone()
     }
 }
 
@@ -338,5 +352,21 @@ mod tests {
         };
         let permits = ["key:a", "key:b"].map(|name| limits.admit(name, &one, capacity(0), 1));
         assert!(permits.iter().all(Result::is_ok));
+    }
+
+    #[test]
+    fn subjects_beyond_the_maximum_do_not_use_up_each_others_limits() {
+        let limits = TenantLimits::new();
+        let one = RateLimits {
+            concurrency: 1,
+            ..UNLIMITED
+        };
+        let admit = |number: usize| limits.admit(&format!("jwt:{number}"), &one, capacity(0), 1);
+        let permits: Vec<_> = (0..TENANTS_MAX + 2).map(admit).collect();
+        assert!(permits.iter().all(Result::is_ok));
+        assert_eq!(
+            admit(TENANTS_MAX - 1).err(),
+            Some(LimitReached::Concurrency)
+        );
     }
 }

@@ -88,8 +88,8 @@ impl Caller {
     pub(crate) fn rate_limits(&self) -> RateLimits {
         match &self.principal {
             Some(Principal::Key { rate_limits, .. }) => *rate_limits,
-            // JWTs have no limits of their own
-            Some(Principal::Jwt(_)) | None => RateLimits::default(),
+            Some(Principal::Jwt(token)) => token.rate_limits(),
+            None => RateLimits::default(),
         }
     }
 

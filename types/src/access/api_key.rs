@@ -11,6 +11,8 @@ pub const TOKENS_PER_KEY_MAX: usize = 2;
 pub const ROOT_KEY: &str = "root";
 /// The name of a caller with an API key is this prefix and the name of the key.
 pub const KEY_CALLER_PREFIX: &str = "key:";
+/// The name of a caller with a JWT is this prefix and the subject.
+pub const JWT_CALLER_PREFIX: &str = "jwt:";
 
 /// An API key as the catalog stores it, without its secret.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -10,8 +10,8 @@ mod team;
 mod token;
 
 pub use api_key::{
-    API_KEYS_MAX, ApiKey, ChangeKey, KEY_CALLER_PREFIX, KeyChange, ROOT_KEY, RotateKey,
-    TOKENS_PER_KEY_MAX,
+    API_KEYS_MAX, ApiKey, ChangeKey, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX, KeyChange, ROOT_KEY,
+    RotateKey, TOKENS_PER_KEY_MAX,
 };
 pub use class_pattern::{ClassPattern, ClassPatterns};
 pub use class_reach::ClassReach;

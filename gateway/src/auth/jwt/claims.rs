@@ -1,6 +1,6 @@
 //! Reads the claims of a JWT: issuer, audience, validity, caller and scopes.
 
-use oprc_types::access::Scopes;
+use oprc_types::access::{JWT_CALLER_PREFIX, Scopes};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, Value};
 
@@ -50,7 +50,10 @@ pub(super) fn parse(
     let subject = subject
         .filter(|name| (1..=SUBJECT_BYTES_MAX).contains(&name.len()))
         .ok_or(JwtRejection::Subject)?;
-    let caller = format!("jwt:{}", utf8_percent_encode(subject, ESCAPED));
+    let caller = format!(
+        "{JWT_CALLER_PREFIX}{}",
+        utf8_percent_encode(subject, ESCAPED)
+    );
     let scopes = texts(find(&claims, &config.scopes_claim)).flat_map(str::split_ascii_whitespace);
     let scopes = scopes.filter_map(|scope| scope.strip_prefix(config.scope_prefix.as_str()));
     Ok(Claims {

@@ -1,5 +1,7 @@
 //! Which JWTs a gateway accepts.
 
+use oprc_types::rate_limits::RateLimits;
+
 use super::key_source::KeySource;
 
 /// The issuer whose JWTs are accepted, and the claims that the gateway reads.
@@ -18,4 +20,6 @@ pub struct JwtConfig {
     pub scopes_claim: String,
     /// Prefix of the scopes that are meant for oprc; scopes without it are ignored.
     pub scope_prefix: String,
+    /// The limits of each subject. All tokens of a subject count together.
+    pub rate_limits: RateLimits,
 }

@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, EncodingKey, crypto};
+use oprc_types::rate_limits::RateLimits;
 use rsa::RsaPrivateKey;
 use rsa::pkcs1::EncodeRsaPrivateKey as _;
 use serde_json::{Value, json};
@@ -119,5 +120,6 @@ pub(crate) fn config(keys: KeySource) -> JwtConfig {
         subject_claim: "sub".into(),
         scopes_claim: "scope".into(),
         scope_prefix: String::new(),
+        rate_limits: RateLimits::default(),
     }
 }

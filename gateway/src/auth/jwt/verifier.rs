@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use jsonwebtoken::crypto;
 use oprc_types::access::Scopes;
+use oprc_types::rate_limits::RateLimits;
 use quick_cache::sync::Cache;
 use sha2::{Digest as _, Sha256};
 
@@ -26,6 +27,7 @@ const CACHED_TOKENS_MAX: usize = 4_096;
 pub(crate) struct VerifiedToken {
     caller: String,
     scopes: Arc<Scopes>,
+    rate_limits: RateLimits,
     expires_at_ms: u64,
     signed_by: KeyThumbprint,
 }
@@ -38,6 +40,10 @@ impl VerifiedToken {
 
     pub(crate) fn scopes(&self) -> &Arc<Scopes> {
         &self.scopes
+    }
+
+    pub(crate) fn rate_limits(&self) -> RateLimits {
+        self.rate_limits
     }
 }
 
@@ -173,6 +179,7 @@ pub(super) fn verify_uncached(
     Ok(VerifiedToken {
         caller: claims.caller,
         scopes: Arc::new(claims.scopes),
+        rate_limits: config.rate_limits,
         expires_at_ms: claims.expires_at_ms,
         signed_by: key.thumbprint(),
     })

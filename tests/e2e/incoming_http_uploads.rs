@@ -225,6 +225,16 @@ fn upload_has_the_limit_of_its_key_and_ends_with_key_or_host() {
         assert_eq!(upload(&limited, "/measure", KIB).await.unwrap().0, 200);
         assert_eq!(upload(&limited, "/measure", KIB + 1).await.unwrap().0, 413);
 
+        let single = json!({ "name": "single", "scopes": scopes, "limits": { "concurrency": 1 } });
+        let single = root.post("/api/v1/keys").json(&single).send().await;
+        let single = root.with_key(single.expect(201).json()["token"].as_str().unwrap());
+        let path = pipe_path(class, "counted");
+        let pipe = Pipe::open(&class.through(&single), Version::HTTP_11, &path).await;
+        let rejected = single.get(at(class, "/plain")).send().await;
+        rejected.problem(Code::Overloaded);
+        pipe.finish(PIECE_BYTES).await;
+        single.get(at(class, "/plain")).send().await.expect(200);
+
         let (name, client) = key(&root, &scopes).await;
         let path = pipe_path(class, "revoked");
         let pipe = Pipe::open(&class.through(&client), Version::HTTP_11, &path).await;

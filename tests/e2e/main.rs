@@ -95,6 +95,7 @@ mod idempotency_keys;
 mod identifiers;
 mod idle_sockets;
 mod incoming_http;
+mod incoming_http_limits;
 mod incoming_http_uploads;
 mod json_forms;
 mod jwt;

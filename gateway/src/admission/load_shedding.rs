@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use oprc_types::access::KEY_CALLER_PREFIX;
 use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
 
 use super::caller_share_pool::{CallerPool, CallerShare};
+use super::handler_limits::HandlerLimits;
 use super::latency_monitor::LatencyMonitor;
 use super::load_metrics::{AdmissionLoad, RejectionCounters};
 use super::tenant_limits::{Capacity, LimitReached, TenantLimits, TenantPermit};
@@ -48,6 +50,7 @@ pub(crate) struct Admission {
     rejected: RejectionCounters,
     callers: TenantLimits,
     classes: TenantLimits,
+    handlers: HandlerLimits,
     /// Measures calls, and adapts the number of call slots.
     pub(crate) latency: Arc<LatencyMonitor>,
     pub(crate) response_memory: Arc<BufferMemory>,
@@ -108,6 +111,7 @@ impl Admission {
             rejected: RejectionCounters::default(),
             callers: TenantLimits::new(),
             classes: TenantLimits::new(),
+            handlers: HandlerLimits::new(),
             latency: Arc::new(LatencyMonitor::new(
                 limits.calls_max,
                 limits.calls_min,
@@ -161,9 +165,13 @@ impl Admission {
             total: limit,
         };
         let admit_caller = || self.callers.admit(caller, &rates, capacity, now_ms);
+        let (tenant, owner) = if caller.starts_with(KEY_CALLER_PREFIX) {
+            ("this API key", "key")
+        } else {
+            ("the subject of this JWT", "subject")
+        };
         let caller = (!caller.is_empty()).then(admit_caller).transpose();
-        let caller =
-            caller.map_err(|reached| limit_error(&reached, &rates, "this API key", "key"))?;
+        let caller = caller.map_err(|reached| limit_error(&reached, &rates, tenant, owner))?;
         Ok(RequestPermit {
             _place: place,
             _caller: caller,
@@ -252,6 +260,21 @@ impl Admission {
             self.rejected.bodies.increment();
             reached.error("requests that are sending their bodies")
         })
+    }
+
+    /// Admits an HTTP handler of `caller`; see [`HandlerLimits::admit`].
+    ///
+    /// # Errors
+    /// `overloaded` if the caller has too many.
+    pub(crate) fn admit_handler(
+        &self,
+        caller: &str,
+        rates: RateLimits,
+        is_admin: bool,
+    ) -> Result<CallerShare, ApiError> {
+        self.handlers
+            .admit(caller, rates, is_admin)
+            .inspect_err(|_| self.rejected.calls.increment())
     }
 
     fn all_slots_in_use(&self, limit: usize) -> ApiError {

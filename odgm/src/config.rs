@@ -52,7 +52,7 @@ pub struct OdgmConfig {
     pub database_files_max: usize,
     /// Free disk space below which the host accepts only deletions. `None` for a twentieth of the disk.
     pub disk_reserve_bytes: Option<u64>,
-    /// Disk space that each team can use on this host. `None` for a quarter of the disk.
+    /// Disk space that each team can use on this host. `None` for 1/32 of the disk.
     pub team_quota_bytes: Option<u64>,
     /// A checkpoint is due after this number of log bytes, of all groups together.
     pub checkpoint_bytes: u64,

@@ -1,15 +1,21 @@
 //! Decides which records of a partition count for a team, for `team_storage.rs`.
+//!
+//! Timers, outboxes and the ends of held turns become messages without a further check, and all of them can go to one host. So
+//! they count as if all hosts stored as many as this one: see [`Spread`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_types::access::{ClassPattern, Team};
+use oprc_types::catalog::{CatalogView, NodeState};
 use oprc_types::limits::MIB_U64;
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
+use crate::state_machine::holds::HeldTurns as _;
 use crate::storage::GroupState;
+use crate::storage::commit_growth::HOLD_END_BYTES_MAX;
 use crate::storage::quota_usage::unowned_names;
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
 
@@ -30,6 +36,33 @@ pub(crate) struct MeasuredTeam {
 pub(crate) struct StoredPartition {
     pub(crate) state: Arc<GroupState>,
     pub(crate) grid: String,
+    pub(crate) spread: Spread,
+}
+
+/// How many hosts the cluster has, and how many of them store a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Spread {
+    hosts: u64,
+    replicas: u64,
+}
+
+impl Spread {
+    /// `None` if the catalog does not have the partition.
+    pub(crate) fn of(view: &CatalogView, group: u64) -> Option<Self> {
+        let nodes = view.nodes.iter();
+        let hosts = nodes.filter(|node| node.state() != NodeState::Removed);
+        Some(Self {
+            hosts: hosts.count() as u64,
+            replicas: view.partition(group)?.desired_nodes.len() as u64,
+        })
+    }
+
+    /// What undelivered messages of this size count for. If each host counts at most a limit, all partitions together have at
+    /// most this limit.
+    pub(crate) fn weigh(self, bytes: u64) -> u64 {
+        let weighted = bytes.saturating_mul(self.hosts) / self.replicas.max(1);
+        weighted.max(bytes)
+    }
 }
 
 impl MeasuredTeam {
@@ -101,10 +134,48 @@ impl StoredPartition {
             }
             for (sender, sent_bytes) in &outboxes {
                 if team.patterns.iter().any(|pattern| pattern.matches(sender)) {
-                    *bytes += sent_bytes;
+                    *bytes += self.spread.weigh(*sent_bytes);
                 }
             }
+            // Each of these turns can end without a check of its own quota.
+            let holds = self.state.share_hold_totals(team.id.number());
+            *bytes += self.spread.weigh(holds.turns * HOLD_END_BYTES_MAX as u64);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::catalog::{Grid, Node, PartitionInfo};
+
+    use super::*;
+
+    /// What 300 bytes count for in a cluster that also has a removed host.
+    fn counted(hosts: usize, replicas: u64) -> u64 {
+        let mut nodes = vec![Node::default(); hosts + 1];
+        nodes[0].set_state(NodeState::Removed);
+        let partition = PartitionInfo {
+            group: 1,
+            desired_nodes: (0..replicas).collect(),
+            ..PartitionInfo::default()
+        };
+        let grid = Grid {
+            partitions: vec![partition],
+            ..Grid::default()
+        };
+        let view = CatalogView {
+            nodes,
+            grids: vec![grid],
+            ..CatalogView::default()
+        };
+        Spread::of(&view, 1).unwrap().weigh(300)
+    }
+
+    #[test]
+    fn undelivered_messages_count_for_the_whole_cluster() {
+        assert_eq!([1, 2, 5].map(|hosts| counted(hosts, 1)), [300, 600, 1_500]);
+        assert_eq!([2, 3, 5].map(|hosts| counted(hosts, 3)), [300, 300, 500]);
     }
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
-use crate::measured_team::{MeasuredTeam, StoredPartition};
+use crate::measured_team::{MeasuredTeam, Spread, StoredPartition};
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
 use crate::storage::guard_records::GUARD_RECORDS_VERSION;
@@ -314,6 +314,7 @@ impl Odgm {
             Some(StoredPartition {
                 grid: view.grid_of(partition.group())?.name.clone(),
                 state: partition.state().clone(),
+                spread: Spread::of(&view, partition.group())?,
             })
         });
         stored.collect()
@@ -370,7 +371,7 @@ impl CompactionBackoff {
     }
 }
 
-/// The size of the timers of each team.
+/// What the timers of each team count for.
 fn timer_bytes(
     teams: &[MeasuredTeam],
     partitions: &[StoredPartition],
@@ -380,7 +381,7 @@ fn timer_bytes(
         let mut bytes = 0;
         for partition in partitions {
             for class in partition.classes(team) {
-                bytes += partition.state.timer_bytes(*class)?;
+                bytes += partition.spread.weigh(partition.state.timer_bytes(*class)?);
             }
         }
         bytes_by_team.insert(team.id, bytes);

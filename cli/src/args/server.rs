@@ -128,7 +128,7 @@ pub(crate) struct StoreArgs {
         hide_short_help = true
     )]
     pub(crate) disk_reserve_mib: Option<u64>,
-    /// Disk space of this host for each team whose key can deploy only some classes, in MiB [default: a quarter of the disk]
+    /// Disk space of this host for each team whose key can deploy only some classes, in MiB [default: 1/32 of the disk]
     #[arg(
         long,
         env = "OPRC_TEAM_QUOTA_MIB",

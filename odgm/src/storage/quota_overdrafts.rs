@@ -10,6 +10,9 @@
 //!
 //! The first limit normally keeps a sender from the second. The second stops a sender that uses further classes, or begins many
 //! turns before it ends one.
+//!
+//! Each leader counts only in its memory, so overdrafts bound no total. `team_quota.rs` does: beyond four quotas of a receiver, it
+//! refuses every end with messages for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

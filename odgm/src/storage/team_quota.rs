@@ -7,6 +7,14 @@
 //! deploy nothing. Beyond it, only teams are refused, and only if they send such a message.
 //!
 //! A message can go to any host, so it must also fit into the quotas that other hosts report: see `usage_reports.rs`.
+//!
+//! These rules bound what one team adds to a host, for any number of hosts and restarts. They depend only on measurements.
+//!
+//! 1. Beyond two quotas on any host, a team adds only what `commit_growth.rs` exempts.
+//! 2. Beyond four quotas on any host, a receiver gets no new message, not even from the end of a held turn.
+//! 3. What a team can still deliver after that has at most two quotas in the whole cluster: see `measured_team.rs`.
+//!
+//! So a team stores at most four quotas itself, and six at each other receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -212,12 +220,16 @@ impl TeamQuotas {
         uploads.clone()
     }
 
-    /// Checks that a team may use more space.
+    /// Checks that a team may use more space, on this host and on those that report.
     ///
     /// # Errors
     /// `disk-full`, with usage and quota.
     pub(crate) fn check_team(&self, team: Team, growth: Growth) -> Result<(), Problem> {
-        self.usage.lock().check_team(team, growth)
+        let own = self.usage.lock();
+        let reports = self.reports.lock();
+        check_hosts(&own, &reports, growth, |usage, growth| {
+            usage.check_team(team, growth)
+        })
     }
 
     /// Returns the checks of writes; `None` while no team exceeds its quota. `classes` returns the current teams. Otherwise a new
@@ -249,18 +261,24 @@ impl TeamQuotas {
 impl QuotaChecks<'_> {
     /// Checks that a class may use more space.
     pub(crate) fn check_class(&self, class: u64, growth: Growth) -> Result<(), Problem> {
-        let team = self.classes.of(class);
-        team.map_or(Ok(()), |team| self.usage.check_team(team, growth))
+        let Some(team) = self.classes.of(class) else {
+            return Ok(());
+        };
+        check_hosts(&self.usage, &self.reports, growth, |usage, growth| {
+            usage.check_team(team, growth)
+        })
     }
 
-    /// Checks that the messages for a name may use more space on this host.
+    /// Checks that the messages for a name may use more space in a partition that this host leads.
     pub(crate) fn check_receiver(
         &self,
         name: &str,
         is_from_team: bool,
         growth: Growth,
     ) -> Result<(), Problem> {
-        self.check_receiver_in(&self.usage, name, is_from_team, growth)
+        check_hosts(&self.usage, &self.reports, growth, |usage, growth| {
+            self.check_receiver_in(usage, name, is_from_team, growth)
+        })
     }
 
     /// If no class of a team has the name, only teams are refused.
@@ -321,6 +339,12 @@ impl QuotaChecks<'_> {
 
     /// Checks a commit without its linked commits.
     fn check_part(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        if matches!(commit.hold, Some(HoldChange::End(_))) {
+            for receiver in self.bytes_for_full_teams(commit).into_keys() {
+                self.all_hosts()
+                    .try_for_each(|usage| usage.check_overdraft_room(receiver))?;
+            }
+        }
         let Some(growth) = growth(commit) else {
             return Ok(());
         };
@@ -363,7 +387,7 @@ impl QuotaChecks<'_> {
         Ok(())
     }
 
-    /// Checks the messages of a large end of a held turn. Only the sender's own quota and its own overdraft can refuse them.
+    /// Checks the messages of a large end of a held turn against the sender's overdrafts.
     fn check_hold_end(&self, sender: Sender, commit: &CommitRecord) -> Result<(), Problem> {
         let overdrafts = self.quotas.overdrafts.lock();
         for (receiver, bytes) in self.bytes_for_full_teams(commit) {
@@ -371,9 +395,7 @@ impl QuotaChecks<'_> {
             let overdraft = overdrafts.get(sender, receiver).filter(|_| is_large);
             for usage in self.all_hosts() {
                 let quota_bytes = usage.quota_bytes.unwrap_or(u64::MAX);
-                if sender == Sender::Team(receiver) {
-                    usage.check_team(receiver, Growth::Cleanup)?;
-                } else if overdraft.is_some_and(|overdraft| overdraft.is_used_up(quota_bytes)) {
+                if overdraft.is_some_and(|overdraft| overdraft.is_used_up(quota_bytes)) {
                     let checked = usage.check_team(receiver, Growth::Cleanup);
                     checked.map_err(with_overdraft_detail)?;
                 }
@@ -421,6 +443,19 @@ fn all_hosts<'u>(
     reports: &'u BTreeMap<NodeId, Report>,
 ) -> impl Iterator<Item = &'u Usage> {
     std::iter::once(own).chain(reports.values().map(|report| &report.usage))
+}
+
+/// Runs `check` for a write that this host leads. Other hosts store it too, or get it when a replica moves. They refuse only
+/// beyond twice their quota, because followers notice deletions late.
+fn check_hosts(
+    own: &Usage,
+    reports: &BTreeMap<NodeId, Report>,
+    growth: Growth,
+    check: impl Fn(&Usage, Growth) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    check(own, growth)?;
+    let mut others = reports.values();
+    others.try_for_each(|report| check(&report.usage, Growth::Cleanup))
 }
 
 /// The most that a team uses beyond twice its quota on one of the hosts.

@@ -218,7 +218,53 @@ fn own_quota_on_another_host_refuses_the_large_end_of_a_held_turn() {
     let own = quotas(0);
     own.record_report(NodeId(7), quotas(2 * QUOTA + 1).report(), Instant::now());
     assert!(check(&own, &end_sending(1, "ShopOrder")).is_err());
-    assert!(check(&own, &end_sending(1, "PayAccount")).is_ok());
+    assert!(check(&own, &end_sending(2, "ShopOrder")).is_ok());
+}
+
+#[test]
+fn twice_the_quota_on_another_host_stops_writes_calls_and_uploads() {
+    let shop = Team::of(&deployable("Shop*"));
+    for (bytes, is_accepted) in USAGES.into_iter().zip(CLEANUP) {
+        let own = quotas(0);
+        own.record_report(NodeId(7), quotas(bytes).report(), Instant::now());
+        assert_eq!(check(&own, &write(1)).is_ok(), is_accepted);
+        assert_eq!(own.check_team(shop, Growth::Cleanup).is_ok(), is_accepted);
+        let checks = own.checks(|| Arc::new(ClassTeams::new(std::iter::empty::<&Class>())));
+        let enqueued = checks.map_or(Ok(()), |checks| {
+            checks.check_receiver("ShopAbsent", true, Growth::Data)
+        });
+        assert_eq!(enqueued.is_ok(), is_accepted);
+        assert_eq!(check(&own, &write(2)), Ok(()));
+        assert_eq!(check(&own, &call(EXISTING, Change::Delete, &[])), Ok(()));
+    }
+}
+
+/// Each of these hosts has no overdrafts, as after a restart.
+#[test]
+fn no_held_turn_sends_to_a_receiver_past_four_quotas() {
+    let full_receivers = [
+        (deployable("Shop*"), "ShopOrder"),
+        (deployable("Shop*"), "ShopAbsent"),
+        (ClassPatterns::default(), "Audit"),
+    ];
+    let small_end = CommitRecord {
+        hold: Some(HoldChange::End(1)),
+        ..write(2)
+    };
+    for (receiver, name) in full_receivers {
+        for (bytes, is_accepted) in [(4 * QUOTA, true), (4 * QUOTA + 1, false)] {
+            let full = using(&[(receiver.clone(), bytes)]);
+            let other = using(&[]);
+            other.record_report(NodeId(7), full.report(), Instant::now());
+            for host in [full, other] {
+                for end in [sending(small_end.clone(), name), end_sending_much(2, name)] {
+                    assert_eq!(check(&host, &end).is_ok(), is_accepted);
+                }
+                assert_eq!(check(&host, &small_end), Ok(()));
+                assert_eq!(can_hold(&host), [true; 3]);
+            }
+        }
+    }
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    BeginHold, Change, Commit, HoldChange, JoinConfig, NewInputs, NewRevision, Odgm, OdgmConfig,
-    Partition, ReadyKey, SettleAction, SettleMessage,
+    BeginHold, Change, Commit, HoldChange, JoinConfig, MessageEffects, NewInputs, NewRevision,
+    Odgm, OdgmConfig, Partition, ReadyKey, ReleasedCall, SettleAction, SettleMessage,
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
@@ -173,6 +173,64 @@ async fn quota_applies_to_new_and_removed_classes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn held_turn_counts_for_its_end_and_is_released_past_four_quotas() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig {
+        team_quota_bytes: Some(64 * MIB_U64),
+        ..OdgmConfig::new(dir.path())
+    };
+    let host = Odgm::open(config).await.unwrap();
+    let partition = host.partitions().remove(0);
+    let class = NewRevision {
+        settings: ClassSettings::of_team("R*"),
+        ..revision("R", "one")
+    };
+    host.catalog().deploy(class, &operation()).await.unwrap();
+    let begin = HoldChange::Begin(BeginHold::default());
+    committed(&partition, holding(&partition, begin)).await;
+
+    // The component stands for the team's data.
+    let stop = CancellationToken::new();
+    let used_bytes = Arc::new(AtomicU64::new(0));
+    let measured = used_bytes.clone();
+    let watch = host
+        .clone()
+        .watch_team_storage(move |_| measured.load(Ordering::Relaxed), stop.clone());
+    let watch = tokio::spawn(watch);
+    let counted = async {
+        while host
+            .team_storage("R")
+            .is_none_or(|used| used.used_bytes < 4_096)
+        {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, counted).await.unwrap();
+    used_bytes.store(4 * 64 * MIB_U64 + 1, Ordering::Relaxed);
+    wait_for_team(&host, "R*", true).await;
+    stop.cancel();
+    watch.await.unwrap();
+
+    let sent = outgoing("held", "r", partition.group(), "");
+    let end = |released| Commit {
+        messages: MessageEffects {
+            released,
+            ..sending(vec![sent.clone()])
+        },
+        ..holding(&partition, HoldChange::End(0))
+    };
+    let problem = partition.commit(end(None)).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::DiskFull);
+    let released = ReleasedCall {
+        call: sent.message.clone(),
+        ..ReleasedCall::default()
+    };
+    committed(&partition, end(Some(Box::new(released)))).await;
+    assert_eq!(partition.hold_totals().turns, 0);
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn quota_on_the_host_of_the_receiver_stops_messages_from_other_hosts() {
     let network = LocalNetwork::new(1);
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -223,7 +281,7 @@ async fn quota_on_the_host_of_the_receiver_stops_messages_from_other_hosts() {
 
     // The component stands for the receiver's data. The sender does not watch yet, so no report expires.
     let stop = CancellationToken::new();
-    let used_bytes = Arc::new(AtomicU64::new(2 * MIB_U64));
+    let used_bytes = Arc::new(AtomicU64::new(MIB_U64 + 1));
     let measured = used_bytes.clone();
     let watch = receiver
         .clone()

@@ -72,6 +72,9 @@ pub(crate) enum Failure {
     /// Objects that `oprc backup restore-objects` has not overwritten.
     #[error("{0} objects exist already, and were not changed")]
     ExistingObjects(u64),
+    /// Objects whose errors `oprc backup restore-objects` has printed.
+    #[error("{0} of the objects could not be restored")]
+    FailedObjects(u64),
     /// `oprc bench` has no valid result.
     #[error("{0}")]
     Bench(String),
@@ -217,6 +220,9 @@ impl Failure {
             ),
             Self::ObjectStore { hint, .. } => *hint,
             Self::ExistingObjects(_) => Some("--overwrite replaces them by those of the backup"),
+            Self::FailedObjects(_) => Some(
+                "remove the causes of the errors above, then restore each of these objects with --overwrite",
+            ),
             Self::Verification(_) => {
                 Some("`oprc status` shows what is being done, and what you can do")
             }

@@ -144,5 +144,19 @@ fn single_objects_are_restored_into_a_running_server() {
             .await
             .fails(2);
         assert!(absent.contains(&address("absent")), "{absent}");
+
+        // an object that exceeds a limit does not stop the others
+        let limited = class.redeploy(guests::prober(), "[class.limits]\nwrite_keys = 10");
+        limited.await.expect(201);
+        deleted.delete().send().await.expect(204);
+        let partly = server
+            .cli(&[&restore[..], &[class.name.as_str(), "--overwrite"]].concat())
+            .await;
+        assert!(partly.out.contains("restored 2 objects "), "{partly:?}");
+        let errors = partly.fails(1);
+        let reported = format!("cannot restore {}", address("large"));
+        assert_eq!(errors.matches(&reported).count(), 1, "{errors}");
+        assert!(errors.contains("1 of the objects"), "{errors}");
+        assert_eq!(deleted.fields().await, fields);
     });
 }

@@ -25,9 +25,22 @@ struct ObjectWriter {
     client: Client,
     class: ClassName,
     overwrite: bool,
-    /// The `ETag` of the object that was written last, whose next part may follow. `None` if it was not changed.
-    last: Option<HeaderValue>,
+    /// Whether errors are printed as JSON.
+    as_json: bool,
+    /// Of the object that was written last. Its next part may follow, so it is not counted yet.
+    last: Option<Progress>,
     counts: Counts,
+}
+
+/// What has become of the parts of an object so far.
+#[derive(Clone)]
+enum Progress {
+    /// With the `ETag` after the last part.
+    Written(HeaderValue),
+    /// It existed, and was not changed.
+    Existing,
+    /// The error was printed.
+    Failed,
 }
 
 /// What has become of the objects.
@@ -36,6 +49,18 @@ struct Counts {
     restored: u64,
     /// They existed, and were not changed.
     existing: u64,
+    failed: u64,
+}
+
+impl Counts {
+    fn add(&mut self, object: Option<&Progress>) {
+        match object {
+            Some(Progress::Written(_)) => self.restored += 1,
+            Some(Progress::Existing) => self.existing += 1,
+            Some(Progress::Failed) => self.failed += 1,
+            None => {}
+        }
+    }
 }
 
 pub(crate) async fn run(args: RestoreObjectsArgs) -> Result<(), Failure> {
@@ -48,13 +73,15 @@ pub(crate) async fn run(args: RestoreObjectsArgs) -> Result<(), Failure> {
         client,
     } = args;
     let format = client.output;
-    let mut writer = ObjectWriter::new(Client::new(&client)?, &address, overwrite);
+    let as_json = matches!(format, Format::Json);
+    let mut writer = ObjectWriter::new(Client::new(&client)?, &address, overwrite, as_json);
     let selected = SelectedBackup::open(&dir, backup, at).await?;
     read_objects(&selected, &address, async |parts| {
         writer.write(&parts).await
     })
     .await?;
-    let counts = writer.counts;
+    let mut counts = writer.counts;
+    counts.add(writer.last.as_ref());
     match format {
         Format::Json => output::json(&counts)?,
         Format::Table => {
@@ -69,19 +96,25 @@ pub(crate) async fn run(args: RestoreObjectsArgs) -> Result<(), Failure> {
             ))?;
         }
     }
-    if counts.existing > 0 {
-        Err(Failure::ExistingObjects(counts.existing))
-    } else {
-        Ok(())
+    match (counts.failed, counts.existing) {
+        (0, 0) => Ok(()),
+        (0, existing) => Err(Failure::ExistingObjects(existing)),
+        (failed, existing) => {
+            if existing > 0 {
+                Failure::ExistingObjects(existing).print(as_json);
+            }
+            Err(Failure::FailedObjects(failed))
+        }
     }
 }
 
 impl ObjectWriter {
-    fn new(client: Client, address: &Address, overwrite: bool) -> Self {
+    fn new(client: Client, address: &Address, overwrite: bool, as_json: bool) -> Self {
         Self {
             client,
             class: address.class.clone(),
             overwrite,
+            as_json,
             last: None,
             counts: Counts::default(),
         }
@@ -89,76 +122,108 @@ impl ObjectWriter {
 
     /// Writes parts of objects, which follow those of the call before.
     async fn write(&mut self, parts: &[ObjectPart]) -> Result<(), Failure> {
-        if parts.is_empty() {
-            return Ok(());
-        }
-        let mut last = self.last.take();
         let objects: Vec<&[ObjectPart]> = parts.chunk_by(|_, next| !next.is_first).collect();
         let writes: Vec<_> = objects
             .iter()
-            .map(|parts| self.write_object(parts, last.take()))
+            .map(|parts| self.write_object(parts))
             .collect();
-        let written: Vec<Option<HeaderValue>> = stream::iter(writes)
+        let written: Vec<Option<Progress>> = stream::iter(writes)
             .buffered(CONCURRENT_OBJECTS)
             .try_collect()
             .await?;
-        for (parts, etag) in objects.iter().zip(&written) {
-            let is_new = parts.first().is_some_and(|part| part.is_first);
-            self.counts.restored += u64::from(is_new && etag.is_some());
-            self.counts.existing += u64::from(is_new && etag.is_none());
+        for (parts, progress) in objects.iter().zip(written) {
+            if parts.first().is_some_and(|part| part.is_first) {
+                self.counts.add(self.last.as_ref());
+            }
+            self.last = progress;
         }
-        self.last = written.into_iter().next_back().flatten();
         Ok(())
     }
 
-    /// Writes consecutive parts of one object. `etag` is that after the part before. Returns the `ETag` after the last part;
-    /// `None` if the object existed and was not changed.
-    async fn write_object(
-        &self,
-        parts: &[ObjectPart],
-        mut etag: Option<HeaderValue>,
-    ) -> Result<Option<HeaderValue>, Failure> {
+    /// Writes consecutive parts of one object. Prints a failure that may concern only this object, and skips its other parts.
+    async fn write_object(&self, parts: &[ObjectPart]) -> Result<Option<Progress>, Failure> {
+        let mut progress = self.last.clone();
         for part in parts {
-            let path = [
-                "classes",
-                self.class.as_str(),
-                "objects",
-                part.object.as_str(),
-            ];
-            let request = match (part.is_first, etag) {
-                (true, _) if self.overwrite => self.client.request(Method::PUT, &path),
-                (true, _) => self
-                    .client
-                    .request(Method::PUT, &path)
-                    .header(IF_NONE_MATCH, "*"),
-                // No other client may have changed the object since its first part.
-                (false, Some(etag)) => self
-                    .client
-                    .request(Method::PATCH, &path)
-                    .header(IF_MATCH, etag),
-                (false, None) => return Ok(None),
+            let etag = match &progress {
+                _ if part.is_first => None,
+                Some(Progress::Written(etag)) => Some(etag.clone()),
+                _ => break,
             };
-            let fields: Map<String, Value> = part
-                .fields
-                .iter()
-                .map(|field| (field.key.clone(), exact_value(&field.value)))
-                .collect();
-            let request = request
-                .header(CONTENT_TYPE, JSON)
-                .body(json!({ "fields": fields }).to_string());
-            etag = match self.client.send(request).await {
-                Ok(response) => {
-                    let absent = || self.client.unexpected_response("a write has no ETag");
-                    Some(response.headers.get(ETAG).cloned().ok_or_else(absent)?)
+            progress = Some(match self.write_part(part, etag).await {
+                Ok(written) => written,
+                Err(failure) if concerns_all_objects(&failure) => return Err(failure),
+                Err(failure) => {
+                    let object = format!("{}/{}", self.class.as_str(), part.object.as_str());
+                    let operation = if part.is_first {
+                        format!("cannot restore {object}")
+                    } else {
+                        format!("{object} is restored only in part")
+                    };
+                    Failure::operation(operation, failure).print(self.as_json);
+                    Progress::Failed
                 }
-                Err(Failure::Problem(problem))
-                    if part.is_first && problem.member("code") == "version-mismatch" =>
-                {
-                    None
-                }
-                Err(failure) => return Err(failure),
-            };
+            });
         }
-        Ok(etag)
+        Ok(progress)
+    }
+
+    /// Writes one part. `etag` is that after the part before; `None` for the first part.
+    async fn write_part(
+        &self,
+        part: &ObjectPart,
+        etag: Option<HeaderValue>,
+    ) -> Result<Progress, Failure> {
+        let path = [
+            "classes",
+            self.class.as_str(),
+            "objects",
+            part.object.as_str(),
+        ];
+        let request = match etag {
+            None if self.overwrite => self.client.request(Method::PUT, &path),
+            None => self
+                .client
+                .request(Method::PUT, &path)
+                .header(IF_NONE_MATCH, "*"),
+            // No other client may have changed the object since its first part.
+            Some(etag) => self
+                .client
+                .request(Method::PATCH, &path)
+                .header(IF_MATCH, etag),
+        };
+        let fields: Map<String, Value> = part
+            .fields
+            .iter()
+            .map(|field| (field.key.clone(), exact_value(&field.value)))
+            .collect();
+        let request = request
+            .header(CONTENT_TYPE, JSON)
+            .body(json!({ "fields": fields }).to_string());
+        match self.client.send(request).await {
+            Ok(response) => {
+                let absent = || self.client.unexpected_response("a write has no ETag");
+                let etag = response.headers.get(ETAG).cloned().ok_or_else(absent)?;
+                Ok(Progress::Written(etag))
+            }
+            Err(Failure::Problem(problem))
+                if part.is_first && problem.member("code") == "version-mismatch" =>
+            {
+                Ok(Progress::Existing)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+/// Whether the writes of other objects would fail alike.
+fn concerns_all_objects(failure: &Failure) -> bool {
+    match failure {
+        Failure::Problem(problem) => matches!(
+            problem.member("code"),
+            "unauthenticated" | "denied" | "not-found" | "suspended" | "disk-full" | "no-quorum"
+        ),
+        // A server can close the connection while it receives a body that is too large.
+        Failure::Transport { .. } => false,
+        _ => true,
     }
 }

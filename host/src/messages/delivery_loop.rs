@@ -5,8 +5,6 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use oprc_odgm::{
     AsyncInvocation, CommitOutcome, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey, ReadyMessage,
     SettleAction, SettleMessage, Sleeper, failpoint,
@@ -20,8 +18,10 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::delivery::{DeliveryOutcome, deliver, may_give_up, retry_decision};
+use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::DeliveryWindow;
 use super::stalled_messages::StalledMessages;
 use crate::fairness::{FairPool, PayloadMemory, Shareholder};
@@ -42,7 +42,8 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 /// The partition's clock may be corrected: it is read again after this time, however far off the next message is.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Delivers messages until `stop` is cancelled. A message waits for another owner for `foreign_wait_max`.
+/// Delivers messages until `stop` is cancelled, and returns when all deliveries have ended.
+/// A message waits for another owner for `foreign_wait_max`.
 pub(crate) async fn run(
     odgm: Arc<Odgm>,
     turns: Arc<TurnExecutor>,
@@ -53,7 +54,8 @@ pub(crate) async fn run(
     let places = FairPool::new(HOST_RUNNING_MAX);
     let memory = PayloadMemory::new();
     let views = odgm.catalog().watch();
-    let work = move |partition, term| {
+    let tracker = TaskTracker::new();
+    let work = |partition, term| {
         let delivery = DeliveryLoop {
             turns: turns.clone(),
             invocations: invocations.clone(),
@@ -65,9 +67,11 @@ pub(crate) async fn run(
             stalled: Mutex::default(),
             foreign_wait_max,
         };
-        async move { delivery.run().await }
+        Arc::new(delivery).run(DeliveryTasks::new(tracker.clone()))
     };
     odgm.while_leading(work, stop).await;
+    tracker.close();
+    tracker.wait().await;
 }
 
 /// Delivers the messages of one partition in one term.
@@ -86,23 +90,20 @@ struct DeliveryLoop {
 }
 
 impl DeliveryLoop {
-    async fn run(&self) {
+    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<ReadyKey>) {
         let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX, self.views.borrow().clone());
-        let mut deliveries = FuturesUnordered::new();
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
         loop {
             let view = views.borrow_and_update().clone();
             window.hold_back(read_only_classes(&view));
             window.set_catalog(view);
-            let mut ready = Vec::new();
-            let next_ms = self.search(&mut window, &mut ready).await.unwrap_or_else(|error| {
+            let next_ms = self.search(&mut window, &mut deliveries).await.unwrap_or_else(|error| {
                 tracing::warn!(group = self.partition.group(), %error, "messages cannot be read");
                 Some(self.partition.now_ms() + 1_000)
             });
-            deliveries.extend(ready.into_iter().map(|entry| self.deliver_ready(entry)));
             tokio::select! {
-                Some(key) = deliveries.next(), if !deliveries.is_empty() => window.done(key),
+                Some(key) = deliveries.join_next() => window.done(key),
                 () = self.partition.wait_for_messages() => {}
                 Ok(()) = views.changed() => {}
                 () = self.wait_until(next_ms, &mut sleeper) => {}
@@ -110,11 +111,11 @@ impl DeliveryLoop {
         }
     }
 
-    /// Adds the messages to deliver now to `ready`. Returns when the next one is due.
+    /// Starts the deliveries of the messages that may run now. Returns when the next one is due.
     async fn search(
-        &self,
+        self: &Arc<Self>,
         window: &mut DeliveryWindow,
-        ready: &mut Vec<ReadyEntry>,
+        deliveries: &mut DeliveryTasks<ReadyKey>,
     ) -> Result<Option<u64>, OdgmError> {
         // the clock first: what becomes ready after this has no earlier time
         let mut search = window.search(self.partition.clock_ms()?);
@@ -122,7 +123,9 @@ impl DeliveryLoop {
             let page = self.partition.ready_entries(search.from, PAGE_MESSAGES)?;
             let is_last = page.len() < PAGE_MESSAGES;
             let fill = window.fill(search, page, is_last, self.partition.now_ms());
-            ready.extend(fill.ready);
+            for entry in fill.ready {
+                deliveries.spawn(self.clone().deliver_ready(entry));
+            }
             let Some(rest) = fill.search else {
                 return Ok(fill.next_ms);
             };
@@ -139,7 +142,7 @@ impl DeliveryLoop {
         sleeper.sleep(left.min(WAIT_MAX)).await;
     }
 
-    async fn deliver_ready(&self, entry: ReadyEntry) -> ReadyKey {
+    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> ReadyKey {
         if let Err(problem) = self.deliver(&entry).await {
             tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
             sleep(FAILURE_PAUSE).await;

@@ -6,6 +6,7 @@
 pub(crate) mod dead_letters;
 mod delivery;
 pub(crate) mod delivery_loop;
+mod delivery_tasks;
 mod delivery_window;
 mod object_expiry;
 pub(crate) mod purged_receivers;

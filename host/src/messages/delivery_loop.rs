@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey, ReadyMessage,
+    AsyncInvocation, CommitOutcome, Odgm, OdgmError, Partition, ReadyEntry, ReadyMessage,
     SettleAction, SettleMessage, Sleeper, failpoint,
 };
 use oprc_types::catalog::CatalogView;
@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 
 use super::delivery::{DeliveryOutcome, deliver, may_give_up, retry_decision};
 use super::delivery_tasks::DeliveryTasks;
-use super::delivery_window::DeliveryWindow;
+use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::stalled_messages::StalledMessages;
 use crate::fairness::{FairPool, PayloadMemory, Shareholder};
 use crate::invocations::execute::notify;
@@ -90,7 +90,7 @@ struct DeliveryLoop {
 }
 
 impl DeliveryLoop {
-    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<ReadyKey>) {
+    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<DeliveryEnd>) {
         let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX, self.views.borrow().clone());
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
@@ -103,7 +103,7 @@ impl DeliveryLoop {
                 Some(self.partition.now_ms() + 1_000)
             });
             tokio::select! {
-                Some(key) = deliveries.join_next() => window.done(key),
+                Some(end) = deliveries.join_next() => window.done(end),
                 () = self.partition.wait_for_messages() => {}
                 Ok(()) = views.changed() => {}
                 () = self.wait_until(next_ms, &mut sleeper) => {}
@@ -115,8 +115,11 @@ impl DeliveryLoop {
     async fn search(
         self: &Arc<Self>,
         window: &mut DeliveryWindow,
-        deliveries: &mut DeliveryTasks<ReadyKey>,
+        deliveries: &mut DeliveryTasks<DeliveryEnd>,
     ) -> Result<Option<u64>, OdgmError> {
+        for entry in window.take_retries() {
+            deliveries.spawn(self.clone().deliver_ready(entry));
+        }
         // the clock first: what becomes ready after this has no earlier time
         let mut search = window.search(self.partition.clock_ms()?);
         loop {
@@ -142,12 +145,16 @@ impl DeliveryLoop {
         sleeper.sleep(left.min(WAIT_MAX)).await;
     }
 
-    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> ReadyKey {
+    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> DeliveryEnd {
         if let Err(problem) = self.deliver(&entry).await {
             tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
             sleep(FAILURE_PAUSE).await;
         }
-        entry.key
+        // No search finds the message again, so it counts as settled only if that is certain.
+        match self.partition.is_message_ready(entry.key) {
+            Ok(false) => DeliveryEnd::Settled(entry.key),
+            Ok(true) | Err(_) => DeliveryEnd::Unsettled(entry),
+        }
     }
 
     /// Runs a message and settles it.

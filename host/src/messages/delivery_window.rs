@@ -1,7 +1,7 @@
 //! Which of a partition's ready messages are delivered now, and where the search for more begins. Pure.
 //!
 //! A class or team that has its share of the places does not delay the messages of others: the search passes over its messages, and
-//! remembers the first one.
+//! remembers the first one. The end of a delivery never moves a search back, because it would read such a backlog again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,13 +26,25 @@ pub(super) struct DeliveryWindow {
     /// Says which teams the classes have.
     catalog: Arc<CatalogView>,
     delivering: BTreeMap<ReadyKey, Share>,
+    /// The messages that are still ready after their delivery, with their classes. They get places before the other messages of
+    /// their shareholder, so their number is limited like that of its places.
+    unsettled: BTreeMap<ReadyKey, ClassName>,
     /// For some shareholders, a key that none of their waiting messages is before. A class that is held back waits apart from
     /// its team. Otherwise each search for the team would read its messages again.
     waiting: BTreeMap<Shareholder, ReadyKey>,
     /// The classes whose messages are not delivered.
     held_back: BTreeSet<ClassName>,
-    /// The ready messages before this key are being delivered, or their shareholders are in `waiting`.
+    /// The ready messages before this key are being delivered or `unsettled`, or their shareholders are in `waiting`.
     from: ReadyKey,
+}
+
+/// How a delivery ended.
+#[derive(Debug)]
+pub(super) enum DeliveryEnd {
+    /// No message has this key any longer. A later attempt has a new one.
+    Settled(ReadyKey),
+    /// The message is to be delivered again.
+    Unsettled(ReadyEntry),
 }
 
 /// A search for messages to deliver. It reads the ready messages page by page.
@@ -64,6 +76,7 @@ impl DeliveryWindow {
             places: FairPool::new(size),
             catalog,
             delivering: BTreeMap::new(),
+            unsettled: BTreeMap::new(),
             waiting: BTreeMap::new(),
             held_back: BTreeSet::new(),
             from: ReadyKey::default(),
@@ -84,6 +97,36 @@ impl DeliveryWindow {
         let is_held_back =
             matches!(holder, Shareholder::Class(class) if self.held_back.contains(class));
         !is_held_back && self.places.has_room(holder)
+    }
+
+    /// Returns the unsettled messages to deliver again now. Call it before each search.
+    pub(super) fn take_retries(&mut self) -> Vec<ReadyEntry> {
+        let mut ready = Vec::new();
+        for (key, class) in std::mem::take(&mut self.unsettled) {
+            if self.take_place(key, &class).is_ok() {
+                ready.push(ReadyEntry { key, class });
+            } else {
+                self.unsettled.insert(key, class);
+            }
+        }
+        ready
+    }
+
+    /// Gives a message a place.
+    ///
+    /// # Errors
+    /// The shareholder that the message waits with.
+    fn take_place(&mut self, key: ReadyKey, class: &ClassName) -> Result<(), Shareholder> {
+        if self.held_back.contains(class) {
+            return Err(Shareholder::Class(class.clone()));
+        }
+        let holder = Shareholder::find(&self.catalog, class);
+        let place = self
+            .places
+            .take(&holder)
+            .map_err(|reached| reached.holder)?;
+        self.delivering.insert(key, place);
+        Ok(())
     }
 
     /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready later has no earlier time.
@@ -129,21 +172,13 @@ impl DeliveryWindow {
                 end = entry.key;
                 break;
             }
-            if self.delivering.contains_key(&entry.key) {
+            if self.delivering.contains_key(&entry.key) || self.unsettled.contains_key(&entry.key) {
                 continue;
             }
-            if self.held_back.contains(&entry.class) {
-                passed
-                    .entry(Shareholder::Class(entry.class))
-                    .or_insert(entry.key);
-                continue;
-            }
-            let holder = Shareholder::find(&self.catalog, &entry.class);
-            if let Ok(place) = self.places.take(&holder) {
-                self.delivering.insert(entry.key, place);
-                fill.ready.push(entry);
-            } else {
+            if let Err(holder) = self.take_place(entry.key, &entry.class) {
                 passed.entry(holder).or_insert(entry.key);
+            } else {
+                fill.ready.push(entry);
             }
         }
         // the page has shown what waits from its beginning to `end`
@@ -172,11 +207,16 @@ impl DeliveryWindow {
         *first = key.min(*first);
     }
 
-    /// A delivery ended: the message is settled, or is to be delivered again.
-    pub(super) fn done(&mut self, key: ReadyKey) {
-        if let Some(place) = self.delivering.remove(&key) {
-            self.wait_from(place.holder().clone(), key);
-        }
+    /// Frees the place of a delivery.
+    pub(super) fn done(&mut self, end: DeliveryEnd) {
+        let key = match end {
+            DeliveryEnd::Settled(key) => key,
+            DeliveryEnd::Unsettled(ReadyEntry { key, class }) => {
+                self.unsettled.insert(key, class);
+                key
+            }
+        };
+        self.delivering.remove(&key);
     }
 }
 

@@ -49,7 +49,8 @@ fn search(
     now_ms: u64,
     page: usize,
 ) -> (Vec<ReadyKey>, Option<u64>) {
-    let mut ready = Vec::new();
+    let retries = window.take_retries();
+    let mut ready: Vec<_> = retries.iter().map(|entry| entry.key).collect();
     let mut search = window.search(clock_ms);
     loop {
         let found = stored
@@ -82,7 +83,7 @@ fn class_alone_gets_half_of_the_window() {
         "none is delivered twice"
     );
     stored.remove(&key(1, 1));
-    window.done(key(1, 1));
+    window.done(DeliveryEnd::Settled(key(1, 1)));
     assert_eq!(
         search(&mut window, &stored, 9, 9, 8),
         (vec![key(1, 3)], None)
@@ -101,8 +102,8 @@ fn backlog_of_a_class_does_not_delay_another_one() {
     stored.insert(key(2, 1), "B");
     stored.remove(&key(1, 2));
     stored.remove(&key(1, 1_001));
-    window.done(key(1, 2));
-    window.done(key(1, 1_001));
+    window.done(DeliveryEnd::Settled(key(1, 2)));
+    window.done(DeliveryEnd::Settled(key(1, 1_001)));
     assert_eq!(
         search(&mut window, &stored, 2, 9, 8).0,
         [key(1, 3), key(2, 1)]
@@ -144,7 +145,7 @@ fn message_is_delivered_when_it_is_due() {
         (vec![key(5, 1)], Some(20))
     );
     stored.remove(&key(5, 1));
-    window.done(key(5, 1));
+    window.done(DeliveryEnd::Settled(key(5, 1)));
     assert_eq!(
         search(&mut window, &stored, 6, 20, 8),
         (vec![key(20, 2)], None)
@@ -161,13 +162,39 @@ fn messages_of_a_class_that_is_held_back_wait() {
         (vec![key(1, 2)], None)
     );
     stored.remove(&key(1, 2));
-    window.done(key(1, 2));
+    window.done(DeliveryEnd::Settled(key(1, 2)));
     assert_eq!(search(&mut window, &stored, 9, 9, 8), (vec![], None));
     window.hold_back(BTreeSet::new());
     assert_eq!(
         search(&mut window, &stored, 9, 9, 8),
         (vec![key(1, 1)], None)
     );
+}
+
+#[test]
+fn end_of_a_delivery_does_not_read_the_backlog_of_another_class_again() {
+    let mut window = window(8);
+    let mut stored: Stored = (2..=1_000).map(|index| (key(1, index), "B")).collect();
+    let stuck = key(1, 1);
+    stored.insert(stuck, "A");
+    assert_eq!(search(&mut window, &stored, 9, 9, 8).0[0], stuck);
+    window.done(DeliveryEnd::Unsettled(entry("A", stuck)));
+    assert_eq!(window.take_retries(), [entry("A", stuck)]);
+    assert_eq!(window.search(9).from, key(9, 0));
+    window.done(DeliveryEnd::Settled(stuck));
+    assert_eq!(window.search(9).from, key(9, 0));
+}
+
+#[test]
+fn unsettled_message_waits_while_its_class_is_held_back() {
+    let mut window = window(4);
+    let stored = Stored::from([(key(1, 1), "Red1")]);
+    assert_eq!(search(&mut window, &stored, 1, 9, 8).0, [key(1, 1)]);
+    window.done(DeliveryEnd::Unsettled(entry("Red1", key(1, 1))));
+    window.hold_back(BTreeSet::from([ClassName::parse("Red1").unwrap()]));
+    assert_eq!(search(&mut window, &stored, 1, 9, 8), (vec![], None));
+    window.hold_back(BTreeSet::new());
+    assert_eq!(search(&mut window, &stored, 1, 9, 8).0, [key(1, 1)]);
 }
 
 proptest! {
@@ -193,15 +220,18 @@ proptest! {
                 2 if !delivering.is_empty() => {
                     let done = delivering.swap_remove(nth);
                     stored.remove(&done);
-                    window.done(done);
+                    window.done(DeliveryEnd::Settled(done));
                 }
                 3 if !delivering.is_empty() => { // to be delivered again later
                     let done = delivering.swap_remove(nth);
                     let class = stored.remove(&done).unwrap();
                     stored.insert(key(clock + ms, index), class);
-                    window.done(done);
+                    window.done(DeliveryEnd::Settled(done));
                 }
-                4 if !delivering.is_empty() => window.done(delivering.swap_remove(nth)), // it is still ready
+                4 if !delivering.is_empty() => {
+                    let done = delivering.swap_remove(nth);
+                    window.done(DeliveryEnd::Unsettled(entry(stored[&done], done)));
+                }
                 _ => {
                     let now = clock + ms;
                     delivering.extend(search(&mut window, &stored, clock, now, page).0);
@@ -220,7 +250,7 @@ proptest! {
             prop_assert!(!delivering.is_empty());
             for done in delivering.drain(..) {
                 stored.remove(&done);
-                window.done(done);
+                window.done(DeliveryEnd::Settled(done));
             }
         }
     }

@@ -152,6 +152,7 @@ fn context(
         deadline,
         keyed: false,
         attempts: 0,
+        is_rerun: false,
         chain: Vec::new(),
         age: None,
         calling_class: None,

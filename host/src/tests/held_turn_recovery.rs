@@ -136,19 +136,19 @@ async fn replace_code(host: &TestHost) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nested_turn_waits_for_memory_of_its_outermost_caller_and_does_not_keep_its_caller() {
+async fn nested_turn_waits_for_memory_of_its_class_and_does_not_keep_its_caller() {
     let host = TestHost::new().await;
     let memory = host
         .turns
         .holds
         .places
         .nested
-        .exhaust(&Shareholder::class("Outer"))
+        .exhaust(&Shareholder::class("C"))
         .await;
     let caller = WaitingCaller {
         class: "Outer".into(),
         object: Some("caller".into()),
-        team: 0,
+        ..WaitingCaller::default()
     };
     let nested = Invoke {
         chain: vec![caller],
@@ -182,6 +182,7 @@ async fn turn_of_a_team_finishes_while_the_calling_team_has_its_shares() {
         class: "Red".into(),
         object: Some("caller".into()),
         team: red.number(),
+        is_rerun: false,
     };
     let nested = Invoke {
         chain: vec![caller],
@@ -194,6 +195,34 @@ async fn turn_of_a_team_finishes_while_the_calling_team_has_its_shares() {
     hold_for(&host, &turn(class, nested.clone())).await;
     let finished = invoke(&host.turns, nested, soon()).await.unwrap();
     assert_eq!(finished.payload.unwrap(), "42");
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turn_without_a_team_finishes_while_the_calling_team_has_its_shares() {
+    let host = TestHost::with(&guest("guest_walker"), 16).await;
+    let handler = Arc::new(CallHandler(host.turns.clone()));
+    host.mesh.serve(handler).await.unwrap();
+    let red = ClassSettings::of_team("Red*").team().unwrap();
+    let holder = Shareholder::Team(red);
+    let _records = host.turns.holds.places.nested.exhaust(&holder).await;
+    let take = || host.runtime.take_mib(holder.clone());
+    let _memory: Vec<_> = std::iter::from_fn(take).collect();
+    let caller = WaitingCaller {
+        class: "Red".into(),
+        object: Some("caller".into()),
+        team: red.number(),
+        is_rerun: false,
+    };
+    let walk = Invoke {
+        method: "walk".into(),
+        payload: "[1]".into(),
+        chain: vec![caller],
+        ..call()
+    };
+    hold_for(&host, &turn(deployed(&host), walk.clone())).await;
+    let finished = invoke(&host.turns, walk, soon()).await.unwrap();
+    assert_eq!(finished.payload.unwrap(), "2");
     host.odgm.shutdown().await;
 }
 

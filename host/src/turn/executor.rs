@@ -417,7 +417,7 @@ impl TurnExecutor {
         key: Option<&IdempotencyKey<'_>>,
         transaction: TurnTransaction,
     ) -> CompletedRun {
-        let context = call_context(class, call);
+        let context = call_context(class, call).rerun_if(transaction.is_rerun());
         let (result, transaction) = self.guests.call(class, context, transaction).await;
         let reads = &self.guests.objects.reads;
         let run = CompletedRun::of_method(reads, class, call, key, transaction, result).await;

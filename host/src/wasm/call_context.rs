@@ -47,6 +47,8 @@ pub(crate) struct CallContext {
     pub(crate) keyed: bool,
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
     pub(crate) attempts: u64,
+    /// The run finishes a held turn.
+    pub(crate) is_rerun: bool,
     /// The callers that wait for this call, from the outermost to the direct one.
     pub(crate) chain: Vec<WaitingCaller>,
     /// The age of the outermost caller in `chain`. `None` if there is none.
@@ -94,6 +96,7 @@ impl CallContext {
             deadline: Instant::now(),
             keyed: false,
             attempts: 0,
+            is_rerun: false,
             chain: Vec::new(),
             age: None,
             calling_class: None,
@@ -103,6 +106,11 @@ impl CallContext {
             reuse: None,
             log: GuestLogContext::default(),
         })
+    }
+
+    /// Sets [`Self::is_rerun`].
+    pub(crate) fn rerun_if(self, is_rerun: bool) -> Self {
+        Self { is_rerun, ..self }
     }
 
     /// Returns the id that the ids of nested calls and the keys of HTTP requests are derived from.
@@ -118,9 +126,15 @@ impl CallContext {
         callers.take_while(move |caller| trusted.contains(&caller.team))
     }
 
-    /// Returns the class or team that the call's places and memory count for.
+    /// Returns the class or team that the call's places and memory count for. A rerun uses no shares of a caller, which could
+    /// keep them full until the turn is given up.
     pub(crate) fn shareholder(&self) -> Shareholder {
-        Shareholder::new(&self.class, self.team).called_by(&self.chain)
+        let own = Shareholder::new(&self.class, self.team);
+        if self.is_rerun {
+            own
+        } else {
+            own.called_by(&self.chain)
+        }
     }
 }
 
@@ -132,7 +146,7 @@ mod tests {
     use crate::wasm::bench::call;
 
     #[test]
-    fn run_counts_for_the_nearest_team_or_else_for_its_outermost_caller() {
+    fn run_counts_for_the_nearest_team_or_rerun_or_else_for_its_outermost_caller() {
         let [red, blue] =
             ["Red*", "Blue*"].map(|name| ClassSettings::of_team(name).team().unwrap());
         let mut call = call("C", "m").unwrap();
@@ -143,6 +157,7 @@ mod tests {
             class: class.to_owned(),
             object: None,
             team,
+            is_rerun: false,
         };
         call.chain = vec![
             caller("Blue1", blue.number()),
@@ -152,6 +167,10 @@ mod tests {
         assert_eq!(call.shareholder(), Shareholder::Team(blue));
         call.team = None;
         assert_eq!(call.shareholder(), Shareholder::Team(red));
+        call.chain[2].is_rerun = true;
+        assert_eq!(call.shareholder(), Shareholder::class("A"));
+        let rerun = call.clone().rerun_if(true);
+        assert_eq!(rerun.shareholder(), Shareholder::class("C"));
         call.chain = vec![caller("A", 0), caller("B", 0)];
         assert_eq!(call.shareholder(), Shareholder::class("A"));
         call.team = Some(red);

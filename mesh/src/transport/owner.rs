@@ -139,6 +139,7 @@ mod tests {
             class: "RedRemoved".into(),
             object: None,
             team,
+            is_rerun: false,
         }
     }
 

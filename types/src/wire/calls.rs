@@ -167,13 +167,19 @@ pub struct WaitingCaller {
     /// The number of the class's [team](crate::access::Team); 0 if it has none.
     #[prost(fixed64, tag = "3")]
     pub team: u64,
+    /// It is the rerun of a held turn. Older hosts do not set this.
+    #[prost(bool, tag = "4")]
+    pub is_rerun: bool,
 }
 
 impl WaitingCaller {
-    /// The caller whose shares the last one of `chain` uses: the nearest one with a team, otherwise the outermost one. So the code
-    /// of a team runs on its own shares, and a class without a team does not lend its shares to its callers.
+    /// The caller whose shares the last one of `chain` uses: the nearest one that has a team or is a rerun, otherwise the outermost
+    /// one. So the code of a team runs on its own shares. A class without a team uses its own only to finish a held turn, or if no
+    /// other class has called it.
     pub fn shareholder(chain: &[Self]) -> Option<&Self> {
-        let nearest = chain.iter().rfind(|caller| caller.team != 0);
+        let nearest = chain
+            .iter()
+            .rfind(|caller| caller.team != 0 || caller.is_rerun);
         nearest.or_else(|| chain.first())
     }
 }

@@ -69,15 +69,15 @@ impl RunNeeds {
             None if call.invoke.chain.is_empty() => HoldKind::OutermostTurn,
             None => HoldKind::NestedTurn,
         };
-        // A transaction does not store the settings of the class.
+        // A transaction does not store the settings of the class. The rerun of a turn uses no shares of its callers.
         let holder = if call.transaction.is_some() {
-            Shareholder::find(catalog, class)
+            Shareholder::find(catalog, class).called_by(&call.invoke.chain)
         } else {
             Shareholder::new(class, call.class.settings.team())
         };
         Ok(Self {
             kind,
-            holder: holder.called_by(&call.invoke.chain),
+            holder,
             bytes: held.bytes as usize,
         })
     }

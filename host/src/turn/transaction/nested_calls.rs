@@ -198,6 +198,7 @@ impl CallingRun<'_> {
             class: self.call.class.as_str().to_owned(),
             object,
             team: self.call.team.map_or(0, Team::number),
+            is_rerun: self.call.is_rerun,
         });
         let has_same_owner = self
             .call

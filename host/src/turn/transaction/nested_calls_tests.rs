@@ -44,7 +44,7 @@ fn call_with_callers(callers: usize) -> CallContext {
     let caller = |n| WaitingCaller {
         class: "C".into(),
         object: Some(format!("w{n}")),
-        team: 0,
+        ..WaitingCaller::default()
     };
     CallContext {
         chain: (0..callers).map(caller).collect(),
@@ -82,6 +82,18 @@ fn planned(call: &CallContext, reads_only: bool, callee: Callee) -> Planned {
         Ok(CallPlan::Send(outgoing)) => Planned::Sent(Box::new(outgoing.invoke)),
         Ok(CallPlan::Reject(problem)) => Planned::Rejected(problem.kind()),
         Err(problem) => Planned::Misuse(problem.kind()),
+    }
+}
+
+#[test]
+fn calls_of_a_rerun_count_for_it_and_not_for_the_calling_team() {
+    let mut call = call_with_callers(1);
+    call.chain[0].team = 7;
+    for (is_rerun, holder) in [(false, "w0"), (true, "a")] {
+        call.is_rerun = is_rerun;
+        let invoke = planned(&call, false, callee(None, "f")).sent();
+        let found = WaitingCaller::shareholder(&invoke.chain).unwrap();
+        assert_eq!(found.object.as_deref(), Some(holder));
     }
 }
 

@@ -130,6 +130,11 @@ impl TurnTransaction {
         }
     }
 
+    /// Whether the run finishes a held turn.
+    pub(crate) fn is_rerun(&self) -> bool {
+        matches!(&self.mode, RunMode::Durable(durability) if durability.is_resumed())
+    }
+
     pub(crate) fn end(self) -> EndedTransaction {
         let Self {
             snapshot,

@@ -20,7 +20,5 @@ pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use read_pool::{ReadPool, ReadSlice};
 pub(crate) use record_memory::{RecordMemory, RecordShare};
 pub(crate) use shareholder::Shareholder;
-#[cfg(test)]
-pub(crate) use step_permits::FIRST_SLICE;
-pub(crate) use step_permits::StepPermits;
+pub(crate) use step_permits::{FIRST_SLICE, StepPermits};
 pub(crate) use threads::runtime_threads;

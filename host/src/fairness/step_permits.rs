@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 
-/// The steps of a turn or connection need no permit until they have taken this long together.
+/// The steps of a turn or connection need permits once they have taken this long together.
 pub(crate) const FIRST_SLICE: Duration = Duration::from_millis(2);
 /// After this time, a permit goes to the next turn even if it was not returned. A turn can be part of a task that stops
 /// polling it, such as that of a connection whose client does not read.
@@ -85,16 +85,17 @@ impl StepPermits {
         granted
     }
 
-    /// Polls for the permit of the next step, for work that has run for `used`. Returns `None` within [`FIRST_SLICE`]. The caller
-    /// keeps `request` between polls.
+    /// Polls for the permit of the next step. Returns `None` at once if none is needed or requested. The caller keeps `request`
+    /// between polls.
     pub(crate) fn poll_permit(
         &self,
         cx: &mut Context<'_>,
         request: &mut Option<oneshot::Receiver<StepPermit>>,
-        used: Duration,
+        is_needed: bool,
         holder: impl FnOnce() -> Shareholder,
     ) -> Poll<Option<StepPermit>> {
-        if used < FIRST_SLICE {
+        // an abandoned request would keep its permit for the whole lease
+        if !is_needed && request.is_none() {
             return Poll::Ready(None);
         }
         let pending = request.get_or_insert_with(|| self.request(&holder()));
@@ -109,7 +110,8 @@ impl StepPermits {
         let mut request = None;
         let mut used = Duration::ZERO;
         poll_fn(|cx| {
-            let _permit = ready!(self.poll_permit(cx, &mut request, used, || holder.clone()));
+            let is_busy = used >= FIRST_SLICE;
+            let _permit = ready!(self.poll_permit(cx, &mut request, is_busy, || holder.clone()));
             let start = Instant::now();
             let output = work.as_mut().poll(cx);
             used += start.elapsed();

@@ -62,6 +62,7 @@ impl RuntimeLimits {
 /// One run. The caller polls its work with [`super::cpu_time_and_deadline::run`] until `deadline`, and then calls [`Self::end`].
 pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
+    long_steps: &'p LongSteps,
     pub(super) store: Store<StoreData>,
     /// Dropped after the store, so that the pool has room for the next turn that gets the place.
     place: Share,
@@ -126,6 +127,7 @@ impl<'p> InstanceRun<'p> {
         );
         Self {
             _ticker_guard: ticker_guard,
+            long_steps: &limits.long_steps,
             store: store(data),
             place,
             execution_time,
@@ -151,12 +153,14 @@ impl<'p> InstanceRun<'p> {
                 data.pending_callee.as_deref(),
             )),
         };
+        // the time to free an instance grows with the memory that its guest has used
+        let free_instance = || self.store.into_data();
         let StoreData {
             mut access,
             memory,
             buffers,
             ..
-        } = self.store.into_data();
+        } = self.long_steps.run_at_once(&self.call, free_instance);
         access.keep_buffers(buffers);
         if let Err(problem) = &result {
             stdio::log_interruption(problem, &self.call, &*access);

@@ -4,7 +4,8 @@
 //! of a large value. These take up to a second, and the host does not know that before. So after a long step, all turns of the
 //! class or its team run on spare threads for [`PENALTY_FACTOR`] times as long. The operating system can preempt those.
 //!
-//! A turn is busy after its first 2 ms. Each further step on a runtime thread then needs one of the [`StepPermits`].
+//! A turn is busy after its first 2 ms. Each further step on a runtime thread then needs one of the [`StepPermits`]. So do the
+//! earlier steps, while the class or its team exceeds its budget in [`StepBudgets`].
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -22,7 +23,8 @@ use tokio::task::block_in_place;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::{nanos, thread_nanos};
 use super::epoch_ticker::TICK;
-use crate::fairness::{FairPool, Shareholder, StepPermits, runtime_threads};
+use super::step_budgets::{SHORT_STEP, StepBudgets};
+use crate::fairness::{FIRST_SLICE, FairPool, Shareholder, StepPermits, runtime_threads};
 
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);
@@ -34,6 +36,15 @@ thread_local! {
     static LAST_READING: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
 }
 
+/// How a step got its thread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StepKind {
+    /// It has not waited, and counts for the budget of its class or team.
+    Immediate,
+    /// It has waited for a permit or a spare thread.
+    Queued,
+}
+
 /// Measures the steps of all turns of a host, and decides where they run.
 #[derive(Debug)]
 pub(super) struct LongSteps {
@@ -41,6 +52,7 @@ pub(super) struct LongSteps {
     spare_threads: FairPool,
     /// One for each runtime thread.
     pub(super) permits: Arc<StepPermits>,
+    budgets: StepBudgets,
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
@@ -54,6 +66,7 @@ impl LongSteps {
         Self {
             spare_threads: FairPool::new(2 * threads),
             permits: Arc::new(StepPermits::new(threads)),
+            budgets: StepBudgets::new(threads),
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
@@ -73,11 +86,17 @@ impl LongSteps {
             let now = Instant::now();
             if waiting.is_none() && !self.needs_spare_thread(call, now) {
                 let holder = || call.shareholder();
+                let is_busy = used >= FIRST_SLICE || self.budgets.is_exceeded(now, holder);
                 let permit = self
                     .permits
-                    .poll_permit(cx, &mut permit_request, used, holder);
-                let _permit = ready!(permit);
-                return self.measure(call, now, &mut used, || work.as_mut().poll(cx));
+                    .poll_permit(cx, &mut permit_request, is_busy, holder);
+                let permit = ready!(permit);
+                let kind = if permit.is_some() {
+                    StepKind::Queued
+                } else {
+                    StepKind::Immediate
+                };
+                return self.measure(call, kind, now, &mut used, || work.as_mut().poll(cx));
             }
             permit_request = None;
             // a paused HTTP handler is not polled
@@ -88,9 +107,18 @@ impl LongSteps {
             waiting = None;
             // this thread becomes the spare one, and another one takes over its tasks
             block_in_place(|| {
-                self.measure(call, Instant::now(), &mut used, || work.as_mut().poll(cx))
+                let start = Instant::now();
+                self.measure(call, StepKind::Queued, start, &mut used, || {
+                    work.as_mut().poll(cx)
+                })
             })
         })
+    }
+
+    /// Runs `work` of a turn that cannot wait. It counts like a step without a permit.
+    pub(super) fn run_at_once<T>(&self, call: &CallContext, work: impl FnOnce() -> T) -> T {
+        let mut used = Duration::ZERO;
+        self.measure(call, StepKind::Immediate, Instant::now(), &mut used, work)
     }
 
     fn needs_spare_thread(&self, call: &CallContext, now: Instant) -> bool {
@@ -114,37 +142,44 @@ impl LongSteps {
         self.last_penalty_end.fetch_max(end, Ordering::Relaxed);
     }
 
-    /// Runs a step that begins at `start`, and adds its duration to `total`. Extends the penalty if it is long.
+    /// Runs a step that begins at `start`, and adds its duration to `total`. Charges the budget, and extends the penalty if it is long.
     fn measure<T>(
         &self,
         call: &CallContext,
+        kind: StepKind,
         start: Instant,
         total: &mut Duration,
         step: impl FnOnce() -> T,
     ) -> T {
-        let before = recent_thread_nanos(start);
+        let (read_at, before) = recent_thread_nanos(start);
         let output = step();
         let duration = start.elapsed();
         *total += duration;
-        if duration >= LONG_STEP {
-            // on a busy machine, the thread may not have run
-            let used = Duration::from_nanos(thread_nanos().saturating_sub(before));
-            if used >= LONG_STEP {
-                self.add_penalty(call.shareholder(), used);
-            }
+        if duration <= SHORT_STEP {
+            return output;
+        }
+        // on a busy machine, the thread may not have run
+        let used = Duration::from_nanos(thread_nanos().saturating_sub(before));
+        if kind == StepKind::Immediate {
+            // other tasks may have run between the reading and the step
+            let own = used.saturating_sub(start - read_at);
+            self.budgets.charge(&call.shareholder(), start, own);
+        }
+        if duration >= LONG_STEP && used >= LONG_STEP {
+            self.add_penalty(call.shareholder(), used);
         }
         output
     }
 }
 
-/// Returns the processor time of this thread as of at most one tick ago. Reading it is a system call, which small turns avoid.
-fn recent_thread_nanos(now: Instant) -> u64 {
+/// Returns a time at most one tick ago, and the processor time of this thread then. A reading is a system call, which small turns avoid.
+fn recent_thread_nanos(now: Instant) -> (Instant, u64) {
     match LAST_READING.get() {
-        Some((read, used)) if now - read < TICK => used,
+        Some((read, used)) if now - read < TICK => (read, used),
         _ => {
             let used = thread_nanos();
             LAST_READING.set(Some((now, used)));
-            used
+            (now, used)
         }
     }
 }
@@ -162,22 +197,33 @@ mod tests {
     use super::*;
     use crate::wasm::bench::call;
 
+    const BUDGET: Duration = Duration::from_millis(10);
+
+    /// Uses this much processor time.
+    fn spin(time: Duration) {
+        let end = thread_nanos() + nanos(time);
+        while thread_nanos() < end {
+            std::hint::spin_loop();
+        }
+    }
+
+    /// Has one permit. Neither its lease nor the refill of a budget matters during a test.
+    fn steps_without_refill() -> LongSteps {
+        LongSteps {
+            permits: Arc::new(StepPermits::with_lease(1, Duration::from_hours(1))),
+            budgets: StepBudgets::with_size(BUDGET, Duration::from_hours(1)),
+            ..LongSteps::new()
+        }
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn step_with_much_processor_time_moves_only_its_class() {
         let steps = LongSteps::new();
         let [slow, other] = ["A", "B"].map(|class| call(class, "m").unwrap());
         let start = Instant::now();
-        let mut total = Duration::ZERO;
-        steps.measure(&slow, start, &mut total, || {
-            std::thread::sleep(2 * LONG_STEP);
-        });
+        steps.run_at_once(&slow, || std::thread::sleep(2 * LONG_STEP));
         assert!(!steps.needs_spare_thread(&slow, start));
-        steps.measure(&slow, Instant::now(), &mut total, || {
-            let end = thread_nanos() + nanos(LONG_STEP + TICK);
-            while thread_nanos() < end {
-                std::hint::spin_loop();
-            }
-        });
+        steps.run_at_once(&slow, || spin(LONG_STEP + TICK));
         let during = start + LONG_STEP * PENALTY_FACTOR;
         assert!(steps.needs_spare_thread(&slow, during));
         assert!(!steps.needs_spare_thread(&other, during));
@@ -185,11 +231,44 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn busy_turn_needs_a_permit_only_for_its_steps() {
-        let steps = LongSteps {
-            permits: Arc::new(StepPermits::with_lease(1, Duration::from_hours(1))),
-            ..LongSteps::new()
+    async fn many_short_turns_need_permits_from_their_first_step() {
+        let steps = steps_without_refill();
+        let [busy, other] = ["A", "B"].map(|class| call(class, "m").unwrap());
+        let taken = steps.permits.request(&other.shareholder()).await.unwrap();
+        let runs_at_once = |call: &CallContext| {
+            let work = pin!(async { spin(FIRST_SLICE / 2) });
+            steps.run(work, call).now_or_never().is_some()
         };
+        assert!(runs_at_once(&busy));
+        assert!((0..1_000).any(|_| !runs_at_once(&busy)));
+        assert!(runs_at_once(&other));
+        drop(taken);
+        let work = pin!(async {});
+        let queued = timeout(Duration::from_mins(1), steps.run(work, &busy)).await;
+        queued.expect("the turn gets the permit");
+    }
+
+    #[test]
+    fn budget_counts_only_the_processor_time_of_immediate_steps() {
+        let steps = steps_without_refill();
+        let call = call("A", "m").unwrap();
+        let is_exceeded = || {
+            steps
+                .budgets
+                .is_exceeded(Instant::now(), || call.shareholder())
+        };
+        let mut total = Duration::ZERO;
+        let work = || spin(2 * BUDGET);
+        steps.measure(&call, StepKind::Queued, Instant::now(), &mut total, work);
+        steps.run_at_once(&call, || std::thread::sleep(2 * BUDGET));
+        assert!(!is_exceeded());
+        steps.run_at_once(&call, work);
+        assert!(is_exceeded());
+    }
+
+    #[tokio::test]
+    async fn busy_turn_needs_a_permit_only_for_its_steps() {
+        let steps = steps_without_refill();
         let call = call("A", "m").unwrap();
         let permit = || {
             timeout(
@@ -203,7 +282,7 @@ mod tests {
         let done = Cell::new(0);
         let work = pin!(poll_fn(|_| {
             done.set(done.get() + 1);
-            std::thread::sleep(crate::fairness::FIRST_SLICE);
+            std::thread::sleep(FIRST_SLICE);
             Poll::<()>::Pending
         }));
         let mut run = pin!(steps.run(work, &call));

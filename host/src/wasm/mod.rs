@@ -55,6 +55,7 @@ mod result_memory;
 mod runtime;
 mod spin_imports;
 mod stdio;
+mod step_budgets;
 mod store_data;
 #[cfg(test)]
 pub(crate) mod tests;

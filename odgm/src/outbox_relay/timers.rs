@@ -2,10 +2,8 @@
 //!
 //! The rate is limited, so that timers that became due during an outage do not overload their receivers.
 
-use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
-
-use oprc_types::limits::KIB;
 
 use super::overdue_timers::{OverdueTimers, TIMERS_PER_ENTRY};
 use crate::catalog::SharedCatalog;
@@ -24,35 +22,44 @@ const FULL_ENTRY_PAUSE: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Longest sleep before the clock is read again, because it may be corrected meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// A larger timer that is not due is read only once.
-const SMALL_TIMER_BYTES_MAX: usize = 16 * KIB;
-/// The large timers that are remembered. Together they have at least the size of the largest possible one.
-const LARGE_TIMERS_MAX: usize = 1_024;
+/// A search covers at least this much of the future.
+const LOOKAHEAD_MIN_MS: u64 = 20;
+/// From this lookahead on, a search covers all timers. So a partition without timers stops searching.
+const LOOKAHEAD_MAX_MS: u64 = 30_000;
 
 /// What is known about the timers of a partition between two searches.
+///
+/// Each new or fired timer causes a search, and a team can put many deleted timers or a large one in its way. So a search looks
+/// ahead only for twice the time since the last one. Between two searches that reach the same key, a third of the time until that
+/// key has therefore passed. No key is read more than about 20 times in its last 30 s, however often timers are set.
 #[derive(Default)]
 struct TimerSearch {
-    /// No timer is due before this time: see [`next_search_ms`].
+    /// No timer is due before this time, and none ever will be.
     from_ms: u64,
-    /// The times of large timers that were found, the earliest first. Searches end there, because each new timer of any class causes
-    /// one.
-    large_ms: VecDeque<u64>,
+    /// The time of the last search.
+    searched_ms: u64,
 }
 
 impl TimerSearch {
-    /// The time of the first timer. If that is after `now_ms`, the timer may have been cancelled.
-    fn next_due_ms(&mut self, state: &GroupState, now_ms: u64) -> Result<Option<u64>, OdgmError> {
-        self.large_ms.retain(|large_ms| *large_ms > now_ms);
-        let large_ms = self.large_ms.front().copied();
-        let end = large_ms.map_or(ReadyKey::END, ReadyKey::first_at);
-        let Some(first) = state.first_timer_in(ReadyKey::first_at(self.from_ms)..end)? else {
-            return Ok(large_ms);
-        };
-        if first.bytes > SMALL_TIMER_BYTES_MAX {
-            self.large_ms.truncate(LARGE_TIMERS_MAX - 1);
-            self.large_ms.push_front(first.key.at_ms);
-        }
-        Ok(Some(first.key.at_ms))
+    /// The time of the first timer, or a time after `now_ms` that no timer is before. `None` if there is no timer.
+    async fn next_due_ms(
+        &mut self,
+        state: &Arc<GroupState>,
+        now_ms: u64,
+    ) -> Result<Option<u64>, OdgmError> {
+        let lookahead_ms = (2 * now_ms.saturating_sub(self.searched_ms)).max(LOOKAHEAD_MIN_MS);
+        self.searched_ms = now_ms;
+        let end_ms = (lookahead_ms < LOOKAHEAD_MAX_MS).then_some(now_ms + lookahead_ms);
+        // Before the search: the timers of entries that it misses are due at this clock or later.
+        let clock_ms = state.clock_ms()?;
+        let start = ReadyKey::first_at(self.from_ms);
+        let end = end_ms.map_or(ReadyKey::END, ReadyKey::first_at);
+        let first = state
+            .search_timers(move |state| state.first_timer_in(start..end))
+            .await?;
+        let next_ms = first.map(|timer| timer.key.at_ms).or(end_ms);
+        self.from_ms = next_ms.map_or(clock_ms, |next_ms| next_ms.min(clock_ms));
+        Ok(next_ms)
     }
 }
 
@@ -87,7 +94,7 @@ async fn fire_due(
     search: &mut TimerSearch,
 ) -> Result<Option<Duration>, OdgmError> {
     let now = partition.now_ms();
-    let Some(due_ms) = search.next_due_ms(partition.state(), now)? else {
+    let Some(due_ms) = search.next_due_ms(partition.state(), now).await? else {
         return Ok(None);
     };
     if due_ms > now {
@@ -102,7 +109,6 @@ async fn fire_due(
     match partition.change_messages(fire).await {
         Ok(fired) => {
             failpoint("after-tick");
-            *from_ms = next_search_ms(partition.state(), *from_ms, due_ms)?;
             if fired >= u64::from(TIMERS_PER_ENTRY) {
                 tokio::time::sleep(FULL_ENTRY_PAUSE).await;
             }
@@ -144,27 +150,18 @@ async fn fire_overdue(
     Ok(Duration::ZERO)
 }
 
-/// Returns a time before which no timer is due, and none ever will be. An entry has fired timers from `from_ms` on, because the
-/// first one was due at `due_ms`.
-///
-/// New timers are due at the partition's clock or later, and that has passed `due_ms`. But an entry that was pending when
-/// `due_ms` was read may have set earlier ones, and more than one entry fires.
-fn next_search_ms(state: &GroupState, from_ms: u64, due_ms: u64) -> Result<u64, OdgmError> {
-    let first = state.first_timer_in(ReadyKey::first_at(from_ms)..ReadyKey::first_at(due_ms))?;
-    Ok(first.map_or(due_ms, |first| first.key.at_ms))
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::state_machine::messaging::{
-        Message, MessageCommand, OutgoingMessage, apply_command, send,
+        Message, MessageCommand, OutgoingMessage, apply_command, cancel_timer, send,
     };
+    use crate::storage::bytes_read;
     use crate::testing::{TestDataDir, message_entry};
 
-    #[test]
-    fn timers_of_an_entry_that_was_pending_are_fired_although_they_need_two_entries() {
+    #[tokio::test]
+    async fn timers_of_an_entry_that_was_pending_are_fired_although_they_need_two_entries() {
         let dir = TestDataDir::new();
         let group = dir.group(1);
         let set_timers = |index, now_ms, due: &[u64]| {
@@ -200,47 +197,81 @@ mod tests {
             });
         };
         set_timers(1, 100, &[150]);
-        let due_ms = group.first_timer(0).unwrap().unwrap();
+        let mut search = TimerSearch::default();
+        assert_eq!(search.next_due_ms(&group, 200).await.unwrap(), Some(150));
         set_timers(2, 140, &[141, 142]);
-        fire_one(3, 0);
-        let from_ms = next_search_ms(&group, 0, due_ms).unwrap();
-        assert_eq!(from_ms, 142);
-        fire_one(4, from_ms);
-        assert_eq!(
-            next_search_ms(&group, from_ms, 142).unwrap(),
-            142,
-            "later timers may have the same time"
-        );
-        assert_eq!(group.first_timer(142).unwrap(), Some(150));
+        for (index, next_ms) in [(3, 142), (4, 150)] {
+            fire_one(index, search.from_ms);
+            let found = search.next_due_ms(&group, 200).await.unwrap();
+            assert_eq!(found, Some(next_ms));
+        }
     }
 
-    #[test]
-    fn large_timer_is_read_once_until_it_is_due() {
+    /// Sets a timer `count` times at the time 100. Each replaces the one before.
+    fn replace_timer(group: &GroupState, index: u64, due_ms: u64, count: usize) {
+        let timer = OutgoingMessage {
+            to_group: 1,
+            due_ms,
+            key: Some("only".into()),
+            ..OutgoingMessage::default()
+        };
+        message_entry(group, index, 100, |messages| {
+            for _ in 0..count {
+                send(messages, 1, &timer).unwrap();
+            }
+        });
+    }
+
+    #[tokio::test]
+    async fn frequent_searches_do_not_step_over_deleted_timers_in_the_future() {
         let dir = TestDataDir::new();
         let group = dir.group(1);
-        let set_timer = |index, due_ms, bytes| {
-            let mut timer = OutgoingMessage {
-                to_group: 1,
-                due_ms,
-                key: Some("only".into()),
-                ..OutgoingMessage::default()
-            };
-            timer.message.payload = vec![0; bytes].into();
-            message_entry(&group, index, 100, |messages| {
-                send(messages, 1, &timer).unwrap();
-            });
+        replace_timer(&group, 1, 1_000, 100);
+        let mut search = TimerSearch {
+            from_ms: 0,
+            searched_ms: 900,
         };
+        let before = bytes_read();
+        for now_ms in 900..=1_000 - LOOKAHEAD_MIN_MS {
+            let next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
+            assert_eq!(next_ms, Some(now_ms + LOOKAHEAD_MIN_MS));
+        }
+        assert_eq!(bytes_read(), before);
+        let next_ms = search.next_due_ms(&group, 1_001 - LOOKAHEAD_MIN_MS).await;
+        assert_eq!(next_ms.unwrap(), Some(1_000));
+        assert!(bytes_read() > before);
+    }
+
+    #[tokio::test]
+    async fn searches_pass_deleted_timers_in_the_past_once_and_end_without_timers() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        replace_timer(&group, 1, 150, 100);
+        message_entry(&group, 2, 200, |messages| {
+            messages.now_ms().unwrap();
+            assert!(cancel_timer(messages, 1, "", "only").unwrap());
+        });
         let mut search = TimerSearch::default();
-        let mut next = |now_ms| search.next_due_ms(&group, now_ms).unwrap();
-        set_timer(1, 500, SMALL_TIMER_BYTES_MAX);
-        assert_eq!(next(100), Some(500));
-        set_timer(2, 300, SMALL_TIMER_BYTES_MAX);
-        assert_eq!(next(100), Some(300));
-        set_timer(3, 200, 0);
-        assert_eq!(next(100), Some(200));
-        set_timer(4, 900, 0);
-        assert_eq!(next(299), Some(300));
-        assert_eq!(next(499), Some(500), "the search ends at the large timer");
-        assert_eq!(next(500), Some(900));
+        let mut next_ms = search.next_due_ms(&group, 200).await.unwrap();
+        let before = bytes_read();
+        while let Some(now_ms) = next_ms {
+            assert!(now_ms < 3 * LOOKAHEAD_MAX_MS);
+            next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
+        }
+        assert_eq!(bytes_read(), before);
+    }
+
+    #[tokio::test]
+    async fn long_search_leaves_the_thread_of_the_runtime() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        replace_timer(&group, 1, 150, 20_000);
+        let before = bytes_read();
+        let mut search = TimerSearch::default();
+        assert_eq!(search.next_due_ms(&group, 200).await.unwrap(), Some(150));
+        let by_this_thread = bytes_read() - before;
+        assert_eq!(group.first_timer(0).unwrap(), Some(150));
+        let by_whole_search = bytes_read() - before - by_this_thread;
+        assert!(by_this_thread < by_whole_search / 2);
     }
 }

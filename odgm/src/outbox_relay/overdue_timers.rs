@@ -2,7 +2,7 @@
 //!
 //! Timers usually fire in the order of their times. A team could then set millions for one moment, and delay all later ones.
 //! So each team gets one entry in each round, and the classes without a team get one together. The timers of a sender keep
-//! their order.
+//! their order. A team gets no entry while its [`TimerWindows`] have no room.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -12,8 +12,9 @@ use tokio::task::yield_now;
 
 use crate::catalog::ClassTeams;
 use crate::error::OdgmError;
+use crate::partition::timer_windows::TimerWindows;
 use crate::state_machine::messaging::ReadyKey;
-use crate::storage::{GroupState, TimerEntry};
+use crate::storage::{GroupState, TimerEntry, TimerLoad};
 
 /// Timers that one entry fires.
 pub(super) const TIMERS_PER_ENTRY: u32 = 256;
@@ -40,7 +41,8 @@ pub(super) struct OverdueTimers {
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) entries: Vec<Vec<ReadyKey>>,
-    /// A team has more timers, and has fired [`TIMERS_PER_ENTRY`] since the last such round. The caller must pause.
+    /// A team has more timers, and has fired [`TIMERS_PER_ENTRY`] since the last such round. Or no timer can fire yet.
+    /// The caller must pause.
     pub(super) is_limited: bool,
 }
 
@@ -68,6 +70,7 @@ impl OverdueTimers {
         &mut self,
         state: &GroupState,
         teams: &ClassTeams,
+        windows: &TimerWindows,
     ) -> Result<Option<Round>, OdgmError> {
         // New timers are due at the clock or later, so none appears in what was read.
         let end = ReadyKey::first_at(state.clock_ms()?);
@@ -84,7 +87,15 @@ impl OverdueTimers {
             return Ok(None);
         }
         let mut round = Round::default();
+        let mut has_full_window = false;
         for (team, from) in std::mem::take(&mut self.waiting) {
+            if let Some(limited) = team
+                && !windows.has_room(state, limited)?
+            {
+                has_full_window = true;
+                self.waiting.insert(team, from);
+                continue;
+            }
             let mut entry = Vec::new();
             let mut bytes = 0;
             let fired = self.fired.entry(team).or_default();
@@ -102,11 +113,23 @@ impl OverdueTimers {
                 *fired += 1;
                 entry.push(timer.key);
                 bytes += timer.bytes;
+                if let Some(team) = team {
+                    let load = TimerLoad {
+                        to_group: timer.to_group,
+                        bytes: timer.bytes,
+                    };
+                    windows.charge(team, load);
+                }
                 true
             });
             let rest = rest.await?;
             self.waiting.extend(rest.map(|rest| (team, rest)));
             round.entries.extend((!entry.is_empty()).then_some(entry));
+        }
+        if has_full_window && round.entries.is_empty() {
+            // An empty entry advances the clock. Otherwise the timers of other teams would not become overdue.
+            round.entries.push(Vec::new());
+            round.is_limited = true;
         }
         if round.is_limited {
             self.fired.clear();
@@ -190,8 +213,9 @@ mod tests {
         });
         let teams = ClassTeams::new(classes.iter());
         let mut overdue = OverdueTimers::new(0);
+        let windows = TimerWindows::default();
         let mut rounds = Vec::new();
-        while let Some(round) = overdue.next_round(&state, &teams).await.unwrap() {
+        while let Some(round) = overdue.next_round(&state, &teams, &windows).await.unwrap() {
             for entry in &round.entries {
                 fire(entry);
             }

@@ -97,14 +97,19 @@ async fn fire_due(
     let Some(due_ms) = search.next_due_ms(partition.state(), now).await? else {
         return Ok(None);
     };
-    if due_ms > now {
-        return Ok(Some(Duration::from_millis(due_ms - now).min(SLEEP_MAX)));
+    // With teams, all timers fire in rounds, which respect their windows. The first entry then only advances the clock.
+    let has_rounds =
+        !catalog.teams().is_empty() && catalog.view().log_version() >= LISTED_TIMERS_VERSION;
+    // Rounds take only timers that are before the clock.
+    let fire_ms = due_ms.saturating_add(u64::from(has_rounds));
+    if fire_ms > now {
+        return Ok(Some(Duration::from_millis(fire_ms - now).min(SLEEP_MAX)));
     }
     failpoint("before-tick");
     let from_ms = &mut search.from_ms;
     let fire = MessageOperation::FireTimers(FireTimers {
         from_ms: *from_ms,
-        limit: TIMERS_PER_ENTRY,
+        limit: if has_rounds { 0 } else { TIMERS_PER_ENTRY },
     });
     match partition.change_messages(fire).await {
         Ok(fired) => {
@@ -112,7 +117,7 @@ async fn fire_due(
             if fired >= u64::from(TIMERS_PER_ENTRY) {
                 tokio::time::sleep(FULL_ENTRY_PAUSE).await;
             }
-            if catalog.teams().is_empty() || catalog.view().log_version() < LISTED_TIMERS_VERSION {
+            if !has_rounds {
                 return Ok(Some(Duration::ZERO));
             }
             fire_overdue(partition, catalog, from_ms).await.map(Some)
@@ -124,7 +129,7 @@ async fn fire_due(
     }
 }
 
-/// Fires the timers that one entry could not take, in rounds of the teams. Returns the time until the next attempt.
+/// Fires the timers that are before the clock, in rounds of the teams. Returns the time until the next attempt.
 async fn fire_overdue(
     partition: &Partition,
     catalog: &SharedCatalog,
@@ -132,7 +137,11 @@ async fn fire_overdue(
 ) -> Result<Duration, OdgmError> {
     let mut overdue = OverdueTimers::new(*from_ms);
     while let Some(round) = overdue
-        .next_round(partition.state(), &catalog.teams())
+        .next_round(
+            partition.state(),
+            &catalog.teams(),
+            &partition.timer_windows,
+        )
         .await?
     {
         for timers in round.entries {

@@ -15,6 +15,7 @@ use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
 use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
 use super::send_limits::SendLimits;
+use super::timer_windows::TimerWindows;
 use super::work_shares::ClosedShare;
 use crate::error::OdgmError;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
@@ -38,6 +39,7 @@ pub struct Partition {
     /// Ends [`Self::follow`].
     left: CancellationToken,
     pub(super) send_limits: SendLimits,
+    pub(crate) timer_windows: TimerWindows,
 }
 
 impl Partition {
@@ -53,6 +55,7 @@ impl Partition {
             closing_for: AtomicU64::new(0),
             left: CancellationToken::new(),
             send_limits: SendLimits::default(),
+            timer_windows: TimerWindows::default(),
         }
     }
 

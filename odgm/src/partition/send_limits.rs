@@ -28,9 +28,9 @@ use crate::storage::GroupState;
 use crate::storage::records::CommitRecord;
 
 /// Size of a window for one receiving partition. The last commit in it may exceed this.
-const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 /// A message counts with at least this size, because the relay also limits the number of messages in a batch.
-const MESSAGE_BYTES_MIN: usize = 1024;
+pub(super) const MESSAGE_BYTES_MIN: usize = 1024;
 /// Waiting messages from which on the calls of a team are throttled.
 const CALL_BACKLOG_MAX: u64 = 65_536;
 /// The same for the turns of messages. It is higher, so that the messages of calls can send several each.
@@ -67,11 +67,33 @@ struct TeamSends {
     overfull: BTreeSet<u64>,
 }
 
+/// What a team has put into one outbox since some point.
 #[derive(Default)]
-struct Window {
-    bytes: usize,
+pub(super) struct Window {
+    pub(super) bytes: usize,
     /// The number of the last message in the outbox when this window began.
     begun_after: u64,
+}
+
+impl Window {
+    /// Replaces a full window by a new one, if the one before it has left the outbox. Returns whether there is room.
+    pub(super) fn renew(
+        &mut self,
+        outbox: impl FnOnce() -> Result<OutboxRecord, OdgmError>,
+    ) -> Result<bool, OdgmError> {
+        if self.bytes < WINDOW_BYTES {
+            return Ok(true);
+        }
+        let outbox = outbox()?;
+        if outbox.trimmed < self.begun_after {
+            return Ok(false);
+        }
+        *self = Self {
+            bytes: 0,
+            begun_after: outbox.last,
+        };
+        Ok(true)
+    }
 }
 
 /// What the classes of one team send in a commit and its linked ones.
@@ -319,21 +341,13 @@ impl TeamSends {
     ) -> Result<(), Problem> {
         for to_group in receivers {
             let window = self.windows.entry(*to_group).or_default();
-            if window.bytes < WINDOW_BYTES {
-                continue;
-            }
-            let outbox = outbox(*to_group)?;
-            if outbox.trimmed < window.begun_after {
+            if !window.renew(|| outbox(*to_group))? {
                 let detail = format!(
                     "the turn cannot send messages: partition {to_group} has not accepted the last {} MiB of its team yet",
                     WINDOW_BYTES >> 20
                 );
                 return Err(overloaded(detail, WINDOW_RETRY_MS));
             }
-            *window = Window {
-                bytes: 0,
-                begun_after: outbox.last,
-            };
         }
         Ok(())
     }

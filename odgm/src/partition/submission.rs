@@ -9,9 +9,11 @@ use tokio::sync::oneshot;
 use super::batch_proposer::QueuedCommit;
 use super::commit_work::CommitWork;
 use super::handle::Partition;
+use super::parked_timers::ParkedTimers;
 use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
 use super::send_limits::{SendLimits, SendingPart};
+use super::work_shares::QueuedWork;
 use crate::commit::{Commit, CommitReply};
 use crate::error::OdgmError;
 use crate::raft::CROSS_PARTITION_VERSION;
@@ -102,7 +104,7 @@ impl Partition {
     }
 
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
-    /// submitted.
+    /// submitted. The end of a team's hold first waits until the outboxes have room for the object's parked timers.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
@@ -178,14 +180,7 @@ impl Partition {
             other_bytes += other.commit.bytes();
         }
         let bytes = Self::checked_bytes(&commit, other_bytes)?;
-        let parts: Vec<_> = others
-            .iter()
-            .map(|other| (other.partition.work(), &other.commit))
-            .collect();
-        let (work_bytes, work) = self
-            .work()
-            .admit(&commit, &parts, || self.team_of_commit(&commit))
-            .await?;
+        let (work_bytes, work) = self.admit_work(&commit, &others).await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
         let has_share = work.permit.is_some() || work.team_permit.is_some();
         if has_share && self.log.group.has_lost_quorum() {
@@ -226,6 +221,35 @@ impl Partition {
         match space {
             Space::Needed => self.fit_into_space(commit),
             Space::Granted => Ok(()),
+        }
+    }
+
+    /// Waits for the shares of a commit, and for room for the parked timers that it sends. Returns the result of
+    /// [`CommitWork::admit`].
+    async fn admit_work(
+        &self,
+        commit: &CommitRecord,
+        others: &[OtherPart],
+    ) -> Result<(usize, QueuedWork), Problem> {
+        let mut parked = ParkedTimers::default();
+        parked.add(self, commit);
+        let mut parts = Vec::with_capacity(others.len());
+        for other in others {
+            parked.add(&other.partition, &other.commit);
+            parts.push((other.partition.work(), &other.commit));
+        }
+        loop {
+            let admitted = self
+                .work()
+                .admit(commit, &parts, || self.team_of_commit(commit))
+                .await?;
+            // After the share, which limits how many admitted timers are not in the outbox yet.
+            if parked.admit().await? {
+                return Ok(admitted);
+            }
+            // The other commits of the team must not wait.
+            drop(admitted);
+            parked.wait_for_room().await?;
         }
     }
 

@@ -100,4 +100,4 @@ pub use self::read_meter::{bytes_read, read_within};
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;
 pub use self::timers::NamedTimer;
-pub(crate) use self::timers::TimerEntry;
+pub(crate) use self::timers::{TimerEntry, TimerLoad};

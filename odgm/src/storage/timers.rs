@@ -36,15 +36,35 @@ pub(crate) struct TimerEntry {
     pub(crate) key: ReadyKey,
     /// The number of the sender's class.
     pub(crate) class: u64,
+    /// The receiver's partition.
+    pub(crate) to_group: u64,
     /// Size of its record.
     pub(crate) bytes: usize,
 }
 
-/// The part of a [`TimerRecord`] that [`TimerEntry`] needs. Decoding skips the message.
+/// What a timer adds to an outbox.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TimerLoad {
+    /// The receiver's partition.
+    pub(crate) to_group: u64,
+    /// Size of its record.
+    pub(crate) bytes: usize,
+}
+
+/// The part of a [`TimerRecord`] that searches need. Decoding skips the message.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-struct TimerClass {
+struct TimerHeader {
+    #[prost(message, required, tag = "1")]
+    outgoing: TimerReceiver,
     #[prost(uint64, tag = "2")]
     class: u64,
+}
+
+/// The same for its [`crate::OutgoingMessage`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct TimerReceiver {
+    #[prost(uint64, tag = "2")]
+    to_group: u64,
 }
 
 impl GroupState {
@@ -78,10 +98,11 @@ impl GroupState {
             while let Some((key, value)) = stored.item() {
                 let key = message_keys::parse_timer(&key[skip..])
                     .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
-                let TimerClass { class } = decode(value, "a timer")?;
+                let TimerHeader { outgoing, class } = decode(value, "a timer")?;
                 entries.push(TimerEntry {
                     key,
                     class,
+                    to_group: outgoing.to_group,
                     bytes: value.len(),
                 });
                 total += value.len();
@@ -137,6 +158,35 @@ impl GroupState {
         keys: Range<ReadyKey>,
     ) -> Result<Option<TimerEntry>, OdgmError> {
         Ok(self.timer_entries(keys, 1, usize::MAX)?.pop())
+    }
+
+    /// What the parked timers of an object add to the outboxes when its hold ends.
+    pub(crate) fn parked_loads(
+        &self,
+        class: u64,
+        object: &str,
+    ) -> Result<Vec<TimerLoad>, OdgmError> {
+        let space = self.space();
+        let prefix = space.message_record(&message_keys::parked_timers_prefix(class, object));
+        let end = prefix_end(prefix.clone()).unwrap_or_default();
+        let mut stored = self.db.newest().scan_between(prefix..end);
+        let mut loads = Vec::new();
+        while let Some(value) = stored.value() {
+            let TimerHeader { outgoing, .. } = decode(value, "a timer")?;
+            if outgoing.to_group != space.group {
+                loads.push(TimerLoad {
+                    to_group: outgoing.to_group,
+                    bytes: value.len(),
+                });
+            }
+            read_meter::count(value.len());
+            read_meter::check()?;
+            stored.advance();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok(loads)
     }
 
     /// The cost of the deleted records among the message records with this prefix, in bytes of the read meter. `None` if their

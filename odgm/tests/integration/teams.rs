@@ -3,16 +3,20 @@
 use std::time::Duration;
 
 use oprc_odgm::{
-    BeginHold, Commit, CommitReply, HoldChange, NewRevision, Odgm, OutgoingMessage, Partition,
-    ReadyEntry, ReadyKey,
+    BeginHold, Change, Commit, CommitReply, HoldChange, LOG_VERSION, NewRevision, Odgm,
+    OutgoingMessage, Partition, ReadyEntry, ReadyKey,
 };
 use oprc_types::catalog::{Class, ClassSettings};
 use oprc_types::error::{Code, Problem};
+use oprc_types::wire::Tag;
 use tokio::time::{sleep, timeout};
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{open, operation, revision, write};
+use crate::common::{commit, open, operation, revision, write};
+
+/// The outbox for this partition is never delivered.
+const UNREACHABLE_GROUP: u64 = 9_999;
 
 async fn deploy(host: &Odgm, name: &str, settings: ClassSettings) -> Class {
     let revision = NewRevision {
@@ -45,7 +49,6 @@ async fn send(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_cannot_fill_an_outbox() {
-    const UNREACHABLE_GROUP: u64 = 9_999;
     let dir = tempfile::tempdir().unwrap();
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
@@ -60,6 +63,71 @@ async fn team_cannot_fill_an_outbox() {
     assert_eq!(problem.kind(), Code::Overloaded, "{problem}");
     let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
     send(&partition, &blue, "blue", one()).await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+/// Messages that become timers and are due at once, because they join a timer of the same objects in the far future.
+fn due_timers(from: &str, count: usize, bytes: usize) -> Vec<OutgoingMessage> {
+    let mut timers = vec![OutgoingMessage {
+        due_ms: 1 << 60,
+        ..outgoing(from, "r", UNREACHABLE_GROUP, "")
+    }];
+    let due = outgoing(from, "r", UNREACHABLE_GROUP, &"x".repeat(bytes));
+    timers.resize(1 + count, due);
+    timers
+}
+
+async fn wait_until(condition: impl Fn() -> bool) {
+    let is_met = async {
+        while !condition() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, is_met).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_cannot_fill_an_outbox_with_due_or_parked_timers() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    wait_until(|| host.catalog().view().log_version() == LOG_VERSION).await;
+    let partition = host.partitions().remove(0);
+    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    let holding = |object: &str, hold, sends| Commit {
+        class: red.id,
+        revision: red.revision,
+        hold: Some(hold),
+        messages: sending(sends),
+        ..commit(&partition, object, Tag::default(), Change::Keep, Vec::new())
+    };
+    let timers = |class: &Class, object: &str| {
+        let totals = partition.reader().timer_totals(class.id, object);
+        totals.unwrap().timers
+    };
+    for (object, due) in [("parked", 1), ("plain", 0)] {
+        let begin = HoldChange::Begin(BeginHold::default());
+        let begin = holding(object, begin, due_timers(object, due, 0));
+        let reply = partition.commit(begin).await.unwrap();
+        assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    }
+    let burst = due_timers("burst", 9, 1 << 20);
+    send(&partition, &red, "burst", burst).await.unwrap();
+    wait_until(|| timers(&red, "burst") <= 2).await;
+
+    let later = OutgoingMessage {
+        due_ms: partition.now_ms() + 200,
+        ..outgoing("blue", "r", UNREACHABLE_GROUP, "")
+    };
+    send(&partition, &blue, "blue", vec![later]).await.unwrap();
+    wait_until(|| timers(&blue, "blue") == 0).await;
+    assert_eq!(timers(&red, "burst"), 2, "only two windows have fired");
+
+    let end = |object: &str| partition.commit(holding(object, HoldChange::End(0), Vec::new()));
+    let waits = timeout(Duration::from_millis(200), end("parked")).await;
+    assert!(waits.is_err(), "{waits:?}");
+    let reply = end("plain").await.unwrap();
+    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

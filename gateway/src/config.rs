@@ -120,7 +120,7 @@ impl Default for GatewayConfig {
 impl GatewayConfig {
     /// Returns a value for `connections_max` with which the gateway has at most `sockets` connections, including spare places.
     pub fn connections_within(&self, sockets: usize) -> usize {
-        sockets - self.spare_places(sockets)
+        sockets - self.spare_places(sockets.div_ceil(2))
     }
 
     /// Maximum of open connections, including spare places.
@@ -133,13 +133,15 @@ impl GatewayConfig {
     fn spare_places(&self, connections: usize) -> usize {
         match self.access {
             Access::Open => 0,
-            Access::Keys { .. } => connections.div_ceil(CONNECTIONS_PER_SPARE_PLACE),
+            Access::Keys { .. } => connections.min(SPARE_PLACES_MAX),
         }
     }
 }
 
 const CONNECTIONS_DEFAULT: usize = 16_384;
-const CONNECTIONS_PER_SPARE_PLACE: usize = 16;
+/// A new connection can keep its place for a second. So while callers have all other places, a gateway may accept only this many
+/// in a second. With few, a slow flood would fill the backlog of the listener.
+const SPARE_PLACES_MAX: usize = 1_024;
 const STREAMS_DEFAULT: usize = 10_000;
 const REQUEST_BUFFER_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
 
@@ -164,3 +166,36 @@ const _: () = assert!(REQUEST_BUFFER_BYTES_DEFAULT >= REQUEST_BYTES_MAX);
 const _: () = assert!(DEADLINE_MS_MAX < 600_000);
 // each stream occupies a connection: some must remain for calls
 const _: () = assert!(STREAMS_DEFAULT < CONNECTIONS_DEFAULT);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_keys(connections_max: usize) -> GatewayConfig {
+        GatewayConfig {
+            access: Access::Keys {
+                root: None,
+                jwt: None,
+            },
+            connections_max,
+            ..GatewayConfig::default()
+        }
+    }
+
+    #[test]
+    fn gateway_with_keys_has_a_spare_place_for_each_connection_up_to_the_maximum() {
+        for (connections, spare) in [(4, 4), (1_024, 1_024), (1_025, 1_024)] {
+            assert_eq!(with_keys(connections).sockets_max(), connections + spare);
+        }
+        assert_eq!(GatewayConfig::default().sockets_max(), CONNECTIONS_DEFAULT);
+    }
+
+    #[test]
+    fn connections_and_spare_places_fit_into_the_sockets() {
+        for sockets in [128, 129, 2_047, 2_048, 2_049, 20_000] {
+            let connections = with_keys(0).connections_within(sockets);
+            assert!(with_keys(connections).sockets_max() <= sockets);
+            assert!(with_keys(connections + 1).sockets_max() > sockets);
+        }
+    }
+}

@@ -209,7 +209,7 @@ spec:
             periodSeconds: 5
           resources:
             limits:
-              memory: 5Gi
+              memory: 6Gi
             requests:
               cpu: 500m
               memory: 512Mi

@@ -65,8 +65,8 @@ fn busy_connection_without_a_key_is_evicted() {
         let root = close(&server, &LIMIT).await;
         let oldest = tokio::spawn(busy_connection(&server, &with_key(&root)).await);
         let mut keyless = JoinSet::new();
-        // the last one has the spare place
-        for _ in 0..4 {
+        // the last four have the spare places
+        for _ in 0..7 {
             keyless.spawn(busy_connection(&server, HEALTH).await);
         }
         let answer = raw_http::exchange(server.http().address().port(), PROBE, PATIENCE).await;

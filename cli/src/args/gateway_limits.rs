@@ -50,7 +50,7 @@ pub(crate) struct LimitArgs {
     pub(crate) max_queue_delay: Duration,
     /// Maximum number of connections; another one replaces the oldest unauthenticated one, or the one that was idle longest
     ///
-    /// With --auth, callers share them, and a sixteenth more are spare.
+    /// With --auth, callers share them, and up to 1024 more are spare.
     #[arg(
         long,
         env = "OPRC_MAX_CONNECTIONS",

@@ -145,7 +145,7 @@ mod tests {
             ..GatewayConfig::default()
         };
         let files = OpenFiles::new(Some(1_024)).unwrap();
-        assert_eq!(files.limit_connections(config).connections_max, 512 - 32);
+        assert_eq!(files.limit_connections(config).connections_max, 256);
     }
 
     #[test]

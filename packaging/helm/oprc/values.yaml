@@ -57,7 +57,7 @@ gateways:
   responseBufferMib: 64
   resources:
     requests: { cpu: 500m, memory: 512Mi }
-    limits: { memory: 5Gi }
+    limits: { memory: 6Gi }
   # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8.
   args: []
   podSpec: {}

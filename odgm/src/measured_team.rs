@@ -49,10 +49,8 @@ pub(crate) struct Spread {
 impl Spread {
     /// `None` if the catalog does not have the partition.
     pub(crate) fn of(view: &CatalogView, group: u64) -> Option<Self> {
-        let nodes = view.nodes.iter();
-        let hosts = nodes.filter(|node| node.state() != NodeState::Removed);
         Some(Self {
-            hosts: hosts.count() as u64,
+            hosts: host_count(view),
             replicas: view.partition(group)?.desired_nodes.len() as u64,
         })
     }
@@ -63,6 +61,13 @@ impl Spread {
         let weighted = bytes.saturating_mul(self.hosts) / self.replicas.max(1);
         weighted.max(bytes)
     }
+}
+
+/// The number of hosts of the cluster, without removed ones.
+pub(crate) fn host_count(view: &CatalogView) -> u64 {
+    let nodes = view.nodes.iter();
+    let hosts = nodes.filter(|node| node.state() != NodeState::Removed);
+    hosts.count() as u64
 }
 
 impl MeasuredTeam {

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
-use crate::measured_team::{MeasuredTeam, Spread, StoredPartition};
+use crate::measured_team::{MeasuredTeam, Spread, StoredPartition, host_count};
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
 use crate::storage::guard_records::GUARD_RECORDS_VERSION;
@@ -212,6 +212,7 @@ impl Odgm {
             deployable: team.classes.deployable,
             bytes: bytes.max(bytes_min.get(&team.id).copied().unwrap_or(0)),
         });
+        db.teams.set_host_count(host_count(&self.catalog.view()));
         db.teams.set_usage(quota_bytes, usage);
         Ok(())
     }

@@ -5,7 +5,7 @@ use oprc_types::limits::MIB;
 
 use super::handle::Partition;
 use crate::commit::Commit;
-use crate::storage::commit_growth::{Growth, growth, omit_details, omit_release_messages};
+use crate::storage::commit_growth::{Growth, growth, omit_details};
 use crate::storage::records::CommitRecord;
 
 /// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
@@ -18,15 +18,12 @@ impl Partition {
     /// # Errors
     /// `disk-full`. The database cannot be read.
     pub(super) fn fit_into_space(&self, commit: &mut CommitRecord) -> Result<(), Problem> {
-        let omissions: [fn(&mut CommitRecord) -> bool; 2] = [omit_details, omit_release_messages];
-        let mut checked = self.check_growth(commit);
-        for omit in omissions {
-            let is_full = matches!(&checked, Err(problem) if problem.kind() == Code::DiskFull);
-            if is_full && omit(commit) {
-                checked = self.check_growth(commit);
+        match self.check_growth(commit) {
+            Err(problem) if problem.kind() == Code::DiskFull && omit_details(commit) => {
+                self.check_growth(commit)
             }
+            checked => checked,
         }
-        checked
     }
 
     fn check_growth(&self, commit: &CommitRecord) -> Result<(), Problem> {

@@ -11,7 +11,7 @@
 //! | ends a held turn | [`HOLD_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
 //!
 //! The end of a prepared transaction is not checked at all, because its changes were checked and stored before.
-//! The messages at the end of a held turn can exceed the quotas of other teams: see `quota_overdrafts.rs`.
+//! The messages at the end of a held turn need no space in the quotas of other teams: see `quota_overdrafts.rs`.
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
@@ -128,20 +128,11 @@ pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
             _ => *outcome = without_result(outcome),
         }
     }
-    if growth(commit).is_some() {
-        omit_release_messages(commit);
-    }
-    commit.bytes() != bytes
-}
-
-/// Removes the messages of a commit that releases a held turn. Returns whether the commit has changed. Only triggers have sent
-/// them, and they must not keep the object held.
-pub(crate) fn omit_release_messages(commit: &mut CommitRecord) -> bool {
-    let omits = is_release(commit) && !commit.sends.is_empty();
-    if omits {
+    // Only triggers have sent them. They must not keep the object held.
+    if is_release(commit) && growth(commit).is_some() {
         commit.sends.clear();
     }
-    omits
+    commit.bytes() != bytes
 }
 
 /// Whether the commit fails a held turn by releasing it. A dead letter with `denied` only reports refused messages, and its

@@ -21,7 +21,7 @@ const WARNING_FACTOR: u64 = 2;
 /// A host accepts writes again when it has this part of the limit more, so that it does not change its mind all the time.
 const MARGIN_DIVISOR: u64 = 10;
 /// By default, the storage quota of a team is this part of the disk. A team that also sends messages to classes without a
-/// team can fill ten quotas (`team_quota.rs`). That is less than a third of the disk.
+/// team can fill nine quotas (`team_quota.rs`). That is less than a third of the disk.
 const TEAM_QUOTA_DIVISOR: u64 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -265,11 +265,11 @@ mod tests {
     }
 
     #[test]
-    fn ten_default_quotas_are_less_than_a_third_of_the_disk() {
+    fn nine_default_quotas_are_less_than_a_third_of_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         let disk = statvfs(dir.path()).unwrap();
         let space = DiskSpace::new(dir.path().to_owned(), None);
-        assert!(10 * space.team_quota_bytes() < disk.f_blocks * disk.f_frsize / 3);
+        assert!(9 * space.team_quota_bytes() < disk.f_blocks * disk.f_frsize / 3);
     }
 
     #[test]

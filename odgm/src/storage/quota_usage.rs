@@ -11,9 +11,6 @@ use super::commit_growth::Growth;
 
 /// Beyond this multiple of the quota, a host refuses every [`Growth`].
 const CLEANUP_FACTOR: u64 = 2;
-/// Beyond this multiple of the quota, a team gets no messages from the ends of held turns either. Its own writes and messages
-/// stay below it, so that it cannot keep the turns of other teams from ending.
-const OVERDRAFT_FACTOR: u64 = 2 * CLEANUP_FACTOR;
 
 /// Stands for the names that no team can deploy. Only their messages count.
 pub(crate) fn unowned_names() -> Team {
@@ -110,18 +107,6 @@ impl Usage {
                 "an administrator can delete dead letters (oprc dead-letters purge CLASS), or raise --team-quota-mib on the hosts",
             )
         })
-    }
-
-    /// Checks that the end of a held turn may send messages to a team.
-    pub(super) fn check_overdraft_room(&self, team: Team) -> Result<(), Problem> {
-        let is_full = self.get(team).is_some_and(|storage| {
-            storage.used_bytes > storage.quota_bytes.saturating_mul(OVERDRAFT_FACTOR)
-        });
-        if is_full {
-            self.check_team(team, Growth::Cleanup)
-        } else {
-            Ok(())
-        }
     }
 
     pub(super) fn check_team(&self, team: Team, growth: Growth) -> Result<(), Problem> {

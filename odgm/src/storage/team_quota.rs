@@ -8,13 +8,13 @@
 //!
 //! A message can go to any host, so it must also fit into the quotas that other hosts report: see `usage_reports.rs`.
 //!
-//! These rules bound what one team adds to a host, for any number of hosts and restarts. They depend only on measurements.
+//! These rules bound what one team adds to a host, for any number of hosts:
 //!
 //! 1. Beyond two quotas on any host, a team adds only what `commit_growth.rs` exempts.
-//! 2. Beyond four quotas on any host, a receiver gets no new message, not even from the end of a held turn.
-//! 3. What a team can still deliver after that has at most two quotas in the whole cluster: see `measured_team.rs`.
+//! 2. Its overdrafts at one receiver have one quota in the whole cluster: see `quota_overdrafts.rs`.
+//! 3. What it can still deliver after that has at most two quotas in the whole cluster: see `measured_team.rs`.
 //!
-//! So a team stores at most four quotas itself, and six at each other receiver.
+//! So a team stores at most four quotas itself, and five at each other receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -104,6 +104,11 @@ impl TeamQuotas {
         usage.quota_bytes = Some(quota_bytes);
         usage.by_team = by_team;
         self.update_exceeded(&usage);
+    }
+
+    /// Sets the number of hosts of the cluster, which divide the limit on overdrafts.
+    pub(crate) fn set_host_count(&self, hosts: u64) {
+        self.overdrafts.lock().host_count = hosts;
     }
 
     /// The last measurement, for other hosts. It is empty while no team exceeds its quota.
@@ -339,12 +344,6 @@ impl QuotaChecks<'_> {
 
     /// Checks a commit without its linked commits.
     fn check_part(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        if matches!(commit.hold, Some(HoldChange::End(_))) {
-            for receiver in self.bytes_for_full_teams(commit).into_keys() {
-                self.all_hosts()
-                    .try_for_each(|usage| usage.check_overdraft_room(receiver))?;
-            }
-        }
         let Some(growth) = growth(commit) else {
             return Ok(());
         };
@@ -378,7 +377,7 @@ impl QuotaChecks<'_> {
                 usage.check_team(team, Growth::Data)?;
             }
             for (receiver, overdraft) in overdrafts.of(sender) {
-                if overdraft.stops_holds(class, usage.quota_bytes.unwrap_or(u64::MAX)) {
+                if overdraft.stops_holds(class, overdrafts.bytes_max(usage.quota_bytes)) {
                     let checked = usage.check_team(*receiver, Growth::Cleanup);
                     checked.map_err(with_overdraft_detail)?;
                 }
@@ -394,8 +393,8 @@ impl QuotaChecks<'_> {
             let is_large = bytes > HOLD_END_BYTES_MAX as u64;
             let overdraft = overdrafts.get(sender, receiver).filter(|_| is_large);
             for usage in self.all_hosts() {
-                let quota_bytes = usage.quota_bytes.unwrap_or(u64::MAX);
-                if overdraft.is_some_and(|overdraft| overdraft.is_used_up(quota_bytes)) {
+                let bytes_max = overdrafts.bytes_max(usage.quota_bytes);
+                if overdraft.is_some_and(|overdraft| overdraft.is_used_up(bytes_max)) {
                     let checked = usage.check_team(receiver, Growth::Cleanup);
                     checked.map_err(with_overdraft_detail)?;
                 }

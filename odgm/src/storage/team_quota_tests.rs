@@ -239,32 +239,38 @@ fn twice_the_quota_on_another_host_stops_writes_calls_and_uploads() {
     }
 }
 
-/// Each of these hosts has no overdrafts, as after a restart.
 #[test]
-fn no_held_turn_sends_to_a_receiver_past_four_quotas() {
+fn no_usage_of_a_receiver_refuses_the_end_of_a_held_turn() {
     let full_receivers = [
         (deployable("Shop*"), "ShopOrder"),
         (deployable("Shop*"), "ShopAbsent"),
         (ClassPatterns::default(), "Audit"),
     ];
-    let small_end = CommitRecord {
-        hold: Some(HoldChange::End(1)),
-        ..write(2)
-    };
     for (receiver, name) in full_receivers {
-        for (bytes, is_accepted) in [(4 * QUOTA, true), (4 * QUOTA + 1, false)] {
-            let full = using(&[(receiver.clone(), bytes)]);
-            let other = using(&[]);
-            other.record_report(NodeId(7), full.report(), Instant::now());
-            for host in [full, other] {
-                for end in [sending(small_end.clone(), name), end_sending_much(2, name)] {
-                    assert_eq!(check(&host, &end).is_ok(), is_accepted);
-                }
-                assert_eq!(check(&host, &small_end), Ok(()));
-                assert_eq!(can_hold(&host), [true; 3]);
-            }
+        let full = using(&[(receiver, 100 * QUOTA)]);
+        let other = using(&[]);
+        other.record_report(NodeId(7), full.report(), Instant::now());
+        for host in [full, other] {
+            // Another sender has used up its overdraft.
+            repeat(&host, &end_sending_much(3, name), 11);
+            assert_eq!(check(&host, &end_sending(2, name)), Ok(()));
+            assert_eq!(check(&host, &end_sending_much(2, name)), Ok(()));
         }
     }
+}
+
+#[test]
+fn hosts_divide_the_limits_of_an_overdraft() {
+    let quotas = quotas(4 * QUOTA);
+    quotas.set_host_count(5);
+    let large = end_sending_much(2, "ShopOrder");
+    repeat(&quotas, &large, 1);
+    assert_eq!(can_hold(&quotas), [true; 3]);
+    repeat(&quotas, &large, 1);
+    assert_eq!(can_hold(&quotas), [false, true, true]);
+    repeat(&quotas, &end_sending(2, "ShopOrder"), 1);
+    assert_eq!(can_hold(&quotas), [false, false, true]);
+    assert!(check(&quotas, &large).is_err());
 }
 
 #[test]

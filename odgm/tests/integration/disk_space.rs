@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    BeginHold, Change, Commit, HoldChange, JoinConfig, MessageEffects, NewInputs, NewRevision,
-    Odgm, OdgmConfig, Partition, ReadyKey, ReleasedCall, SettleAction, SettleMessage,
+    BeginHold, Change, Commit, HoldChange, JoinConfig, NewInputs, NewRevision, Odgm, OdgmConfig,
+    Partition, ReadyKey, SettleAction, SettleMessage,
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
@@ -173,7 +173,7 @@ async fn quota_applies_to_new_and_removed_classes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn held_turn_counts_for_its_end_and_is_released_past_four_quotas() {
+async fn held_turn_counts_for_its_end() {
     let dir = tempfile::tempdir().unwrap();
     let config = OdgmConfig {
         team_quota_bytes: Some(64 * MIB_U64),
@@ -189,14 +189,8 @@ async fn held_turn_counts_for_its_end_and_is_released_past_four_quotas() {
     let begin = HoldChange::Begin(BeginHold::default());
     committed(&partition, holding(&partition, begin)).await;
 
-    // The component stands for the team's data.
     let stop = CancellationToken::new();
-    let used_bytes = Arc::new(AtomicU64::new(0));
-    let measured = used_bytes.clone();
-    let watch = host
-        .clone()
-        .watch_team_storage(move |_| measured.load(Ordering::Relaxed), stop.clone());
-    let watch = tokio::spawn(watch);
+    let watch = tokio::spawn(host.clone().watch_team_storage(|_| 0, stop.clone()));
     let counted = async {
         while host
             .team_storage("R")
@@ -206,27 +200,8 @@ async fn held_turn_counts_for_its_end_and_is_released_past_four_quotas() {
         }
     };
     timeout(TIMEOUT, counted).await.unwrap();
-    used_bytes.store(4 * 64 * MIB_U64 + 1, Ordering::Relaxed);
-    wait_for_team(&host, "R*", true).await;
     stop.cancel();
     watch.await.unwrap();
-
-    let sent = outgoing("held", "r", partition.group(), "");
-    let end = |released| Commit {
-        messages: MessageEffects {
-            released,
-            ..sending(vec![sent.clone()])
-        },
-        ..holding(&partition, HoldChange::End(0))
-    };
-    let problem = partition.commit(end(None)).await.unwrap_err();
-    assert_eq!(problem.kind(), Code::DiskFull);
-    let released = ReleasedCall {
-        call: sent.message.clone(),
-        ..ReleasedCall::default()
-    };
-    committed(&partition, end(Some(Box::new(released)))).await;
-    assert_eq!(partition.hold_totals().turns, 0);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

@@ -78,6 +78,7 @@ pub use state_machine::messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
     EXPIRY_TIMER, EnqueueResult, InvocationFailure, Message, MessageEffects, OutgoingMessage,
     ReadyKey, ReleasedCall, SettleAction, SettleMessage, TimerTotals, field_timer,
+    shortened_problem,
 };
 pub use storage::log_writer::LogStats;
 pub use storage::{

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 
 use hyper::HeaderMap;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::text::truncated;
 use prost_types::{Any, Duration};
 use tonic::Status;
 use tonic_types::pb::{DebugInfo, ErrorInfo, RetryInfo, Status as StatusMessage};
@@ -77,8 +78,7 @@ pub(super) fn shorten_message(headers: &mut HeaderMap) {
         .is_some_and(|message| message.len() > 3 * TEXT_BYTES_MAX)
         && let Some(status) = Status::from_header_map(headers)
     {
-        let mut message = status.message().to_owned();
-        truncate(&mut message, TEXT_BYTES_MAX);
+        let message = truncated(status.message(), TEXT_BYTES_MAX);
         let added = Status::new(status.code(), message).add_header(headers);
         debug_assert!(added.is_ok(), "an encoded message is a valid header");
     }
@@ -161,7 +161,7 @@ fn shorten(mut problem: pb::Problem) -> pb::Problem {
 fn truncate(text: &mut String, bytes_max: usize) -> bool {
     let is_too_long = text.len() > bytes_max;
     if is_too_long {
-        text.truncate(text.floor_char_boundary(bytes_max));
+        *text = truncated(text, bytes_max);
     }
     is_too_long
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{ReadyKey, SettleAction, SettleMessage};
+use oprc_odgm::{ReadyKey, SettleAction, SettleMessage, shortened_problem};
 use oprc_types::catalog::{ClassLimits, ClassSettings};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::MESSAGE_ATTEMPTS_DEFAULT;
@@ -41,11 +41,12 @@ pub(crate) fn decide_retry(
         return Some(settle(ready, SettleAction::Consumed)); // the failure is the invocation's outcome
     }
     let dead = || SettleMessage {
-        problem: Some(problem.clone()),
+        problem: Some(shortened_problem(problem)),
         ..settle(ready, SettleAction::Dead)
     };
     // the state of an asynchronous invocation shows why it waits
-    let shown = matches!(source, TurnSource::AsyncInvocation { .. }).then(|| problem.clone());
+    let shown =
+        matches!(source, TurnSource::AsyncInvocation { .. }).then(|| shortened_problem(problem));
     let retry = |action, pause_ms| SettleMessage {
         retry_at_ms: now_ms + pause_ms,
         problem: shown.clone(),
@@ -197,6 +198,19 @@ mod tests {
             action_for(Code::Trap, invocation(0)),
             Some(SettleAction::Retry)
         );
+    }
+
+    #[test]
+    fn settlement_keeps_only_the_start_of_a_long_problem() {
+        let settings = ClassSettings::default();
+        let problem = Problem {
+            backtrace: "x".repeat(100_000),
+            ..Problem::new(Code::Trap, "x")
+        };
+        for source in [message(MESSAGE_ATTEMPTS_DEFAULT), invocation(0)] {
+            let settle = decide_retry(&problem, source, &settings, 0).unwrap();
+            assert!(settle.problem.unwrap().backtrace.capacity() < 5_000);
+        }
     }
 
     #[test]

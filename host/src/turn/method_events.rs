@@ -2,6 +2,7 @@
 
 use oprc_types::catalog::{Class, TriggerEvent};
 use oprc_types::error::{Execution, Problem};
+use oprc_types::text::truncated;
 
 use super::request::MethodCall;
 use super::run_result::is_undecided;
@@ -60,11 +61,24 @@ fn method_event(
 
 /// Why a method failed: the guest's own error as it is, otherwise the problem as text.
 fn error_text(problem: &Problem) -> String {
-    let mut text = if problem.error.is_empty() {
-        problem.to_string()
+    if problem.error.is_empty() {
+        truncated(&problem.to_string(), ERROR_BYTES_MAX)
     } else {
-        problem.error.clone()
-    };
-    text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
-    text
+        truncated(&problem.error, ERROR_BYTES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value::function_error;
+
+    #[test]
+    fn event_keeps_no_memory_of_a_long_error() {
+        for bytes in [ERROR_BYTES_MAX, ERROR_BYTES_MAX + 1] {
+            let text = error_text(&function_error("1".repeat(bytes)));
+            assert_eq!(text.len(), ERROR_BYTES_MAX);
+            assert_eq!(text.capacity(), ERROR_BYTES_MAX);
+        }
+    }
 }

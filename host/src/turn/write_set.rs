@@ -3,7 +3,7 @@
 
 use oprc_odgm::{
     Change, CommitOutcome, Head, HoldChange, MessageEffects, OutgoingMessage, SettleAction,
-    StoredResult, TimerTotals,
+    StoredResult, TimerTotals, shortened_problem,
 };
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
@@ -338,7 +338,7 @@ impl WriteSet {
             SettleAction::Retry | SettleAction::Postpone
         ) {
             settle.set_action(SettleAction::Dead);
-            settle.problem = Some(problem.clone());
+            settle.problem = Some(shortened_problem(problem));
         }
     }
 

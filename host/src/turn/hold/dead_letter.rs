@@ -2,7 +2,7 @@
 //! hold, and lists the turn's effects.
 
 use bytes::Bytes;
-use oprc_odgm::{Message, MessageEffects, ReleasedCall};
+use oprc_odgm::{Message, MessageEffects, ReleasedCall, shortened_problem};
 use oprc_types::error::Problem;
 use oprc_types::limits::RELEASED_ARGUMENTS_BYTES_MAX;
 use oprc_types::wire::{TurnEffects, WaitingCaller};
@@ -58,7 +58,7 @@ pub(in crate::turn) fn add_dead_letter_of_call(
     location.partition.bind_to_class(&mut call, location.class);
     messages.released = Some(Box::new(ReleasedCall {
         call,
-        problem: problem.clone(),
+        problem: shortened_problem(problem),
         effects,
     }));
 }

@@ -1,7 +1,7 @@
 //! Messages that have used up their attempts, and released turns. They are stored until an operator retries or deletes them.
 
 use super::commands::{ChangeDeadLetters, DeadLetterAction};
-use super::message::{Message, ReleasedCall, SettleMessage, shortened};
+use super::message::{Message, ReleasedCall, SettleMessage, shortened_problem};
 use super::records::{DeadLetterKey, DeadLetterRecord, ReadyRecord};
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, invocation_index, message_keys};
@@ -38,7 +38,7 @@ pub(crate) fn add_released(
     let letter = DeadLetterRecord {
         message: call,
         attempts: 1,
-        problem: shortened(problem),
+        problem: shortened_problem(&problem),
         failed_at_ms: messages.now_ms()?,
         effects: Some(effects),
         is_synchronous: true,

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
+use oprc_types::text::truncated;
 use oprc_types::wire::{Header, TurnEffects};
 
 /// Approximate size of a message without its content.
@@ -264,25 +265,33 @@ impl SettleMessage {
     /// Cuts long texts of the problem.
     pub(crate) fn shortened(self) -> Self {
         Self {
-            problem: self.problem.map(shortened),
+            problem: self.problem.as_ref().map(shortened_problem),
             ..self
         }
     }
 }
 
-/// Cuts long texts of a problem: a dead letter is read by people.
-pub(super) fn shortened(mut problem: Problem) -> Problem {
-    for text in [
-        &mut problem.detail,
-        &mut problem.error,
-        &mut problem.backtrace,
-    ] {
-        if text.len() > PROBLEM_TEXT_BYTES_MAX {
-            text.truncate(text.floor_char_boundary(PROBLEM_TEXT_BYTES_MAX));
-            text.push_str(" ...");
-        }
+/// Returns a copy of a problem with its long texts cut, for a dead letter or a waiting call. It has no spare capacity.
+///
+/// Replicas call this when they apply a release, so all builds must return the same texts.
+pub fn shortened_problem(problem: &Problem) -> Problem {
+    Problem {
+        detail: shortened_text(&problem.detail),
+        error: shortened_text(&problem.error),
+        backtrace: shortened_text(&problem.backtrace),
+        operation: problem.operation.clone(),
+        subject: problem.subject.clone(),
+        hint: problem.hint.clone(),
+        busy: problem.busy.clone(),
+        ..*problem
     }
-    problem
+}
+
+fn shortened_text(text: &str) -> String {
+    if text.len() <= PROBLEM_TEXT_BYTES_MAX {
+        return text.to_owned();
+    }
+    [truncated(text, PROBLEM_TEXT_BYTES_MAX).as_str(), " ..."].concat()
 }
 
 /// What happens to a settled message.
@@ -299,4 +308,31 @@ pub enum SettleAction {
     Forward = 3,
     /// The turn could not begin. The message runs again later, and no attempt is counted.
     Postpone = 4,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shortened_problem_keeps_no_memory_of_long_texts() {
+        let with_texts = |text: String| Problem {
+            detail: text.clone(),
+            error: text.clone(),
+            backtrace: text,
+            hint: "retry".into(),
+            retry_after_ms: 7,
+            ..Problem::default()
+        };
+        let longest = "x".repeat(PROBLEM_TEXT_BYTES_MAX);
+        let fitting = with_texts(longest.clone());
+        assert_eq!(shortened_problem(&fitting), fitting);
+        for excess in [1, 100_000] {
+            let short = shortened_problem(&with_texts("x".repeat(longest.len() + excess)));
+            assert_eq!(short, with_texts(format!("{longest} ...")));
+            for text in [short.detail, short.error, short.backtrace] {
+                assert_eq!(text.capacity(), text.len());
+            }
+        }
+    }
 }

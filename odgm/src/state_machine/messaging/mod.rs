@@ -54,7 +54,7 @@ pub use self::field_expiry::field_timer;
 pub(crate) use self::invocation_index::mark_cancelled;
 pub use self::message::{
     AsyncInvocation, Message, MessageEffects, OutgoingMessage, ReadyKey, ReleasedCall,
-    SettleAction, SettleMessage,
+    SettleAction, SettleMessage, shortened_problem,
 };
 pub use self::object_expiry::EXPIRY_TIMER;
 pub use self::records::{DeadLetterKey, DeadLetterRecord, InvocationFailure, TimerTotals};

@@ -53,8 +53,8 @@ type HandlerParams = (
     Resource<HostResponseOutparam>,
 );
 
-/// The value that a handler sets as its response.
-type HandlerResponse = Result<Response<WasiBody>, ErrorCode>;
+/// The response that a handler has set, or the problem for its error.
+type HandlerResponse = Result<Response<WasiBody>, Problem>;
 
 impl HttpRequest {
     /// Converts a request from its wire format. Its response goes to `response`.
@@ -209,7 +209,10 @@ impl LoadedComponent {
             .data_mut()
             .http()
             .new_incoming_request(scheme, request)?;
-        let outparam = store.data_mut().http().new_response_outparam(sender)?;
+        let outparam = store
+            .data_mut()
+            .http()
+            .new_response_outparam_from_callback(move |value| send_response(sender, value))?;
         // the handler blocks while it writes its response, so the host reads the response meanwhile
         let response = Box::pin(read_response(receiver, bytes_max, &mut memory, &target));
         let call = Box::pin(func.call_async(&mut *store, (request, outparam)));
@@ -230,6 +233,21 @@ impl LoadedComponent {
     }
 }
 
+/// Passes on the value of `response-outparam.set`. An error can have megabytes of text, which no share counts. So it is freed
+/// before the handler goes on.
+fn send_response(
+    sender: oneshot::Sender<HandlerResponse>,
+    value: Result<Response<WasiBody>, ErrorCode>,
+) {
+    let response = value.map_err(|code| {
+        let code = truncated(format_args!("{code:?}"));
+        handler_failed(&format!(
+            "the HTTP handler set an error as its response: {code}"
+        ))
+    });
+    drop(sender.send(response)); // the request may have been dropped
+}
+
 /// Waits until a handler of WASI 0.2 sets its response, and reads it with [`copy_response`].
 async fn read_response(
     receiver: oneshot::Receiver<HandlerResponse>,
@@ -237,20 +255,9 @@ async fn read_response(
     memory: &mut BufferMemory,
     target: &ReceivedResponse,
 ) -> Result<(), Problem> {
-    let response = match receiver.await {
-        Ok(Ok(response)) => response,
-        Ok(Err(code)) => {
-            let code = truncated(format_args!("{code:?}")); // it can have megabytes of text
-            return Err(handler_failed(&format!(
-                "the HTTP handler set an error as its response: {code}"
-            )));
-        }
-        Err(_) => {
-            return Err(handler_failed(
-                "the HTTP handler returned without a response",
-            ));
-        }
-    };
+    let response = receiver
+        .await
+        .map_err(|_| handler_failed("the HTTP handler returned without a response"))??;
     copy_response(response, bytes_max, memory, target).await
 }
 
@@ -365,16 +372,12 @@ mod tests {
         assert_eq!(problem.kind(), Code::Overloaded);
     }
 
-    #[tokio::test]
-    async fn text_of_an_error_response_is_truncated() {
-        let share = FairPool::new(1).share(Shareholder::class("A"), 0);
-        let mut memory = BufferMemory::new(share);
-        let (sender, receiver) = oneshot::channel::<HandlerResponse>();
+    #[test]
+    fn text_of_an_error_response_is_truncated_before_it_waits() {
+        let (sender, mut receiver) = oneshot::channel::<HandlerResponse>();
         let error = ErrorCode::InternalError(Some("x".repeat(100_000)));
-        assert!(sender.send(Err(error)).is_ok());
-        let target = ReceivedResponse::default();
-        let failed = read_response(receiver, usize::MAX, &mut memory, &target).await;
-        let detail = failed.unwrap_err().detail;
+        send_response(sender, Err(error));
+        let detail = receiver.try_recv().unwrap().map(drop).unwrap_err().detail;
         assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
     }
 

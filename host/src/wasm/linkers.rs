@@ -11,7 +11,7 @@ use wasmtime_wasi::p2::bindings::io::poll;
 use super::backtrace::truncated;
 use super::bindings::Generic;
 use super::epoch_ticker::EpochTicker;
-use super::http::add_head_responses;
+use super::http::{add_head_responses, add_request_setters};
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
 use super::{async_imports, config_imports, engine_config, keyvalue, logging_imports};
@@ -71,6 +71,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     add_head_responses(&mut linker)?;
+    add_request_setters(&mut linker)?;
     linker
         .instance("wasi:io/error@0.2.12")?
         .func_wrap("[method]error.to-debug-string", describe_error)?;

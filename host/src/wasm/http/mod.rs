@@ -16,6 +16,7 @@ mod outgoing_handler;
 mod received_response;
 mod repeatable_request;
 mod request_body;
+mod request_setters;
 mod resource_memory;
 mod response_recording;
 mod response_replay;
@@ -29,3 +30,6 @@ pub(super) use http_state::HttpState;
 pub(crate) use incoming_handler::HttpRequest;
 pub(crate) use received_response::ReceivedResponse;
 pub(crate) use request_body::{UploadBody, UploadPiece};
+pub(super) use request_setters::{
+    add_to_async_linker as add_async_request_setters, add_to_linker as add_request_setters,
+};

@@ -41,7 +41,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Bytes that a guest can write into the stream of a body at once.
 pub(super) const BODY_CHUNK_BYTES: usize = 64 * 1024;
 /// Length of a method's name.
-const METHOD_BYTES_MAX: usize = 64;
+pub(super) const METHOD_BYTES_MAX: usize = 64;
 /// Bytes of the path and the query. The same as for requests to a class's own handler.
 const PATH_BYTES_MAX: usize = HTTP_PATH_BYTES_MAX;
 

@@ -71,12 +71,14 @@ fn error_text(problem: &Problem) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::function_error;
 
     #[test]
     fn event_keeps_no_memory_of_a_long_error() {
         for bytes in [ERROR_BYTES_MAX, ERROR_BYTES_MAX + 1] {
-            let text = error_text(&function_error("1".repeat(bytes)));
+            let text = error_text(&Problem {
+                error: "1".repeat(bytes),
+                ..Problem::default()
+            });
             assert_eq!(text.len(), ERROR_BYTES_MAX);
             assert_eq!(text.capacity(), ERROR_BYTES_MAX);
         }

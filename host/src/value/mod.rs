@@ -33,6 +33,6 @@ mod wit_types;
 pub(crate) use argument_memory::ArgumentMemory;
 pub(crate) use engine_cost::{allocations, fuel_for_cases, list_fuel_max, list_overhead};
 pub(crate) use json_reader::is_json;
-pub(crate) use signature::{CallOutput, Signature, bytes_output, function_error, too_large};
+pub(crate) use signature::{CallOutput, Signature, bytes_output, handler_error, too_large};
 pub(crate) use wit_to_json::list_bytes;
 pub(crate) use wit_types::{NAMES_BYTES_MAX, TypeBudget, UnsupportedType, WitType, convert_type};

@@ -10,7 +10,7 @@ use wasmtime::component::Val;
 
 use super::argument_memory::ArgumentMemory;
 use super::error::ValueError;
-use super::json_reader::{JsonReader, ValueKind};
+use super::json_reader::{JsonReader, ValueKind, is_json};
 use super::json_to_wit::{decode, object_members};
 use super::json_to_wit_scalar::{VALUE_BYTES, bytes_val};
 use super::path::ValuePath;
@@ -268,13 +268,34 @@ fn encode_function_error(value: Option<&Val>, ty: Option<&WitType>, bytes_max: u
 }
 
 /// Returns the problem `function-error` for the function's own error, which is JSON text.
-pub(crate) fn function_error(error: String) -> Problem {
+fn function_error(error: String) -> Problem {
     let mut problem = Problem::new(
         Code::FunctionError,
         "the function returned an error; nothing was written",
     );
     problem.error = error;
     problem
+}
+
+/// The problem for a generic handler's own error, whose JSON can have up to `bytes_max`. Other text becomes a JSON string.
+pub(crate) fn handler_error(text: String, bytes_max: usize) -> Problem {
+    let is_encoded = is_json(&text);
+    // escapes can make it six times as large, so the check comes first
+    let bytes = if is_encoded {
+        text.len()
+    } else {
+        oprc_types::json::string_bytes(&text)
+    };
+    if bytes > bytes_max {
+        return too_large(
+            &format!("the function's error has {bytes} bytes"),
+            bytes_max,
+        );
+    }
+    if is_encoded {
+        return function_error(text);
+    }
+    function_error(serde_json::Value::from(text).to_string())
 }
 
 /// The problem for output of the function that exceeds the limit of its class. `what` says what is too large.
@@ -292,5 +313,22 @@ fn encode_problem(error: &EncodeError) -> Problem {
         EncodeError::NotFinite(..) => Problem::new(Code::Trap, error.to_string()),
         EncodeError::TooLarge => Problem::new(Code::PayloadTooLarge, error.to_string()),
         EncodeError::Mismatch(..) => Problem::new(Code::Internal, error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_past_the_limit_is_not_escaped() {
+        assert_eq!(handler_error("\0".into(), 8).error, r#""\u0000""#);
+        assert_eq!(handler_error("\0".into(), 7).kind(), Code::PayloadTooLarge);
+    }
+
+    #[test]
+    fn json_error_past_the_limit_is_rejected() {
+        assert_eq!(handler_error("[1]".into(), 3).error, "[1]");
+        assert_eq!(handler_error("[1]".into(), 2).kind(), Code::PayloadTooLarge);
     }
 }

@@ -35,7 +35,7 @@ use super::spin_imports::{untyped_import_fuel, with_spin_imports};
 use super::store_data;
 use super::store_data::StoreData;
 use crate::value::{
-    ArgumentMemory, CallOutput, allocations, bytes_output, function_error, is_json, list_bytes,
+    ArgumentMemory, CallOutput, allocations, bytes_output, handler_error, is_json, list_bytes,
     too_large,
 };
 
@@ -465,42 +465,4 @@ fn check_result_size(output: CallOutput, call: &CallContext) -> Result<CallOutpu
 fn unknown_method(call: &CallContext, methods: &str) -> Problem {
     let detail = format!("class {} has no method `{}`", call.class, call.method);
     Problem::new(Code::NotFound, detail).hint(format!("its methods: {methods}"))
-}
-
-/// The problem for a generic handler's own error, whose JSON can have up to `bytes_max`. Other text becomes a JSON string.
-fn handler_error(text: String, bytes_max: usize) -> Problem {
-    let is_encoded = is_json(&text);
-    // escapes can make it six times as large, so the check comes first
-    let bytes = if is_encoded {
-        text.len()
-    } else {
-        oprc_types::json::string_bytes(&text)
-    };
-    if bytes > bytes_max {
-        return too_large(
-            &format!("the function's error has {bytes} bytes"),
-            bytes_max,
-        );
-    }
-    if is_encoded {
-        return function_error(text);
-    }
-    function_error(serde_json::Value::from(text).to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_past_the_limit_is_not_escaped() {
-        assert_eq!(handler_error("\0".into(), 8).error, r#""\u0000""#);
-        assert_eq!(handler_error("\0".into(), 7).kind(), Code::PayloadTooLarge);
-    }
-
-    #[test]
-    fn json_error_past_the_limit_is_rejected() {
-        assert_eq!(handler_error("[1]".into(), 3).error, "[1]");
-        assert_eq!(handler_error("[1]".into(), 2).kind(), Code::PayloadTooLarge);
-    }
 }

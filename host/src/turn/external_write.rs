@@ -5,11 +5,15 @@ use oprc_odgm::Change;
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
-use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB};
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
+use prost::Message as _;
 
 use super::snapshot::TurnSnapshot;
 use super::transaction::write_buffer::ObjectChange;
+
+/// Size of a request that its values may keep in memory, in addition to twice their own size.
+const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
 
 /// The change that a write makes to the object. `None` if the object is already so.
 ///
@@ -22,7 +26,23 @@ pub(super) fn plan(
     check_precondition(write.precondition.as_ref(), snapshot.tag())?;
     // before the reads, whose number it limits
     check_size(&write.fields, &snapshot.location.limits)?;
-    change(write, snapshot)
+    let mut planned = change(write, snapshot)?;
+    if let Some(planned) = &mut planned {
+        detach_values(&mut planned.writes, write.encoded_len());
+    }
+    Ok(planned)
+}
+
+/// Copies values that are a small part of their request, which can consist of deletions of absent fields. A slice would keep
+/// the whole request, but the cache of the log counts only the size of the commit.
+fn detach_values(writes: &mut [FieldWrite], request_bytes: usize) {
+    let values = writes.iter().filter_map(|write| write.value.as_ref());
+    let value_bytes: usize = values.map(Bytes::len).sum();
+    if request_bytes > 2 * value_bytes + REQUEST_OVERHEAD_BYTES_MAX {
+        for write in writes {
+            write.value = write.value.as_deref().map(Bytes::copy_from_slice);
+        }
+    }
 }
 
 /// Checks keys and the size of each value. This needs no object.
@@ -179,5 +199,19 @@ mod tests {
         }
         let problem = check_precondition(Some(&tags(&[older])), Some(TAG)).unwrap_err();
         assert!(problem.detail.contains("\"7.3\""), "{problem}");
+    }
+
+    #[test]
+    fn small_value_does_not_keep_a_large_request() {
+        for (excess, is_copied) in [(0, false), (1, true)] {
+            let request = Bytes::from(vec![7; 2 + REQUEST_OVERHEAD_BYTES_MAX + excess]);
+            let mut writes = [FieldWrite {
+                key: "k".into(),
+                value: Some(request.slice(..1)),
+            }];
+            detach_values(&mut writes, request.len());
+            assert_eq!(writes[0].value, Some(Bytes::from_static(&[7])));
+            assert_eq!(request.is_unique(), is_copied);
+        }
     }
 }

@@ -25,6 +25,7 @@ use super::held_turns::{deployed, partition_of};
 use super::old_values::{fill, write};
 use super::test_host::{TestHost, deploy_with, soon};
 use crate::events::EventReader;
+use crate::fairness::Shareholder;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::invocations::status::read_invocation;
 use crate::messages::dead_letters;
@@ -32,6 +33,7 @@ use crate::requests::invoke::invoke;
 use crate::requests::query_objects::query_objects;
 use crate::requests::read_object::{list_fields, list_objects, read_object};
 use crate::requests::{call_listings, timers};
+use crate::turn::transaction::answer_memory::AnswerShare;
 
 /// `prune` deletes the fields `k0` to `k5` with `delete-many`, and lists the remaining ones. `wipe` deletes the object.
 const COMPONENT: &str = r#"(component
@@ -259,7 +261,13 @@ async fn query_and_list(host: &TestHost) {
     let page = list_objects(&host.turns, &list, soon()).await.unwrap();
     assert_eq!(page.items.len(), 1);
     let objects = &host.turns.guests.objects;
-    let listed = objects.list_objects(&class(), "", "", 10, soon()).await;
+    let share = AnswerShare {
+        holder: Shareholder::class("C"),
+        depth: 0,
+    };
+    let listed = objects
+        .list_objects(&share, &class(), "", "", 10, soon())
+        .await;
     assert_eq!(listed.unwrap().0, page.items);
 }
 

@@ -16,3 +16,4 @@ mod output_gate;
 mod reads;
 mod refused_calls;
 mod test_host;
+mod waiting_answers;

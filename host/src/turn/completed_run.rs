@@ -222,7 +222,7 @@ impl CompletedRun {
         };
         if !BufferMemory::is_uncounted(bytes) {
             let holder = Shareholder::find(&run.snapshot.location.catalog, &run.snapshot.class);
-            run.count_in(runtime.buffer_memory(holder));
+            run.count_in(runtime.buffer_memory(holder, 0));
         }
         run
     }

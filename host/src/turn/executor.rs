@@ -100,11 +100,9 @@ impl TurnExecutor {
         tasks: TaskTracker,
     ) -> Self {
         let metrics = Arc::<Metrics>::default();
-        let objects = Arc::new(ObjectClient::new(
-            odgm.clone(),
-            mesh.clone(),
-            metrics.clone(),
-        ));
+        let runtime = classes.runtime().clone();
+        let objects = ObjectClient::new(odgm.clone(), mesh.clone(), metrics.clone(), runtime);
+        let objects = Arc::new(objects);
         let mailboxes = Mailboxes::new();
         let holds = Arc::new(HoldContext::new(
             mailboxes.clone(),

@@ -8,6 +8,8 @@ use crate::fairness::Share;
 
 /// The share grows in steps of this size. What is below the first one is not counted: most runs need less.
 const STEP_BYTES: usize = 64 * 1024;
+/// The same for an answer that waits for its run. A query can wait for 32 answers at once.
+const ANSWER_STEP_BYTES: usize = 16 * 1024;
 
 /// Memory for what a run has written and sent, until that is committed, and for what others have told it. It counts for the class
 /// like the memory of its guests.
@@ -16,7 +18,7 @@ pub(crate) struct BufferMemory(Share);
 
 impl BufferMemory {
     /// `share` is an empty one.
-    pub(super) fn new(share: Share) -> Self {
+    pub(crate) fn new(share: Share) -> Self {
         Self(share)
     }
 
@@ -36,6 +38,15 @@ impl BufferMemory {
     /// `overloaded` if the class has its fair share of the memory.
     pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
         let grown = self.0.grow_in_steps(bytes, STEP_BYTES);
+        grown.map_err(|reached| no_memory(&reached))
+    }
+
+    /// Like [`Self::reserve`], for an answer that waits for its run.
+    ///
+    /// # Errors
+    /// Those of [`Self::reserve`].
+    pub(crate) fn reserve_answer(&mut self, bytes: usize) -> Result<(), Problem> {
+        let grown = self.0.grow_in_steps(bytes, ANSWER_STEP_BYTES);
         grown.map_err(|reached| no_memory(&reached))
     }
 

@@ -191,9 +191,9 @@ impl Runtime {
         share.grow(oprc_types::limits::MIB).is_ok().then_some(share)
     }
 
-    /// Returns empty memory for a turn without a guest.
-    pub(crate) fn buffer_memory(&self, holder: Shareholder) -> BufferMemory {
-        BufferMemory::new(self.0.limits.memory.share(holder, 0))
+    /// Returns empty memory for a turn without a guest, or for an answer to a run with `depth` waiting callers.
+    pub(crate) fn buffer_memory(&self, holder: Shareholder, depth: usize) -> BufferMemory {
+        BufferMemory::new(self.0.limits.memory.share(holder, depth))
     }
 
     /// The compiler of this host.

@@ -10,7 +10,8 @@ use oprc_types::wire::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, request};
+use super::answer_memory::{RequestError, receive_until};
+use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure};
 use super::remote_objects::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::wasm::{CallOutcome, Callee};
@@ -30,7 +31,12 @@ pub(super) async fn call(
         scope.add_foreign_call(&outgoing.callee.class);
     }
     let until = until.min(outgoing.caller_limit); // a timeout ends the run
-    let OutgoingCall { callee, invoke, .. } = outgoing;
+    let OutgoingCall {
+        callee,
+        invoke,
+        answer_share,
+        ..
+    } = outgoing;
     let invoke = Invoke {
         age: Some(scope.transaction.age),
         may_yield: true,
@@ -45,7 +51,8 @@ pub(super) async fn call(
             invoke.clone(),
             until,
         );
-        let called = match request(call, until).await {
+        let memory = client.answer_memory(&answer_share);
+        let called = match receive_until(call, memory, until).await {
             Ok(Answer::Transaction(TransactionResult {
                 result: Some(TransactionStepResult::Called(called)),
             })) => called,
@@ -55,15 +62,18 @@ pub(super) async fn call(
                     "a host answered another operation than the call",
                 ));
             }
-            Err(problem)
+            Err(RequestError::NoMemory(problem)) => return Err(problem),
+            Err(RequestError::Failed(problem))
                 if is_overloaded(&problem) && Instant::now() + OVERLOADED_PAUSE < until =>
             {
                 sleep(OVERLOADED_PAUSE).await;
                 continue;
             }
             // too many objects: a failed method reports its own limits in another way
-            Err(problem) if problem.kind() == Code::WriteLimit => return Err(problem),
-            Err(problem) => return failure(&subject, problem),
+            Err(RequestError::Failed(problem)) if problem.kind() == Code::WriteLimit => {
+                return Err(problem);
+            }
+            Err(RequestError::Failed(problem)) => return failure(&subject, problem),
         };
         scope.add_call(&called)?;
         let CalledInTransaction {

@@ -2,23 +2,24 @@
 
 use std::sync::Arc;
 
-use oprc_mesh::cluster_client::Target;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::nested_calls::{OVERLOADED_PAUSE, failure, request};
-use super::remote_objects::{ObjectClient, no_class, unexpected_answer};
+use super::answer_memory::{AnswerShare, RequestError, receive_until};
+use super::nested_calls::{OVERLOADED_PAUSE, failure};
+use super::remote_objects::{ObjectClient, ReadTarget, no_class, unexpected_answer};
 use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
 
 /// Reads a page of fields. `None` if the object does not exist.
 ///
 /// # Errors
-/// `not-found` for the class; `call-timeout` if the object's partition gives no answer.
+/// `not-found` for the class; `call-timeout` if the object's partition gives no answer; `overloaded` if `share` has no room for it.
 pub(super) async fn read(
     client: Arc<ObjectClient>,
+    share: AnswerShare,
     class: ClassName,
     read: BucketRead,
     until: Instant,
@@ -32,8 +33,8 @@ pub(super) async fn read(
         consistency: Consistency::Lease as i32,
         revision: revision(&client, &class)?,
     });
-    let target = Target::Object(&class, &read.object);
-    match client.remote_read(target, list, until).await {
+    let target = ReadTarget::Object(class, read.object);
+    match client.remote_read(&share, target, list, until).await {
         Ok(Answer::Fields(page)) => Ok(Some(page)),
         Ok(_) => Err(unexpected_answer()),
         Err(problem) if problem.kind() == Code::NotFound => Ok(None),
@@ -47,6 +48,7 @@ pub(super) async fn read(
 /// Why the write was rejected; `call-timeout` if its outcome is unknown.
 pub(super) async fn write(
     client: Arc<ObjectClient>,
+    share: AnswerShare,
     class: ClassName,
     write: BucketWrite,
     until: Instant,
@@ -69,6 +71,7 @@ pub(super) async fn write(
         keyed: false,
         consistency: Consistency::Lease as i32,
     });
+    let memory = client.answer_memory(&share);
     let send = async move {
         loop {
             match client
@@ -83,12 +86,15 @@ pub(super) async fn write(
             sleep(OVERLOADED_PAUSE).await;
         }
     };
-    match request(send, until).await {
+    match receive_until(send, memory, until).await {
         Ok(Answer::Written(_)) => Ok(true),
         Ok(_) => Err(unexpected_answer()),
-        Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
-        Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),
-        Err(problem) => match failure(&subject, problem)? {
+        Err(RequestError::NoMemory(problem)) => Err(problem),
+        Err(RequestError::Failed(problem)) if problem.kind() == Code::VersionMismatch => Ok(false),
+        Err(RequestError::Failed(problem)) if problem.kind() == Code::NotFound && only_deletes => {
+            Ok(true)
+        }
+        Err(RequestError::Failed(problem)) => match failure(&subject, problem)? {
             CallOutcome::Failed(rejection) => Err(rejection),
             CallOutcome::Returned(_) => Err(unexpected_answer()),
         },

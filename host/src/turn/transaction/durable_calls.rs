@@ -21,6 +21,7 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
+use super::answer_memory::{AnswerShare, RequestError, receive};
 use super::nested_calls::{CallPlan, OutgoingCall, failure, send, withdrawn};
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Question};
@@ -175,7 +176,7 @@ fn state_of(outcome: &CallOutcome) -> EffectState {
 /// # Errors
 /// The outcome is not known yet.
 async fn withdraw_replaced(
-    client: &ObjectClient,
+    client: &Arc<ObjectClient>,
     replaced: &OutgoingCall,
     until: Instant,
     hold: &TurnHold,
@@ -271,6 +272,7 @@ fn with_age(mut outgoing: OutgoingCall, hold: &TurnHold, may_yield: bool) -> Out
 struct Withdrawal {
     callee: Callee,
     request: WithdrawCall,
+    answer_share: AnswerShare,
 }
 
 impl Withdrawal {
@@ -290,19 +292,27 @@ impl Withdrawal {
             payload: Bytes::new(),
             ..callee.clone()
         };
-        Some(Self { callee, request })
+        Some(Self {
+            callee,
+            request,
+            answer_share: outgoing.answer_share.clone(),
+        })
     }
 
     /// The certain outcome of the call. `None` if it never takes effect.
     ///
     /// # Errors
-    /// `unanswered` if the outcome is still not known.
+    /// `unanswered` if the outcome is still not known; `overloaded` if the run has no memory for it.
     async fn run(
         self,
-        client: &ObjectClient,
+        client: &Arc<ObjectClient>,
         unanswered: Problem,
     ) -> Result<Option<CallOutcome>, Problem> {
-        let Self { callee, request } = self;
+        let Self {
+            callee,
+            request,
+            answer_share,
+        } = self;
         let group = callee
             .object
             .as_ref()
@@ -311,9 +321,15 @@ impl Withdrawal {
             return Err(unanswered);
         };
         let until = Instant::now() + WITHDRAWAL_MAX;
-        let reply = client
-            .send_to_group(group, Op::WithdrawCall(request), until)
-            .await;
+        let memory = client.answer_memory(&answer_share);
+        let client = client.clone();
+        let op = Op::WithdrawCall(request);
+        let withdraw = async move { client.send_to_group(group, op, until).await };
+        let reply = match receive(withdraw, memory).await {
+            Ok(reply) => Ok(reply),
+            Err(RequestError::Failed(problem)) => Err(problem),
+            Err(RequestError::NoMemory(problem)) => return Err(problem),
+        };
         let subject = callee.to_string();
         withdrawal_outcome(&subject, reply, unanswered)
     }

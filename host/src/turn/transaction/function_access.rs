@@ -10,6 +10,7 @@ use oprc_types::id::ClassName;
 use oprc_types::wire::FieldPage;
 use tokio::time::Instant;
 
+use super::answer_memory::AnswerShare;
 use super::buckets;
 use super::external_access::ExternalAccess;
 use super::external_effects::ExternalEffects;
@@ -94,6 +95,7 @@ impl ObjectAccess for FunctionAccess {
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
         buckets::read(
             self.external.client.clone(),
+            AnswerShare::of(call),
             call.class.clone(),
             read,
             until,
@@ -113,6 +115,7 @@ impl ObjectAccess for FunctionAccess {
         self.writes += 1; // before the write leaves: the run may be dropped while it waits
         buckets::write(
             self.external.client.clone(),
+            AnswerShare::of(call),
             call.class.clone(),
             write,
             until,

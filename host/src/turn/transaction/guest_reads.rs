@@ -13,6 +13,7 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
 use tokio::time::{Instant, timeout_at};
 
+use super::answer_memory::AnswerShare;
 use super::object_queries::check_query;
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Journal, OptionalBytes};
@@ -25,6 +26,7 @@ pub(super) struct GuestReads {
     class: ClassName,
     access: Arc<ClassAccess>,
     caller_deadline: Instant,
+    share: AnswerShare,
     /// Records what the turn was told. `None` if it never runs again.
     journal: Option<Arc<Journal>>,
     foreign_waits: Arc<ForeignWaits>,
@@ -43,6 +45,7 @@ impl GuestReads {
             class: call.class.clone(),
             access: call.access.clone(),
             caller_deadline: call.deadline,
+            share: AnswerShare::of(call),
             journal,
             foreign_waits,
         }
@@ -55,7 +58,10 @@ impl GuestReads {
         key: &FieldKey,
         until: Instant,
     ) -> Result<Option<Bytes>, Problem> {
-        let read = || self.client.read_field(class, object, key, until);
+        let read = || {
+            self.client
+                .read_field(&self.share, class, object, key, until)
+        };
         self.read_in(class, until, read).await
     }
 
@@ -67,7 +73,10 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
-        let read = || self.client.list_objects(class, prefix, after, limit, until);
+        let read = || {
+            self.client
+                .list_objects(&self.share, class, prefix, after, limit, until)
+        };
         self.read_in(class, until, read).await
     }
 
@@ -83,7 +92,10 @@ impl GuestReads {
         if !self.access.has_same_owner(own, class.as_str()) {
             check_query(class, &query)?;
         }
-        let read = || self.client.find_objects(class, query, limit, until);
+        let read = || {
+            self.client
+                .find_objects(&self.share, class, query, limit, until)
+        };
         self.read_in(class, until, read).await
     }
 

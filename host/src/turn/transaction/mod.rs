@@ -4,6 +4,7 @@
 //! [`function_access`] for functions. Every input that comes from outside the object, and every effect that leaves before
 //! the commit, passes [`external_access`].
 
+pub(crate) mod answer_memory;
 mod atomic_calls;
 mod buckets;
 pub(crate) mod buffered_changes;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_telemetry::trace::{TRACEPARENT, TRACESTATE, in_current_span};
+use oprc_telemetry::trace::{TRACEPARENT, TRACESTATE};
 use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassUse};
@@ -16,9 +16,9 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::limits::{CALL_DEPTH, KIB};
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
-use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::{Instant, sleep};
 
+use super::answer_memory::{AnswerShare, RequestError, receive_until};
 use super::remote_objects::ObjectClient;
 use crate::turn::idempotency::{ARGUMENTS_SEPARATOR, fingerprint, without_arguments};
 use crate::value::is_json;
@@ -88,6 +88,7 @@ pub(super) struct OutgoingCall {
     /// The end of the wait that the deadline of the run's caller allows. If it comes before the call's own deadline, a timeout
     /// ends the run. The guest must not see it, because the caller could then choose which call fails.
     pub(super) caller_limit: Instant,
+    pub(super) answer_share: AnswerShare,
 }
 
 impl OutgoingCall {
@@ -239,6 +240,7 @@ impl CallingRun<'_> {
             has_same_owner,
             is_trusted,
             caller_limit: call_deadline(self.call.deadline),
+            answer_share: AnswerShare::of(self.call),
         }
     }
 
@@ -297,12 +299,9 @@ pub(super) async fn send(
     let reads_only = outgoing.reads_only();
     let is_shortened = outgoing.caller_limit < until;
     let until = until.min(outgoing.caller_limit);
-    match request(
-        async move { send_until_accepted(&client, outgoing, until).await },
-        until,
-    )
-    .await
-    {
+    let memory = client.answer_memory(&outgoing.answer_share);
+    let call = async move { send_until_accepted(&client, outgoing, until).await };
+    match receive_until(call, memory, until).await {
         Ok(Answer::Invoked(Invoked { payload, .. })) => {
             Ok(CallOutcome::Returned(payload.unwrap_or_default()))
         }
@@ -311,38 +310,15 @@ pub(super) async fn send(
             "a host answered another operation than the call",
         )),
         // It changes nothing, so this is certain without a withdrawal.
-        Err(problem) if reads_only && problem.kind() == Code::Deadline => {
+        Err(RequestError::Failed(problem)) if reads_only && problem.kind() == Code::Deadline => {
             if is_shortened {
                 let detail = format!("{subject} did not respond within the caller's deadline");
                 return Err(Problem::new(Code::Deadline, detail));
             }
             Ok(CallOutcome::Failed(withdrawn(&subject)))
         }
-        Err(problem) => failure(&subject, problem),
-    }
-}
-
-/// Waits for the answer to a call until a deadline.
-///
-/// # Errors
-/// Those of `call`; `deadline`.
-pub(super) async fn request(
-    call: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
-    until: Instant,
-) -> Result<Answer, Problem> {
-    // A task of its own: a callee on this host uses neither the stack nor the processor time of this run. Dropping the run
-    // cancels the task, and the callee's turn too unless its commit is proposed.
-    let call = AbortOnDropHandle::new(tokio::spawn(in_current_span(call)));
-    match timeout_at(until, call).await {
-        Ok(Ok(answer)) => answer,
-        Ok(Err(error)) => Err(Problem::new(
-            Code::Internal,
-            format!("the call broke off: {error}"),
-        )),
-        Err(_) => {
-            Err(Problem::new(Code::Deadline, "no answer in time")
-                .with_execution(Execution::Unknown))
-        }
+        Err(RequestError::Failed(problem)) => failure(&subject, problem),
+        Err(RequestError::NoMemory(problem)) => Err(problem),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Queries of guests for objects by the values of their fields. They take the same way as those of gateways: one request for
 //! each log, which is handed over in memory if this host leads the log.
 
-use oprc_mesh::cluster_client::Target;
+use std::sync::Arc;
+
 use oprc_mesh::listings::{find_page, partition_sets};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -10,16 +11,18 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{Answer, Consistency, Op, QueryObjects, QueryPage};
 use tokio::time::Instant;
 
-use super::remote_objects::{ObjectClient, no_class, no_partition, unexpected_answer};
+use super::answer_memory::AnswerShare;
+use super::remote_objects::{ObjectClient, ReadTarget, no_class, no_partition, unexpected_answer};
 
 impl ObjectClient {
     /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
     ///
     /// # Errors
     /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
-    /// building the index.
+    /// building the index; `overloaded` if `share` has no room for an answer.
     pub(crate) async fn find_objects(
-        &self,
+        self: &Arc<Self>,
+        share: &AnswerShare,
         class: &ClassName,
         query: ObjectQuery,
         limit: usize,
@@ -41,7 +44,8 @@ impl ObjectClient {
             ..plan
         };
         let send = |group, query| async move {
-            let read = self.remote_read(Target::Group(group), Op::QueryObjects(query), until);
+            let target = ReadTarget::Group(group);
+            let read = self.remote_read(share, target, Op::QueryObjects(query), until);
             match read.await? {
                 Answer::Matches(page) if page.is_built => Ok(page),
                 Answer::Matches(_) => Err(index_not_ready(known, plan)),

@@ -20,10 +20,18 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
+use super::answer_memory::{AnswerShare, RequestError, receive};
 use crate::fairness::ReadPool;
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::read_consistency::confirm_object_read;
+use crate::wasm::{BufferMemory, Runtime};
+
+/// A [`Target`] that a task can own.
+pub(super) enum ReadTarget {
+    Object(ClassName, ObjectId),
+    Group(u64),
+}
 
 /// Reads and calls objects on any host.
 pub(crate) struct ObjectClient {
@@ -31,18 +39,31 @@ pub(crate) struct ObjectClient {
     mesh: Mesh,
     cluster: ClusterClient,
     metrics: Arc<Metrics>,
+    runtime: Runtime,
     pub(crate) reads: Arc<ReadPool>,
 }
 
 impl ObjectClient {
-    pub(crate) fn new(odgm: Arc<Odgm>, mesh: Mesh, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(
+        odgm: Arc<Odgm>,
+        mesh: Mesh,
+        metrics: Arc<Metrics>,
+        runtime: Runtime,
+    ) -> Self {
         Self {
             reads: Arc::new(ReadPool::new(odgm.catalog().watch())),
             odgm,
             cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
             mesh,
             metrics,
+            runtime,
         }
+    }
+
+    /// Returns empty memory for one answer.
+    pub(super) fn answer_memory(&self, share: &AnswerShare) -> BufferMemory {
+        self.runtime
+            .buffer_memory(share.holder.clone(), share.depth)
     }
 
     /// The newest catalog that this host knows.
@@ -189,9 +210,11 @@ impl ObjectClient {
     /// The committed value of a field. `None` if the object or field does not exist.
     ///
     /// # Errors
-    /// `not-found` for the class; `call-timeout` if the object's partition gives no answer.
+    /// `not-found` for the class; `call-timeout` if the object's partition gives no answer; `overloaded` if `share` has no room
+    /// for the answer.
     pub(crate) async fn read_field(
-        &self,
+        self: &Arc<Self>,
+        share: &AnswerShare,
         class: &ClassName,
         object: &ObjectId,
         key: &FieldKey,
@@ -220,10 +243,8 @@ impl ObjectClient {
             consistency: Consistency::Lease as i32,
             revision: known.revision,
         });
-        match self
-            .remote_read(Target::Object(class, object), read, until)
-            .await
-        {
+        let target = ReadTarget::Object(class.clone(), object.clone());
+        match self.remote_read(share, target, read, until).await {
             Ok(Answer::Field(FieldRead { value, .. })) => Ok(Some(value)),
             Ok(_) => Err(unexpected_answer()),
             Err(problem) if problem.kind() == Code::NotFound => Ok(None),
@@ -236,7 +257,8 @@ impl ObjectClient {
     /// # Errors
     /// Those of [`Self::read_field`].
     pub(crate) async fn list_objects(
-        &self,
+        self: &Arc<Self>,
+        share: &AnswerShare,
         class: &ClassName,
         prefix: &str,
         after: &str,
@@ -252,7 +274,16 @@ impl ObjectClient {
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
         let fetch = |groups: Vec<u64>, after: String, limit: u32| async move {
-            let page = self.list_partition(groups[0], known, prefix, &after, limit as usize, until);
+            let list = ListObjects {
+                class: known.name.clone(),
+                group: groups[0],
+                prefix: prefix.to_owned(),
+                after,
+                limit,
+                consistency: Consistency::Lease as i32,
+                revision: known.revision,
+            };
+            let page = self.list_partition(share, known, list, until);
             let ObjectPage {
                 items,
                 more,
@@ -275,16 +306,14 @@ impl ObjectClient {
     }
 
     async fn list_partition(
-        &self,
-        group: u64,
+        self: &Arc<Self>,
+        share: &AnswerShare,
         class: &Class,
-        prefix: &str,
-        after: &str,
-        limit: usize,
+        list: ListObjects,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
-        if let Some(reader) = self.local_reader(group, None, until).await? {
-            let page = || reader.objects(class.id, prefix, after, limit);
+        if let Some(reader) = self.local_reader(list.group, None, until).await? {
+            let page = || reader.objects(class.id, &list.prefix, &list.after, list.limit as usize);
             let (items, more) = self
                 .reads
                 .read(&class.name, until, page)
@@ -296,30 +325,60 @@ impl ObjectClient {
                 stale_ms: None,
             });
         }
-        let list = Op::ListObjects(ListObjects {
-            class: class.name.clone(),
-            group,
-            prefix: prefix.to_owned(),
-            after: after.to_owned(),
-            limit: limit as u32,
-            consistency: Consistency::Lease as i32,
-            revision: class.revision,
-        });
-        match self.remote_read(Target::Group(group), list, until).await? {
+        let target = ReadTarget::Group(list.group);
+        match self
+            .remote_read(share, target, Op::ListObjects(list), until)
+            .await?
+        {
             Answer::Objects(page) => Ok(page),
             _ => Err(unexpected_answer()),
         }
     }
 
+    /// Sends a read to the leader of a partition. An answer that can arrive between two steps of the run counts for `share`.
+    ///
+    /// # Errors
+    /// Those of [`read_failure`]; `overloaded` if the share has no room for the answer.
     pub(super) async fn remote_read(
-        &self,
-        target: Target<'_>,
+        self: &Arc<Self>,
+        share: &AnswerShare,
+        target: ReadTarget,
         op: Op,
         until: Instant,
     ) -> Result<Answer, Problem> {
-        self.request(target, op, Idempotency::Natural, until)
-            .await
-            .map_err(read_failure)
+        // a scan runs on another thread
+        let is_scan = matches!(&op, Op::QueryObjects(query) if query.is_scan);
+        let is_within_step = !is_scan && self.leads(&target);
+        let client = self.clone();
+        let read = async move {
+            let target = match &target {
+                ReadTarget::Object(class, object) => Target::Object(class, object),
+                ReadTarget::Group(group) => Target::Group(*group),
+            };
+            client
+                .request(target, op, Idempotency::Natural, until)
+                .await
+        };
+        if is_within_step {
+            // without a task, so that it counts for the processor time of the run
+            return read.await.map_err(read_failure);
+        }
+        let answer = receive(read, self.answer_memory(share)).await;
+        answer.map_err(|error| match error {
+            RequestError::Failed(problem) => read_failure(problem),
+            RequestError::NoMemory(problem) => problem,
+        })
+    }
+
+    /// Whether this host leads the partition of `target`.
+    fn leads(&self, target: &ReadTarget) -> bool {
+        match target {
+            ReadTarget::Object(class, object) => self.class_led_here(class, object).is_some(),
+            ReadTarget::Group(group) => {
+                let partition = self.odgm.partition(*group);
+                partition.is_some_and(|partition| partition.leader_term().is_ok())
+            }
+        }
     }
 
     /// Sends an operation to the leader of a partition, and retries where that is safe.

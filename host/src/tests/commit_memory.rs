@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use oprc_mesh::OperationHandler;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, FieldKey, ObjectId};
@@ -184,6 +185,29 @@ async fn trigger_messages_of_turns_and_writes_need_the_memory_of_their_class() {
     call(&host, "put", "small".into()).await.unwrap();
     drop(memory);
     call(&host, "put", value()).await.unwrap();
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn result_without_writes_counts_while_it_waits_for_an_earlier_commit() {
+    let host = start().await;
+    let deadline = soon() + Duration::from_mins(1);
+    let mut was_counted = false;
+    // repeated, because the commit can end before the method does
+    while !was_counted {
+        assert!(Instant::now() < deadline, "the result never counted");
+        let earlier = Box::pin(write(&host, OBJECT, "unwatched", 1));
+        let echo = Box::pin(call(&host, "echo", "x".repeat(512 * KIB)));
+        let mut both = join(earlier, echo);
+        let watched = poll_fn(|cx| {
+            let poll = both.poll_unpin(cx);
+            // a running guest has more than this
+            was_counted |= (256 * KIB..MIB).contains(&host.runtime.usage().memory_bytes);
+            poll
+        });
+        let (written, echoed) = watched.await;
+        written.and(echoed).unwrap();
+    }
     host.odgm.shutdown().await;
 }
 

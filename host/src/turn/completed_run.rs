@@ -51,6 +51,9 @@ pub(super) struct CompletedRun {
     pub(super) scope: Option<Arc<TransactionScope>>,
     /// The lease of the instance, to be released if the turn takes effect.
     pub(super) lease: Option<InstanceLease>,
+    /// The memory for a large `reply` without a write set. It waits until the snapshot is known to be current.
+    #[allow(dead_code, reason = "it is only kept until the attempt ends")]
+    reply_memory: Option<BufferMemory>,
 }
 
 impl CompletedRun {
@@ -101,6 +104,7 @@ impl CompletedRun {
                 hold,
                 scope,
                 lease,
+                reply_memory: None,
             };
         }
         let mut receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
@@ -154,6 +158,7 @@ impl CompletedRun {
             hold,
             scope,
             lease,
+            reply_memory: None,
         };
         if let Some(memory) = memory {
             run.count_in(memory);
@@ -219,6 +224,7 @@ impl CompletedRun {
             hold: None,
             scope: None,
             lease: None,
+            reply_memory: None,
         };
         if !BufferMemory::is_uncounted(bytes) {
             let holder = Shareholder::find(&run.snapshot.location.catalog, &run.snapshot.class);
@@ -230,10 +236,17 @@ impl CompletedRun {
     /// Counts the write set and the reply in `memory`. Beyond the share of the class, the run fails with `overloaded` and commits
     /// nothing. Its message is then postponed without losing an attempt, and a held turn runs again.
     fn count_in(&mut self, mut memory: BufferMemory) {
+        let bytes = reply_bytes(&self.reply);
         let Some(write_set) = &mut self.write_set else {
+            if !BufferMemory::is_uncounted(bytes) {
+                match memory.reserve(bytes) {
+                    Ok(()) => self.reply_memory = Some(memory),
+                    Err(problem) => self.reply = Err(problem),
+                }
+            }
             return;
         };
-        match memory.reserve(write_set.memory_bytes() + reply_bytes(&self.reply)) {
+        match memory.reserve(write_set.memory_bytes() + bytes) {
             Ok(()) => write_set.memory = Some(memory),
             Err(problem) => {
                 // A held turn takes effect later, so its caller must not be told that it has not run.

@@ -18,6 +18,9 @@ pub(super) const SHORT_STEP: Duration = Duration::from_micros(200);
 const BUDGET_PER_THREAD: Duration = Duration::from_millis(5);
 /// The time in which an empty budget fills.
 const REFILL_TIME: Duration = Duration::from_millis(20);
+/// A budget is full again after at most this many refill times. Freeing an instance counts also beyond the budget, so a debt
+/// could otherwise grow for as long as the load lasts.
+const REFILLS_MAX: u32 = 50;
 /// A table of fixed size needs no lock. Two shareholders with the same bucket share a budget, and so need permits earlier.
 const BUCKETS: usize = 4_096;
 
@@ -64,9 +67,15 @@ impl StepBudgets {
         }
         let cost = nanos(self.refill_time.mul_f64(used.div_duration_f64(self.size)));
         let bucket = self.bucket(holder);
-        bucket.fetch_max(nanos(start - self.created), Ordering::Relaxed);
+        let start = nanos(start - self.created);
+        let latest = start + nanos(self.refill_time * REFILLS_MAX);
+        bucket.fetch_max(start, Ordering::Relaxed);
         let full_at = bucket.fetch_add(cost, Ordering::Relaxed) + cost;
-        self.all_full_at.fetch_max(full_at, Ordering::Relaxed);
+        if full_at > latest {
+            bucket.fetch_min(latest, Ordering::Relaxed);
+        }
+        self.all_full_at
+            .fetch_max(full_at.min(latest), Ordering::Relaxed);
     }
 
     fn bucket(&self, holder: &Shareholder) -> &AtomicU64 {
@@ -98,6 +107,15 @@ mod tests {
         assert!(budgets.is_exceeded(now, busy));
         assert!(!budgets.is_exceeded(now, || Shareholder::class("B")));
         assert!(!budgets.is_exceeded(now + REFILL_TIME / 10, busy));
+    }
+
+    #[test]
+    fn debt_ends_soon_after_the_load() {
+        let budgets = StepBudgets::new(1);
+        let now = Instant::now();
+        budgets.charge(&busy(), now, Duration::from_hours(1));
+        assert!(budgets.is_exceeded(now + REFILL_TIME * (REFILLS_MAX - 2), busy));
+        assert!(!budgets.is_exceeded(now + REFILL_TIME * (REFILLS_MAX - 1), busy));
     }
 
     #[test]

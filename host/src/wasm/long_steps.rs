@@ -155,15 +155,17 @@ impl LongSteps {
         let output = step();
         let duration = start.elapsed();
         *total += duration;
-        if duration <= SHORT_STEP {
-            return output;
-        }
         // on a busy machine, the thread may not have run
-        let used = Duration::from_nanos(thread_nanos().saturating_sub(before));
+        let used = if duration <= SHORT_STEP {
+            duration // not worth a system call
+        } else {
+            Duration::from_nanos(thread_nanos().saturating_sub(before))
+        };
         if kind == StepKind::Immediate {
             // other tasks may have run between the reading and the step
             let own = used.saturating_sub(start - read_at);
-            self.budgets.charge(&call.shareholder(), start, own);
+            let counted = own.max(duration.min(SHORT_STEP));
+            self.budgets.charge(&call.shareholder(), start, counted);
         }
         if duration >= LONG_STEP && used >= LONG_STEP {
             self.add_penalty(call.shareholder(), used);
@@ -192,6 +194,7 @@ mod tests {
     use std::task::Poll;
 
     use futures::FutureExt as _;
+    use oprc_types::catalog::ClassSettings;
     use tokio::time::timeout;
 
     use super::*;
@@ -264,6 +267,18 @@ mod tests {
         assert!(!is_exceeded());
         steps.run_at_once(&call, work);
         assert!(is_exceeded());
+    }
+
+    #[test]
+    fn short_steps_use_up_the_budget_of_a_team() {
+        let steps = steps_without_refill();
+        let mut call = call("Red1", "m").unwrap();
+        call.team = ClassSettings::of_team("Red*").team();
+        for _ in 0..200 {
+            steps.run_at_once(&call, || spin(BUDGET / 100));
+        }
+        let holder = || call.shareholder();
+        assert!(steps.budgets.is_exceeded(Instant::now(), holder));
     }
 
     #[tokio::test]

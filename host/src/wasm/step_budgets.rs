@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use super::cpu_time_and_deadline::nanos;
 use crate::fairness::Shareholder;
 
-/// A step of up to this time costs nothing. So any number of small turns can run without permits.
+/// A step of up to this time is free for a class without a team, whose small turns so need no permits. It is not free for a team,
+/// which could keep hundreds of such steps in the run queue.
 pub(super) const SHORT_STEP: Duration = Duration::from_micros(200);
 /// The size of a budget, for each runtime thread.
 const BUDGET_PER_THREAD: Duration = Duration::from_millis(5);
@@ -62,7 +63,7 @@ impl StepBudgets {
 
     /// Counts a step that began at `start`, and has `used` this much processor time.
     pub(super) fn charge(&self, holder: &Shareholder, start: Instant, used: Duration) {
-        if used <= SHORT_STEP {
+        if used <= SHORT_STEP && !matches!(holder, Shareholder::Team(_)) {
             return;
         }
         let cost = nanos(self.refill_time.mul_f64(used.div_duration_f64(self.size)));
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn short_steps_cost_nothing() {
+    fn short_steps_cost_nothing_without_a_team() {
         let budgets = StepBudgets::new(1);
         let now = Instant::now();
         for _ in 0..1_000 {

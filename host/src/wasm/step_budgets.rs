@@ -12,12 +12,16 @@ use std::time::{Duration, Instant};
 use super::cpu_time_and_deadline::nanos;
 use crate::fairness::Shareholder;
 
-/// A step of up to this time costs nothing. So any number of small turns can run without permits.
+/// A step of up to this time is free for a class without a team, whose small turns so need no permits. It is not free for a team,
+/// which could keep hundreds of such steps in the run queue.
 pub(super) const SHORT_STEP: Duration = Duration::from_micros(200);
 /// The size of a budget, for each runtime thread.
 const BUDGET_PER_THREAD: Duration = Duration::from_millis(5);
 /// The time in which an empty budget fills.
 const REFILL_TIME: Duration = Duration::from_millis(20);
+/// A budget is full again after at most this many refill times. Freeing an instance counts also beyond the budget, so a debt
+/// could otherwise grow for as long as the load lasts.
+const REFILLS_MAX: u32 = 50;
 /// A table of fixed size needs no lock. Two shareholders with the same bucket share a budget, and so need permits earlier.
 const BUCKETS: usize = 4_096;
 
@@ -59,14 +63,20 @@ impl StepBudgets {
 
     /// Counts a step that began at `start`, and has `used` this much processor time.
     pub(super) fn charge(&self, holder: &Shareholder, start: Instant, used: Duration) {
-        if used <= SHORT_STEP {
+        if used <= SHORT_STEP && !matches!(holder, Shareholder::Team(_)) {
             return;
         }
         let cost = nanos(self.refill_time.mul_f64(used.div_duration_f64(self.size)));
         let bucket = self.bucket(holder);
-        bucket.fetch_max(nanos(start - self.created), Ordering::Relaxed);
+        let start = nanos(start - self.created);
+        let latest = start + nanos(self.refill_time * REFILLS_MAX);
+        bucket.fetch_max(start, Ordering::Relaxed);
         let full_at = bucket.fetch_add(cost, Ordering::Relaxed) + cost;
-        self.all_full_at.fetch_max(full_at, Ordering::Relaxed);
+        if full_at > latest {
+            bucket.fetch_min(latest, Ordering::Relaxed);
+        }
+        self.all_full_at
+            .fetch_max(full_at.min(latest), Ordering::Relaxed);
     }
 
     fn bucket(&self, holder: &Shareholder) -> &AtomicU64 {
@@ -101,7 +111,16 @@ mod tests {
     }
 
     #[test]
-    fn short_steps_cost_nothing() {
+    fn debt_ends_soon_after_the_load() {
+        let budgets = StepBudgets::new(1);
+        let now = Instant::now();
+        budgets.charge(&busy(), now, Duration::from_hours(1));
+        assert!(budgets.is_exceeded(now + REFILL_TIME * (REFILLS_MAX - 2), busy));
+        assert!(!budgets.is_exceeded(now + REFILL_TIME * (REFILLS_MAX - 1), busy));
+    }
+
+    #[test]
+    fn short_steps_cost_nothing_without_a_team() {
         let budgets = StepBudgets::new(1);
         let now = Instant::now();
         for _ in 0..1_000 {

@@ -12,7 +12,7 @@ use crate::error::OdgmError;
 use crate::failpoint::failpoint;
 use crate::partition::handle::Partition;
 use crate::state_machine::messaging::{FireListedTimers, FireTimers, MessageOperation, ReadyKey};
-use crate::storage::GroupState;
+use crate::storage::{GroupState, bytes_read, read_within};
 
 /// The log version from which on an entry can list the timers to fire.
 const LISTED_TIMERS_VERSION: u32 = 8;
@@ -145,6 +145,10 @@ async fn fire_overdue(
         .await?
     {
         for timers in round.entries {
+            // An outbox can be full for hours, and the log must be idle meanwhile.
+            if timers.is_empty() && !must_advance_clock(partition.state(), partition.now_ms())? {
+                continue;
+            }
             let fire = MessageOperation::FireListedTimers(FireListedTimers { timers });
             if let Err(problem) = partition.change_messages(fire).await {
                 tracing::debug!(group = partition.group(), %problem, "timers are delayed");
@@ -159,6 +163,14 @@ async fn fire_overdue(
     Ok(Duration::ZERO)
 }
 
+/// Whether a timer has become due since the last entry. A deleted one counts too, because each call would step over it again.
+fn must_advance_clock(state: &GroupState, now_ms: u64) -> Result<bool, OdgmError> {
+    let keys = ReadyKey::first_at(state.clock_ms()?)..ReadyKey::first_at(now_ms);
+    let before = bytes_read();
+    let first = read_within(0, || state.first_timer_in(keys)).transpose()?;
+    Ok(!matches!(first, Some(None)) || bytes_read() > before)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -166,7 +178,6 @@ mod tests {
     use crate::state_machine::messaging::{
         Message, MessageCommand, OutgoingMessage, apply_command, cancel_timer, send,
     };
-    use crate::storage::bytes_read;
     use crate::testing::{TestDataDir, message_entry};
 
     #[tokio::test]
@@ -268,6 +279,17 @@ mod tests {
             next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
         }
         assert_eq!(bytes_read(), before);
+    }
+
+    #[test]
+    fn clock_must_advance_only_past_a_live_or_deleted_timer() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        for (index, due_ms) in [(1, 150), (2, 900)] {
+            replace_timer(&group, index, due_ms, 1);
+            assert!(!must_advance_clock(&group, 150).unwrap());
+            assert!(must_advance_clock(&group, 151).unwrap());
+        }
     }
 
     #[tokio::test]

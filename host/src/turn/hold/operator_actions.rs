@@ -11,7 +11,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::MethodName;
 use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
 use prost::Message as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::given_up_turn::{give_up, request_and_snapshot};
 use super::held_call::{HeldCall, HeldSecrets, TransactionRecord, stored_class};
@@ -165,12 +165,19 @@ pub(crate) async fn release(
 ) -> Result<(), Problem> {
     let HeldObject { mut ticket, held } =
         take_over(turns, partition, &key, held.id, deadline).await?;
-    if let Some(TransactionRecord::Prepared(change)) = &HeldCall::read(&held.turn)?.transaction {
-        drop_change(turns, partition, &key, &ticket, &held, change).await?;
-    } else {
-        let problem = given_up("the call was released by an operator");
-        give_up(turns, partition, &key, &mut ticket, &held, &problem).await?;
-    }
+    let call = HeldCall::read(&held.turn)?;
+    let end = Box::pin(async {
+        if let Some(TransactionRecord::Prepared(change)) = &call.transaction {
+            drop_change(turns, partition, &key, &ticket, &held, change).await
+        } else {
+            let problem = given_up("the call was released by an operator");
+            give_up(turns, partition, &key, &mut ticket, &held, &problem).await
+        }
+    });
+    // The end of a hold can wait for an outbox. The request must not keep the mailbox after its caller has gone.
+    timeout_at(deadline, end)
+        .await
+        .unwrap_or_else(|_| Err(release_is_late()))?;
     drop(ticket);
     turns.holds.unfinished.retry(key, false); // it finds nothing to do, and lets those continue that wait
     Ok(())
@@ -243,6 +250,12 @@ fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Res
     Err(Problem::new(Code::Conflict, detail)
         .with_execution(Execution::NotRun)
         .hint("check the called objects; then release the turn, or retry it with `--repeat-calls`"))
+}
+
+fn release_is_late() -> Problem {
+    Problem::new(Code::Deadline, "the hold did not end in time")
+        .with_execution(Execution::Unknown)
+        .hint("the object's due timers may wait for a partition that is not available; repeat the release later")
 }
 
 fn changed_meanwhile() -> Problem {

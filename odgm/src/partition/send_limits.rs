@@ -29,6 +29,8 @@ use crate::storage::records::CommitRecord;
 
 /// Size of a window for one receiving partition. The last commit in it may exceed this.
 pub(super) const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// The ends of holds can fill a window up to this size, because they must wait otherwise. New holds stop at [`WINDOW_BYTES`].
+const END_WINDOW_BYTES: usize = 3 * WINDOW_BYTES;
 /// A message counts with at least this size, because the relay also limits the number of messages in a batch.
 pub(super) const MESSAGE_BYTES_MIN: usize = 1024;
 /// Waiting messages from which on the calls of a team are throttled.
@@ -123,9 +125,7 @@ impl Demand {
                 .map(|_| MESSAGE_BACKLOG_MAX),
             None => Some(CALL_BACKLOG_MAX),
         };
-        let ends_hold = commit
-            .with_linked()
-            .any(|part| matches!(part.hold, Some(HoldChange::End(_))));
+        let ends_hold = ends_hold(commit);
         let mut demands = BTreeMap::<Team, Self>::new();
         for part in commit.with_linked().filter(|part| is_limited(part)) {
             let Some(team) = teams.of(part.class) else {
@@ -157,6 +157,23 @@ fn is_call(sent: &OutgoingMessage) -> bool {
     !sent.message.is_expiry() && sent.message.expired_field().is_none()
 }
 
+/// Whether a commit or one of its linked ones ends a hold.
+pub(super) fn ends_hold(commit: &CommitRecord) -> bool {
+    commit
+        .with_linked()
+        .any(|part| matches!(part.hold, Some(HoldChange::End(_))))
+}
+
+/// The partitions whose windows a commit uses, without its linked ones.
+pub(super) fn receivers(commit: &CommitRecord, own_group: u64) -> BTreeSet<u64> {
+    commit
+        .sends
+        .iter()
+        .filter(|sent| is_call(sent) && sent.to_group != own_group)
+        .map(|sent| sent.to_group)
+        .collect()
+}
+
 /// Whether the limits apply to a commit without its linked ones.
 fn is_limited(commit: &CommitRecord) -> bool {
     matches!(commit.hold, Some(HoldChange::Begin(_))) || !commit.sends.is_empty()
@@ -183,6 +200,27 @@ impl SendLimits {
         commit
             .with_linked()
             .any(|part| is_limited(part) && team_of(part.class).is_some())
+    }
+
+    /// Whether the end of a hold may send messages to a partition now. It must wait otherwise, because [`Self::admit`] never
+    /// rejects it. `outbox` reads the outbox for that partition.
+    ///
+    /// # Errors
+    /// Those of `outbox`.
+    pub(super) fn has_room_for_end(
+        &self,
+        team: Team,
+        to_group: u64,
+        outbox: impl FnOnce() -> Result<OutboxRecord, OdgmError>,
+    ) -> Result<bool, OdgmError> {
+        let mut teams = self.0.lock();
+        let sends = teams.entry(team).or_default();
+        let window = sends.windows.entry(to_group).or_default();
+        if window.renew(outbox)? {
+            return Ok(true);
+        }
+        sends.overfull.insert(to_group);
+        Ok(window.bytes < END_WINDOW_BYTES)
     }
 
     /// Counts the messages of a commit and its linked ones, each for the team and in the partition of its sender. Each part

@@ -172,6 +172,34 @@ fn held_turn_that_exceeds_a_limit_ends_but_the_next_one_waits() {
 }
 
 #[test]
+fn end_of_a_hold_waits_when_it_has_exceeded_the_window_too_far() {
+    let red = teams().of(RED).unwrap();
+    for (bytes, trimmed, expected) in [
+        (END_WINDOW_BYTES - 1, 9, true),
+        (END_WINDOW_BYTES, 9, false),
+        (END_WINDOW_BYTES, 10, true),
+    ] {
+        let window = Window {
+            bytes,
+            begun_after: 10,
+        };
+        let sends = TeamSends {
+            windows: HashMap::from([(2, window)]),
+            ..TeamSends::default()
+        };
+        let limits = SendLimits::default();
+        limits.0.lock().insert(red, sends);
+        let outbox = OutboxRecord {
+            last: 10,
+            trimmed,
+            ..OutboxRecord::default()
+        };
+        let has_room = limits.has_room_for_end(red, 2, || Ok(outbox)).unwrap();
+        assert_eq!(has_room, expected, "{bytes} {trimmed}");
+    }
+}
+
+#[test]
 fn throttled_senders_do_not_keep_turns_from_calling_others() {
     let now = Instant::now();
     let sends = &mut full_backlog();

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::batch_proposer::QueuedCommit;
 use super::commit_work::CommitWork;
 use super::handle::Partition;
-use super::parked_timers::ParkedTimers;
+use super::hold_ends::HoldEnds;
 use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
 use super::send_limits::{SendLimits, SendingPart};
@@ -104,7 +104,7 @@ impl Partition {
     }
 
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
-    /// submitted. The end of a team's hold first waits until the outboxes have room for the object's parked timers.
+    /// submitted. The end of a team's hold first waits until the outboxes have room for what it sends.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
@@ -224,18 +224,18 @@ impl Partition {
         }
     }
 
-    /// Waits for the shares of a commit, and for room for the parked timers that it sends. Returns the result of
+    /// Waits for the shares of a commit, and for room in the outboxes if it ends a hold. Returns the result of
     /// [`CommitWork::admit`].
     async fn admit_work(
         &self,
         commit: &CommitRecord,
         others: &[OtherPart],
     ) -> Result<(usize, QueuedWork), Problem> {
-        let mut parked = ParkedTimers::default();
-        parked.add(self, commit);
+        let mut ends = HoldEnds::default();
+        ends.add(self, commit);
         let mut parts = Vec::with_capacity(others.len());
         for other in others {
-            parked.add(&other.partition, &other.commit);
+            ends.add(&other.partition, &other.commit);
             parts.push((other.partition.work(), &other.commit));
         }
         loop {
@@ -243,13 +243,13 @@ impl Partition {
                 .work()
                 .admit(commit, &parts, || self.team_of_commit(commit))
                 .await?;
-            // After the share, which limits how many admitted timers are not in the outbox yet.
-            if parked.admit().await? {
+            // After the share, which limits how many admitted messages are not in the outbox yet.
+            if ends.admit().await? {
                 return Ok(admitted);
             }
             // The other commits of the team must not wait.
             drop(admitted);
-            parked.wait_for_room().await?;
+            ends.wait_for_room().await?;
         }
     }
 

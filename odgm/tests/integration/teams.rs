@@ -94,22 +94,12 @@ async fn team_cannot_fill_an_outbox_with_due_or_parked_timers() {
     let partition = host.partitions().remove(0);
     let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
     let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
-    let holding = |object: &str, hold, sends| Commit {
-        class: red.id,
-        revision: red.revision,
-        hold: Some(hold),
-        messages: sending(sends),
-        ..commit(&partition, object, Tag::default(), Change::Keep, Vec::new())
-    };
     let timers = |class: &Class, object: &str| {
         let totals = partition.reader().timer_totals(class.id, object);
         totals.unwrap().timers
     };
     for (object, due) in [("parked", 1), ("plain", 0)] {
-        let begin = HoldChange::Begin(BeginHold::default());
-        let begin = holding(object, begin, due_timers(object, due, 0));
-        let reply = partition.commit(begin).await.unwrap();
-        assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+        begin_hold(&partition, &red, object, due_timers(object, due, 0)).await;
     }
     let burst = due_timers("burst", 9, 1 << 20);
     send(&partition, &red, "burst", burst).await.unwrap();
@@ -123,10 +113,71 @@ async fn team_cannot_fill_an_outbox_with_due_or_parked_timers() {
     wait_until(|| timers(&blue, "blue") == 0).await;
     assert_eq!(timers(&red, "burst"), 2, "only two windows have fired");
 
-    let end = |object: &str| partition.commit(holding(object, HoldChange::End(0), Vec::new()));
+    let end = |object: &str| {
+        partition.commit(holding(
+            &partition,
+            &red,
+            object,
+            HoldChange::End(0),
+            Vec::new(),
+        ))
+    };
     let waits = timeout(Duration::from_millis(200), end("parked")).await;
     assert!(waits.is_err(), "{waits:?}");
     let reply = end("plain").await.unwrap();
+    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+/// Begins or ends a hold, and sends messages.
+fn holding(
+    partition: &Partition,
+    class: &Class,
+    object: &str,
+    hold: HoldChange,
+    sends: Vec<OutgoingMessage>,
+) -> Commit {
+    Commit {
+        class: class.id,
+        revision: class.revision,
+        hold: Some(hold),
+        messages: sending(sends),
+        ..commit(partition, object, Tag::default(), Change::Keep, Vec::new())
+    }
+}
+
+async fn begin_hold(
+    partition: &Partition,
+    class: &Class,
+    object: &str,
+    sends: Vec<OutgoingMessage>,
+) {
+    let begin = HoldChange::Begin(BeginHold::default());
+    let begin = holding(partition, class, object, begin, sends);
+    let reply = partition.commit(begin).await.unwrap();
+    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn team_cannot_fill_an_outbox_with_the_ends_of_holds() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    for object in ["a", "b", "c", "d", "late"] {
+        begin_hold(&partition, &red, object, Vec::new()).await;
+    }
+    let end = |object: &str, count| {
+        let sends = vec![outgoing(object, "r", UNREACHABLE_GROUP, &"x".repeat(1 << 20)); count];
+        partition.commit(holding(&partition, &red, object, HoldChange::End(0), sends))
+    };
+    for object in ["a", "b", "c", "d"] {
+        let reply = end(object, 4).await.unwrap();
+        assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    }
+    let waits = timeout(Duration::from_millis(200), end("late", 1)).await;
+    assert!(waits.is_err(), "{waits:?}");
+    let reply = end("late", 0).await.unwrap();
     assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }

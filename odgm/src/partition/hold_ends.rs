@@ -1,25 +1,26 @@
-//! Delays the end of a hold until the [windows](super::timer_windows) of its team have room for the object's parked timers.
+//! Delays the end of a hold until its team has room in the outboxes.
 //!
-//! Timers that become due during a hold enter the outboxes when it ends, all with one entry. The end waits and is not rejected,
-//! because its turn has had effects. It waits only for deliveries, and these wait for no turn.
+//! The end sends the turn's [new messages](super::send_limits), and the [timers](super::timer_windows) that became due during the
+//! hold. It waits and is not rejected, because its turn has had effects. It waits only for deliveries, and these wait for no turn.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oprc_types::access::Team;
 use oprc_types::error::Problem;
 
 use super::handle::Partition;
+use super::send_limits::{ends_hold, receivers};
 use crate::error::OdgmError;
-use crate::state_machine::holds::HoldChange;
 use crate::storage::TimerLoad;
 use crate::storage::records::CommitRecord;
 
 /// Interval at which a waiting end checks the windows.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The parked timers that one commit sends for teams.
+/// What one commit sends for teams in the partitions in which it ends holds.
 #[derive(Default)]
-pub(super) struct ParkedTimers<'c> {
+pub(super) struct HoldEnds<'c> {
     ends: Vec<HoldEnd<'c>>,
 }
 
@@ -27,28 +28,32 @@ struct HoldEnd<'c> {
     partition: &'c Partition,
     commit: &'c CommitRecord,
     team: Team,
+    /// The other partitions that get new messages.
+    receivers: BTreeSet<u64>,
     /// The parked timers for other partitions, when they were last read.
     timers: Vec<TimerLoad>,
 }
 
-impl<'c> ParkedTimers<'c> {
-    /// Adds the holds that a commit and its linked ones end in a partition.
+impl<'c> HoldEnds<'c> {
+    /// Adds a commit to a partition and its linked ones, if one of them ends a hold. Then none of them can be rejected.
     pub(super) fn add(&mut self, partition: &'c Partition, commit: &'c CommitRecord) {
+        if !ends_hold(commit) {
+            return;
+        }
         for commit in commit.with_linked() {
-            if matches!(commit.hold, Some(HoldChange::End(_)))
-                && let Some(team) = partition.team_of(commit.class)
-            {
+            if let Some(team) = partition.team_of(commit.class) {
                 self.ends.push(HoldEnd {
                     partition,
                     commit,
                     team,
+                    receivers: receivers(commit, partition.group()),
                     timers: Vec::new(),
                 });
             }
         }
     }
 
-    /// Counts the timers in the windows of their teams. Returns `false`, and counts none, if a window is full.
+    /// Counts the parked timers in the windows of their teams. Returns `false`, and counts none, if a window is full.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -91,10 +96,16 @@ impl<'c> ParkedTimers<'c> {
     }
 
     fn has_room(&self) -> Result<bool, OdgmError> {
-        for end in self.ends.iter().filter(|end| !end.timers.is_empty()) {
-            let windows = &end.partition.timer_windows;
-            if !windows.has_room(end.partition.state(), end.team)? {
+        for end in &self.ends {
+            let state = end.partition.state();
+            if !end.timers.is_empty() && !end.partition.timer_windows.has_room(state, end.team)? {
                 return Ok(false);
+            }
+            let limits = &end.partition.send_limits;
+            for to_group in &end.receivers {
+                if !limits.has_room_for_end(end.team, *to_group, || state.outbox(*to_group))? {
+                    return Ok(false);
+                }
             }
         }
         Ok(true)

@@ -5,6 +5,9 @@ use std::collections::HashMap;
 use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::catalog::Class;
 
+/// The number of the team that all purged classes form when they send messages.
+const PURGED_TEAM: u64 = u64::MAX;
+
 /// The teams of one revision of the catalog.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ClassTeams {
@@ -55,6 +58,16 @@ impl ClassTeams {
     /// The team of a class, if it has one.
     pub(crate) fn of(&self, class: u64) -> Option<Team> {
         *self.by_class.get(&class)?
+    }
+
+    /// The team in whose windows the messages and timers of a class count. Purged classes form a team of their own, because a
+    /// team could otherwise escape its windows by a purge. The number 0 is no class.
+    pub(crate) fn sender_of(&self, class: u64) -> Option<Team> {
+        match self.by_class.get(&class) {
+            Some(team) => *team,
+            None if class == 0 => None,
+            None => Team::from_number(PURGED_TEAM),
+        }
     }
 
     /// The team of the class with this name, if it has one.

@@ -144,6 +144,13 @@ impl SharedCatalog {
         self.teams.read().of(class)
     }
 
+    /// Like [`ClassTeams::sender_of`], but a class that the catalog does not know yet has no team.
+    pub(crate) fn sender_of(&self, class: u64) -> Option<Team> {
+        let teams = self.teams();
+        let sender = teams.sender_of(class)?;
+        (teams.of(class).is_some() || self.with(|state| state.is_purged(class))).then_some(sender)
+    }
+
     /// The version that a rollback of a class restores; see [`rollback::target`].
     pub(super) fn rollback_target(&self, class: &str, to: u64) -> Result<Class, Problem> {
         rollback::target(&self.state.read(), class, to).cloned()

@@ -3,6 +3,7 @@
 //! When the catalog has purged a class, the leader of each partition proposes the deletion of what the partition
 //! stores of it. See `storage/class_purge.rs` for what the entries do.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use oprc_types::catalog::CatalogView;
@@ -27,7 +28,7 @@ const REPEATED_DELETION_VERSION: u32 = 8;
 const HELD_MESSAGES_VERSION: u32 = 8;
 /// Interval at which the leader searches again. A turn that began before the purge may have committed since.
 const INTERVAL: Duration = Duration::from_mins(1);
-/// Pause after a failure.
+/// Pause after a failure, and while parked timers wait for room in an outbox.
 const RETRY: Duration = Duration::from_secs(1);
 /// Timers that are examined for one entry.
 const TIMERS_PER_ENTRY: usize = 1_024;
@@ -119,12 +120,14 @@ async fn delete_dead_letters(
 async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut is_reported = false;
+    let mut waiting = BTreeSet::new();
     // A search examines each class of the partition, so other changes of the catalog must not cause one.
     let cause = |view: &CatalogView| (catalog.purged_count(), view.log_version());
     loop {
         let before = cause(&catalog.view());
-        let pause = match purge_all(partition, catalog, &mut is_reported).await {
-            Ok(()) => INTERVAL,
+        let pause = match purge_all(partition, catalog, &mut is_reported, &mut waiting).await {
+            Ok(()) if waiting.is_empty() => INTERVAL,
+            Ok(()) => RETRY,
             Err(problem) => {
                 tracing::debug!(group = partition.group(), %problem, "a purge continues later");
                 RETRY
@@ -135,11 +138,13 @@ async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
     }
 }
 
-/// Purges all classes that the catalog has purged and whose data the partition has.
+/// Purges all classes that the catalog has purged and whose data the partition has. `waiting` has those whose holds could
+/// not all end yet. They do not delay the others, because a purge is the remedy for a full disk.
 async fn purge_all(
     partition: &Partition,
     catalog: &SharedCatalog,
     is_reported: &mut bool,
+    waiting: &mut BTreeSet<u64>,
 ) -> Result<(), Problem> {
     let state = partition.state();
     for class in catalog.purged(state.classes_with_invocations()?) {
@@ -163,39 +168,82 @@ async fn purge_all(
         return Ok(());
     }
     for class in classes {
-        purge_class(partition, class, &view).await?;
+        if waiting.contains(&class)
+            && !(has_room(partition, class)? && end_holds(partition, class, &view).await?)
+        {
+            continue;
+        }
+        waiting.remove(&class);
+        if !purge_class(partition, class, &view).await? {
+            waiting.insert(class);
+        }
     }
     Ok(())
 }
 
-/// Deletes everything that the partition stores of a class. The catalog `view` does not have the class.
-async fn purge_class(partition: &Partition, class: u64, view: &CatalogView) -> Result<(), Problem> {
-    let step = PurgeClass {
+/// An entry of a purge that lists nothing.
+fn empty_step(class: u64, view: &CatalogView) -> PurgeClass {
+    PurgeClass {
         class,
         revision: view.revision,
         ..PurgeClass::default()
-    };
+    }
+}
+
+/// Whether the outboxes have room for the timers of a purged class.
+fn has_room(partition: &Partition, class: u64) -> Result<bool, OdgmError> {
+    match partition.sender_of(class) {
+        Some(team) => partition.timer_windows.has_room(partition.state(), team),
+        None => Ok(true),
+    }
+}
+
+/// Gives up the held turns of a purged class, which sends their parked timers. Returns `false` if some must wait for room.
+async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Result<bool, Problem> {
+    let state = partition.state();
+    loop {
+        let held = state.held_objects(class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
+        if held.is_empty() {
+            return Ok(true);
+        }
+        let mut parked = Vec::new();
+        for object in &held {
+            let object = object.clone();
+            let loads = state.search_timers(move |state| state.parked_loads(class, &object));
+            parked.extend(loads.await?);
+        }
+        if !parked.is_empty() && !has_room(partition, class)? {
+            return Ok(false);
+        }
+        if let Some(team) = partition.sender_of(class) {
+            for timer in parked {
+                partition.timer_windows.charge(team, timer);
+            }
+        }
+        let step = PurgeClass {
+            held,
+            settles_messages: view.log_version() >= HELD_MESSAGES_VERSION,
+            ..empty_step(class, view)
+        };
+        partition.run_command(Command::Purge(step.into())).await?;
+    }
+}
+
+/// Deletes everything that the partition stores of a class. The catalog `view` does not have the class. Returns `false` if
+/// held turns remain; see [`end_holds`].
+async fn purge_class(
+    partition: &Partition,
+    class: u64,
+    view: &CatalogView,
+) -> Result<bool, Problem> {
+    let step = empty_step(class, view);
     // From this entry on, only turns that hold their objects can still commit to the class.
     partition
         .run_command(Command::Purge(step.clone().into()))
         .await?;
-    loop {
-        let held = partition
-            .state()
-            .held_objects(class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
-        if held.is_empty() {
-            break;
-        }
-        let settles_messages = view.log_version() >= HELD_MESSAGES_VERSION;
-        let step = PurgeClass {
-            held,
-            settles_messages,
-            ..step.clone()
-        };
-        partition.run_command(Command::Purge(step.into())).await?;
-    }
-    // Now no commit takes effect, so no timer is added during the search. Timers that are due are messages that have been sent, and
-    // belong to their receivers.
+    let has_no_holds = end_holds(partition, class, view).await?;
+    // Without holds no commit takes effect, so no timer is added during the search. With holds it is repeated later. Timers that are
+    // due are messages that have been sent, and belong to their receivers.
     let mut next = Some(ReadyKey::first_at(partition.now_ms()));
     while let Some(from) = next {
         let state = partition.state().clone();
@@ -212,6 +260,9 @@ async fn purge_class(partition: &Partition, class: u64, view: &CatalogView) -> R
             partition.run_command(Command::Purge(step.into())).await?;
         }
     }
+    if !has_no_holds {
+        return Ok(false);
+    }
     let repeats_deletion = view.log_version() >= REPEATED_DELETION_VERSION;
     let last = PurgeClass {
         is_last: true,
@@ -220,7 +271,7 @@ async fn purge_class(partition: &Partition, class: u64, view: &CatalogView) -> R
     };
     partition.run_command(Command::Purge(last.into())).await?;
     tracing::info!(group = partition.group(), class, "purged a class");
-    Ok(())
+    Ok(true)
 }
 
 /// Deletes the dead letters of a class's asynchronous calls. Waiting calls end when they are due to run.

@@ -78,7 +78,7 @@ impl OverdueTimers {
             let team = self
                 .teams
                 .entry(timer.class)
-                .or_insert_with(|| teams.of(timer.class));
+                .or_insert_with(|| teams.sender_of(timer.class));
             self.waiting.entry(*team).or_insert(timer.key);
             true
         });
@@ -172,7 +172,7 @@ mod tests {
     use crate::testing::{TestDataDir, message_entry};
 
     /// Sets timers at the time 1, as `(class, due_ms, payload bytes)`. Returns the keys in each round at the time 100. The
-    /// classes 1 and 2 have the same team, and 3 has none.
+    /// classes 1 and 2 have the same team, 3 has none, and others are purged.
     async fn rounds(timers: Vec<(u64, u64, usize)>) -> Vec<Round> {
         let dir = TestDataDir::new();
         let state = dir.group(1);
@@ -211,7 +211,11 @@ mod tests {
             settings: ClassSettings::of_team("Red*"),
             ..Class::default()
         });
-        let teams = ClassTeams::new(classes.iter());
+        let without_team = Class {
+            id: 3,
+            ..Class::default()
+        };
+        let teams = ClassTeams::new(classes.iter().chain([&without_team]));
         let mut overdue = OverdueTimers::new(0);
         let windows = TimerWindows::default();
         let mut rounds = Vec::new();
@@ -248,6 +252,12 @@ mod tests {
             .flat_map(|round| round.entries.last().unwrap());
         assert!(of_team.map(|key| key.nth as usize).eq(0..=PAGE_TIMERS));
         assert_eq!(sizes(rounds.last().unwrap()), (vec![1], false));
+    }
+
+    #[tokio::test]
+    async fn timers_of_purged_classes_share_an_entry_of_their_own() {
+        let rounds = rounds(vec![(3, 10, 0), (4, 10, 0), (5, 10, 0)]).await;
+        assert_eq!(sizes(&rounds[0]), (vec![1, 2], false));
     }
 
     #[tokio::test]

@@ -67,8 +67,12 @@ impl TimerSearch {
 pub(crate) async fn fire_timers(partition: &Partition, catalog: &SharedCatalog) {
     let mut search = TimerSearch::default();
     let mut sleeper = Sleeper::default();
+    let mut has_rounds = false;
     loop {
-        let pause = match fire_due(partition, catalog, &mut search).await {
+        // With teams, all timers fire in rounds, which respect their windows. Timers outlast the purge of the last team.
+        has_rounds |=
+            !catalog.teams().is_empty() && catalog.view().log_version() >= LISTED_TIMERS_VERSION;
+        let pause = match fire_due(partition, catalog, &mut search, has_rounds).await {
             Ok(pause) => pause,
             Err(error) => {
                 tracing::warn!(group = partition.group(), %error, "cannot read the timers");
@@ -92,15 +96,13 @@ async fn fire_due(
     partition: &Partition,
     catalog: &SharedCatalog,
     search: &mut TimerSearch,
+    has_rounds: bool,
 ) -> Result<Option<Duration>, OdgmError> {
     let now = partition.now_ms();
     let Some(due_ms) = search.next_due_ms(partition.state(), now).await? else {
         return Ok(None);
     };
-    // With teams, all timers fire in rounds, which respect their windows. The first entry then only advances the clock.
-    let has_rounds =
-        !catalog.teams().is_empty() && catalog.view().log_version() >= LISTED_TIMERS_VERSION;
-    // Rounds take only timers that are before the clock.
+    // Rounds take only timers that are before the clock. So their first entry only advances it.
     let fire_ms = due_ms.saturating_add(u64::from(has_rounds));
     if fire_ms > now {
         return Ok(Some(Duration::from_millis(fire_ms - now).min(SLEEP_MAX)));

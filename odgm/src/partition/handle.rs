@@ -271,6 +271,11 @@ impl Partition {
         self.log.catalog.team_of(class)
     }
 
+    /// Like [`Self::team_of`], for the limits of outboxes. Purged classes form one team there.
+    pub(crate) fn sender_of(&self, class: u64) -> Option<Team> {
+        self.log.catalog.sender_of(class)
+    }
+
     /// Waits until the submitted commits of a class are proposed. Its further commits wait while the result exists.
     pub(crate) async fn pause_class(&self, class: u64) -> ClosedShare<'_> {
         let closed = self.log.shares.close(class).await;

@@ -41,7 +41,7 @@ impl<'c> HoldEnds<'c> {
             return;
         }
         for commit in commit.with_linked() {
-            if let Some(team) = partition.team_of(commit.class) {
+            if let Some(team) = partition.sender_of(commit.class) {
                 self.ends.push(HoldEnd {
                     partition,
                     commit,

@@ -128,7 +128,7 @@ impl Demand {
         let ends_hold = ends_hold(commit);
         let mut demands = BTreeMap::<Team, Self>::new();
         for part in commit.with_linked().filter(|part| is_limited(part)) {
-            let Some(team) = teams.of(part.class) else {
+            let Some(team) = teams.sender_of(part.class) else {
                 continue;
             };
             let demand = demands.entry(team).or_default();

@@ -20,7 +20,11 @@ fn teams() -> ClassTeams {
         settings: ClassSettings::of_team(pattern),
         ..Class::default()
     });
-    ClassTeams::new(classes.iter())
+    let without_team = Class {
+        id: NO_TEAM,
+        ..Class::default()
+    };
+    ClassTeams::new(classes.iter().chain([&without_team]))
 }
 
 fn applies_to(commit: &CommitRecord) -> bool {

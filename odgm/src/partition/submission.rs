@@ -279,7 +279,7 @@ impl Partition {
             .map(|other| (&*other.partition, &other.commit));
         std::iter::once((self, commit))
             .chain(others)
-            .filter(|(_, commit)| SendLimits::apply_to(commit, |class| self.team_of(class)))
+            .filter(|(_, commit)| SendLimits::apply_to(commit, |class| self.sender_of(class)))
             .map(|(partition, commit)| SendingPart {
                 limits: &partition.send_limits,
                 state: partition.state(),
@@ -291,7 +291,7 @@ impl Partition {
     /// The team whose share a commit uses. A message that is settled without a turn has no class in its commit.
     fn team_of_commit(&self, commit: &CommitRecord) -> Option<Team> {
         let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0) else {
-            return self.team_of(commit.class);
+            return self.sender_of(commit.class);
         };
         let ready = self.state().ready_entries(settle.key, 1).ok()?.pop()?;
         self.log.catalog.teams().of_name(ready.class.as_str())

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{commit, open, operation, revision, write};
+use crate::common::{class, commit, open, operation, revision, write};
 
 /// The outbox for this partition is never delivered.
 const UNREACHABLE_GROUP: u64 = 9_999;
@@ -179,6 +179,39 @@ async fn team_cannot_fill_an_outbox_with_the_ends_of_holds() {
     assert!(waits.is_err(), "{waits:?}");
     let reply = end("late", 0).await.unwrap();
     assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_does_not_fill_an_outbox_with_parked_timers_or_delay_other_purges() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    wait_until(|| host.catalog().view().log_version() == LOG_VERSION).await;
+    let partition = host.partitions().remove(0);
+    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    // The outbox stays empty, so each window is renewed at once.
+    for object in ["a", "b", "c"] {
+        begin_hold(&partition, &red, object, due_timers(object, 4, 1 << 20)).await;
+    }
+    // It fires after the others are parked.
+    let later = OutgoingMessage {
+        due_ms: partition.now_ms() + 200,
+        ..outgoing("later", "r", partition.group(), "")
+    };
+    send(&partition, &red, "later", vec![later]).await.unwrap();
+    let timers = || partition.reader().timer_totals(red.id, "later").unwrap();
+    wait_until(|| timers().timers == 0).await;
+    begin_hold(&partition, &blue, "blue", Vec::new()).await;
+    for name in ["Red", "Blue"] {
+        host.catalog()
+            .purge(&class(name), false, None, &operation())
+            .await
+            .unwrap();
+    }
+    let held = || partition.held_ids(None, 9);
+    wait_until(|| held().iter().all(|(id, _)| *id == red.id)).await;
+    assert_eq!(held(), [(red.id, "c".to_owned())], "two windows are sent");
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

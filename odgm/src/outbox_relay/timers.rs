@@ -12,7 +12,7 @@ use crate::error::OdgmError;
 use crate::failpoint::failpoint;
 use crate::partition::handle::Partition;
 use crate::state_machine::messaging::{FireListedTimers, FireTimers, MessageOperation, ReadyKey};
-use crate::storage::GroupState;
+use crate::storage::{GroupState, bytes_read, read_within};
 
 /// The log version from which on an entry can list the timers to fire.
 const LISTED_TIMERS_VERSION: u32 = 8;
@@ -67,8 +67,12 @@ impl TimerSearch {
 pub(crate) async fn fire_timers(partition: &Partition, catalog: &SharedCatalog) {
     let mut search = TimerSearch::default();
     let mut sleeper = Sleeper::default();
+    let mut has_rounds = false;
     loop {
-        let pause = match fire_due(partition, catalog, &mut search).await {
+        // With teams, all timers fire in rounds, which respect their windows. Timers outlast the purge of the last team.
+        has_rounds |=
+            !catalog.teams().is_empty() && catalog.view().log_version() >= LISTED_TIMERS_VERSION;
+        let pause = match fire_due(partition, catalog, &mut search, has_rounds).await {
             Ok(pause) => pause,
             Err(error) => {
                 tracing::warn!(group = partition.group(), %error, "cannot read the timers");
@@ -92,15 +96,13 @@ async fn fire_due(
     partition: &Partition,
     catalog: &SharedCatalog,
     search: &mut TimerSearch,
+    has_rounds: bool,
 ) -> Result<Option<Duration>, OdgmError> {
     let now = partition.now_ms();
     let Some(due_ms) = search.next_due_ms(partition.state(), now).await? else {
         return Ok(None);
     };
-    // With teams, all timers fire in rounds, which respect their windows. The first entry then only advances the clock.
-    let has_rounds =
-        !catalog.teams().is_empty() && catalog.view().log_version() >= LISTED_TIMERS_VERSION;
-    // Rounds take only timers that are before the clock.
+    // Rounds take only timers that are before the clock. So their first entry only advances it.
     let fire_ms = due_ms.saturating_add(u64::from(has_rounds));
     if fire_ms > now {
         return Ok(Some(Duration::from_millis(fire_ms - now).min(SLEEP_MAX)));
@@ -145,6 +147,10 @@ async fn fire_overdue(
         .await?
     {
         for timers in round.entries {
+            // An outbox can be full for hours, and the log must be idle meanwhile.
+            if timers.is_empty() && !must_advance_clock(partition.state(), partition.now_ms())? {
+                continue;
+            }
             let fire = MessageOperation::FireListedTimers(FireListedTimers { timers });
             if let Err(problem) = partition.change_messages(fire).await {
                 tracing::debug!(group = partition.group(), %problem, "timers are delayed");
@@ -159,6 +165,14 @@ async fn fire_overdue(
     Ok(Duration::ZERO)
 }
 
+/// Whether a timer has become due since the last entry. A deleted one counts too, because each call would step over it again.
+fn must_advance_clock(state: &GroupState, now_ms: u64) -> Result<bool, OdgmError> {
+    let keys = ReadyKey::first_at(state.clock_ms()?)..ReadyKey::first_at(now_ms);
+    let before = bytes_read();
+    let first = read_within(0, || state.first_timer_in(keys)).transpose()?;
+    Ok(!matches!(first, Some(None)) || bytes_read() > before)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -166,7 +180,6 @@ mod tests {
     use crate::state_machine::messaging::{
         Message, MessageCommand, OutgoingMessage, apply_command, cancel_timer, send,
     };
-    use crate::storage::bytes_read;
     use crate::testing::{TestDataDir, message_entry};
 
     #[tokio::test]
@@ -268,6 +281,17 @@ mod tests {
             next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
         }
         assert_eq!(bytes_read(), before);
+    }
+
+    #[test]
+    fn clock_must_advance_only_past_a_live_or_deleted_timer() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        for (index, due_ms) in [(1, 150), (2, 900)] {
+            replace_timer(&group, index, due_ms, 1);
+            assert!(!must_advance_clock(&group, 150).unwrap());
+            assert!(must_advance_clock(&group, 151).unwrap());
+        }
     }
 
     #[tokio::test]

@@ -20,7 +20,11 @@ fn teams() -> ClassTeams {
         settings: ClassSettings::of_team(pattern),
         ..Class::default()
     });
-    ClassTeams::new(classes.iter())
+    let without_team = Class {
+        id: NO_TEAM,
+        ..Class::default()
+    };
+    ClassTeams::new(classes.iter().chain([&without_team]))
 }
 
 fn applies_to(commit: &CommitRecord) -> bool {
@@ -168,6 +172,34 @@ fn held_turn_that_exceeds_a_limit_ends_but_the_next_one_waits() {
             assert!(!admits_at(&mut sends, &begin, trimmed, now));
         }
         assert!(admits_at(&mut sends, &begin, 10, at));
+    }
+}
+
+#[test]
+fn end_of_a_hold_waits_when_it_has_exceeded_the_window_too_far() {
+    let red = teams().of(RED).unwrap();
+    for (bytes, trimmed, expected) in [
+        (END_WINDOW_BYTES - 1, 9, true),
+        (END_WINDOW_BYTES, 9, false),
+        (END_WINDOW_BYTES, 10, true),
+    ] {
+        let window = Window {
+            bytes,
+            begun_after: 10,
+        };
+        let sends = TeamSends {
+            windows: HashMap::from([(2, window)]),
+            ..TeamSends::default()
+        };
+        let limits = SendLimits::default();
+        limits.0.lock().insert(red, sends);
+        let outbox = OutboxRecord {
+            last: 10,
+            trimmed,
+            ..OutboxRecord::default()
+        };
+        let has_room = limits.has_room_for_end(red, 2, || Ok(outbox)).unwrap();
+        assert_eq!(has_room, expected, "{bytes} {trimmed}");
     }
 }
 

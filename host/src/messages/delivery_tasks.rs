@@ -55,16 +55,17 @@ mod tests {
         let mut tasks = DeliveryTasks::new(tracker.clone());
         let storage = Arc::new(());
         let used_storage = storage.clone();
-        let (begin, begun) = oneshot::channel();
+        let (begin, has_started) = oneshot::channel();
         let (end, ended) = mpsc::channel();
         tasks.spawn(async move {
-            let _storage = used_storage;
             begin.send(()).unwrap();
             block_in_place(move || ended.recv_timeout(Duration::from_mins(1))).unwrap();
-            pending::<u8>().await
+            pending::<()>().await;
+            drop(used_storage);
+            0
         });
         tasks.spawn(async move {
-            begun.await.unwrap();
+            has_started.await.unwrap();
             7
         });
         assert_eq!(tasks.join_next().await, Some(7));

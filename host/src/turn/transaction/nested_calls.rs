@@ -51,6 +51,10 @@ pub(super) struct CallingRun<'a> {
 }
 
 /// What becomes of a call that a guest wants to make.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "almost every plan is a call, so a box would only add an allocation"
+)]
 pub(super) enum CallPlan {
     Send(OutgoingCall),
     /// The call is not made, and the guest sees why.

@@ -16,15 +16,15 @@ use crate::http::api_error::ApiError;
 use crate::response_buffer::BufferMemory;
 
 /// Unit in which the memory of bodies is counted, rounded up.
-const UNIT_BYTES: usize = 1024;
+pub(super) const UNIT_BYTES: usize = 1024;
 /// Bodies that may arrive at a time, for each possible call.
-const BODIES_PER_CALL: usize = 4;
+pub(super) const BODIES_PER_CALL: usize = 4;
 /// Requests of [`RequestKind::Admin`] that may be in progress, and as many of [`RequestKind::Management`].
-const ADMIN_REQUESTS_MAX: usize = 256;
+pub(super) const ADMIN_REQUESTS_MAX: usize = 256;
 /// Besides the call slots there are reserve slots, 1/16 of their number ...
 const RESERVE_DIVISOR: usize = 16;
 /// ... for classes with fewer calls than this. A class thus gets a slot even if another one uses all others.
-const RESERVE_CALLS_PER_CLASS: usize = 4;
+pub(super) const RESERVE_CALLS_PER_CLASS: usize = 4;
 
 /// Limits of a gateway.
 #[derive(Debug, Clone, Copy)]
@@ -323,176 +323,4 @@ fn limit_error(reached: &LimitReached, rates: &RateLimits, tenant: &str, kind: &
 
 fn overloaded(detail: impl Into<String>) -> ApiError {
     ApiError::new(Code::Overloaded, detail).execution(Execution::NotRun)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-    use crate::http::api_error::retry_after_ms;
-
-    fn admission(calls_max: usize, body_bytes_max: usize) -> Admission {
-        Admission::new(AdmissionLimits {
-            calls_min: 4,
-            queue_delay_us: 4_000,
-            calls_max,
-            body_bytes_max,
-            response_bytes_max: usize::MAX,
-        })
-    }
-
-    fn unlimited() -> RateLimits {
-        RateLimits::default()
-    }
-
-    fn expect_overloaded<T>(result: Result<T, ApiError>) -> ApiError {
-        let error = result.err().unwrap();
-        assert_eq!(error.problem().kind(), Code::Overloaded);
-        error
-    }
-
-    #[test]
-    fn calls_beyond_the_maximum_are_rejected() {
-        let admission = admission(2, 0);
-        let first = admission.admit_call("A", unlimited()).unwrap();
-        let _second = admission.admit_call("A", unlimited()).unwrap();
-        for _ in 0..3 {
-            expect_overloaded(admission.admit_call("A", unlimited()));
-            expect_overloaded(admission.admit_request(RequestKind::Call, "", unlimited()));
-        }
-        assert!(
-            admission
-                .admit_request(RequestKind::Admin, "", unlimited())
-                .is_ok()
-        );
-        drop(first);
-        let _third = admission.admit_call("A", unlimited()).unwrap();
-        expect_overloaded(admission.admit_call("A", unlimited()));
-    }
-
-    #[test]
-    fn other_classes_get_reserve_slots_if_one_uses_all() {
-        let admission = admission(100, 0);
-        let all: Vec<_> = (0..100)
-            .map(|_| admission.admit_call("A", unlimited()).unwrap())
-            .collect();
-        expect_overloaded(admission.admit_call("A", unlimited()));
-        let few: Vec<_> = (0..RESERVE_CALLS_PER_CLASS)
-            .map(|_| admission.admit_call("B", unlimited()).unwrap())
-            .collect();
-        expect_overloaded(admission.admit_call("B", unlimited()));
-        let _third = [
-            admission.admit_call("C", unlimited()).unwrap(),
-            admission.admit_call("C", unlimited()).unwrap(),
-        ];
-        expect_overloaded(admission.admit_call("C", unlimited()));
-        expect_overloaded(admission.admit_request(RequestKind::Call, "", unlimited()));
-        drop((all, few));
-        assert_eq!(admission.calls.load(Ordering::Relaxed), 2);
-    }
-
-    #[test]
-    fn error_names_the_limit_and_when_to_retry() {
-        let admission = admission(100, 0);
-        let slow = RateLimits {
-            calls_per_s: 1,
-            burst: 2,
-            ..unlimited()
-        };
-        for _ in 0..2 {
-            drop(admission.admit_call("A", slow).unwrap());
-            drop(
-                admission
-                    .admit_request(RequestKind::Admin, "key:ci", slow)
-                    .unwrap(),
-            );
-        }
-        let error = expect_overloaded(admission.admit_call("A", slow));
-        assert!(
-            error.problem().detail.contains("class A")
-                && error.problem().detail.contains("calls_per_s")
-        );
-        assert!((1..=1_000).contains(&retry_after_ms(error.problem()).unwrap()));
-        let error = expect_overloaded(admission.admit_request(RequestKind::Admin, "key:ci", slow));
-        assert!(
-            error.problem().detail.contains("the key's limit"),
-            "{}",
-            error.problem().detail
-        );
-        assert!(
-            admission
-                .admit_request(RequestKind::Call, "key:other", slow)
-                .is_ok()
-        );
-        let narrow = RateLimits {
-            concurrency: 1,
-            ..unlimited()
-        };
-        let _permit = admission
-            .admit_request(RequestKind::Call, "key:narrow", narrow)
-            .unwrap();
-        let error =
-            expect_overloaded(admission.admit_request(RequestKind::Call, "key:narrow", narrow));
-        assert!(error.problem().detail.contains("limit concurrency"));
-    }
-
-    #[test]
-    fn body_memory_is_limited_and_released() {
-        let admission = admission(1, 10 * UNIT_BYTES);
-        let almost_all = admission
-            .reserve_body_memory("", 9 * UNIT_BYTES + 1)
-            .unwrap();
-        expect_overloaded(admission.reserve_body_memory("", 1));
-        drop(almost_all);
-        assert!(admission.reserve_body_memory("", 10 * UNIT_BYTES).is_ok());
-        assert!(admission.reserve_body_memory("", usize::MAX).is_err());
-    }
-
-    #[test]
-    fn bodies_and_admin_requests_beyond_their_maximum_are_rejected() {
-        let admission = admission(2, 0);
-        let bodies: Vec<_> = (0..2 * BODIES_PER_CALL)
-            .map(|_| admission.admit_body("").unwrap())
-            .collect();
-        expect_overloaded(admission.admit_body(""));
-        drop(bodies);
-        assert!(admission.admit_body("").is_ok());
-        let admit = || admission.admit_request(RequestKind::Admin, "", unlimited());
-        let _all: Vec<_> = (0..ADMIN_REQUESTS_MAX).map(|_| admit().unwrap()).collect();
-        expect_overloaded(admit());
-    }
-
-    #[test]
-    fn deployers_cannot_take_the_places_of_administrators() {
-        let admission = admission(2, 0);
-        let admit = |kind, caller: &str| admission.admit_request(kind, caller, unlimited());
-        let _all: Vec<_> = (0..ADMIN_REQUESTS_MAX)
-            .map(|key| admit(RequestKind::Management, &format!("key:{key}")).unwrap())
-            .collect();
-        expect_overloaded(admit(RequestKind::Management, "key:other"));
-        assert!(admit(RequestKind::Admin, "key:root").is_ok());
-    }
-
-    #[test]
-    fn one_key_cannot_take_the_places_of_others() {
-        let admission = admission(100, 1000 * UNIT_BYTES);
-        let admit = |caller| admission.admit_request(RequestKind::Admin, caller, unlimited());
-        let _requests: Vec<_> = std::iter::from_fn(|| admit("key:a").ok()).collect();
-        let _bodies: Vec<_> = std::iter::from_fn(|| admission.admit_body("key:a").ok()).collect();
-        let _memory = admission
-            .reserve_body_memory("key:a", 700 * UNIT_BYTES)
-            .unwrap();
-        let error = expect_overloaded(admission.reserve_body_memory("key:a", 100 * UNIT_BYTES));
-        assert!(
-            error.problem().detail.contains("this API key has 700 KiB"),
-            "{}",
-            error.problem().detail
-        );
-        assert!(admit("key:b").is_ok() && admission.admit_body("key:b").is_ok());
-        assert!(
-            admission
-                .reserve_body_memory("key:b", 100 * UNIT_BYTES)
-                .is_ok()
-        );
-    }
 }

@@ -24,6 +24,8 @@ mod handler_limits;
 mod latency_monitor;
 mod load_metrics;
 mod load_shedding;
+#[cfg(test)]
+mod load_shedding_tests;
 mod measured_sender;
 mod rate_limiter;
 mod stream_buffer;

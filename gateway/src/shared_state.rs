@@ -198,18 +198,19 @@ impl GatewayState {
 
     /// Sends an operation to the host that can serve it; see [`ClusterClient::call`]. `op` gets the revision
     /// of the target's class that this gateway knows, so that the host waits until it knows that revision
-    /// too.
+    /// too. The call slot counts for the caller with the name `caller`.
     ///
     /// # Errors
     /// Those of [`ClusterClient::call`]; `overloaded` if admission control rejects the call.
     pub(crate) async fn call(
         &self,
+        caller: &str,
         target: Target<'_>,
         deadline: Instant,
         idempotency: Idempotency,
         op: impl Fn(u64) -> Op,
     ) -> Result<Answer, ApiError> {
-        let _permit = self.admit_call(target)?;
+        let _permit = self.admit_call(caller, target)?;
         self.call_admitted(target, deadline, idempotency, op).await
     }
 
@@ -241,20 +242,22 @@ impl GatewayState {
     /// Those of [`Self::call`].
     pub(crate) async fn call_with_catalog(
         &self,
+        caller: &str,
         target: Target<'_>,
         deadline: Instant,
         request: impl Fn(&CatalogView) -> ClusterRequest,
     ) -> Result<Answer, ApiError> {
-        let _permit = self.admit_call(target)?;
+        let _permit = self.admit_call(caller, target)?;
         Ok(self.cluster.call(target, deadline, request).await?)
     }
 
-    /// Admits a call, if the request is for a class.
+    /// Admits a call of the caller with this name, if the request is for a class.
     ///
     /// # Errors
     /// `overloaded`.
     pub(crate) fn admit_call(
         &self,
+        caller: &str,
         target: Target<'_>,
     ) -> Result<Option<CallPermit<'_>>, ApiError> {
         let Some(class) = target.class() else {
@@ -262,11 +265,12 @@ impl GatewayState {
         };
         let view = self.catalog();
         match view.class(class.as_str()) {
-            Some(known) => self
-                .admission
-                .admit_call(class.as_str(), known.settings.limits.rates()),
+            Some(known) => {
+                self.admission
+                    .admit_call(caller, class.as_str(), known.settings.limits.rates())
+            }
             // all unknown classes share one entry, so that made-up names use no memory
-            None => self.admission.admit_call("", RateLimits::default()),
+            None => self.admission.admit_call(caller, "", RateLimits::default()),
         }
         .map(Some)
     }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tonic_types::StatusExt as _;
 
-use crate::authorization::closed;
+use crate::authorization::{close, closed};
 
 both!(
     class_rate_limit,
@@ -271,6 +271,36 @@ fn cli_creates_a_key_with_limits() {
             listed.contains("100/s (burst 200), 20 concurrent, 64 KiB"),
             "{listed}"
         );
+    });
+}
+
+#[test]
+fn no_key_takes_all_call_slots() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let root = close(&server, &["--max-concurrency", "16"]).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let limits = "[class.limits]\nwall_ms = 60000";
+        let class = Class::deploy(&root, "Slots", guests::prober(), limits).await;
+        let (_, greedy) = limited_key(&root, json!({ "concurrency": 100 })).await;
+        let greedy = class.through(&greedy);
+        let naps: Vec<_> = (0..12)
+            .map(|n| nap(&greedy, &format!("o{n}"), 60_000))
+            .collect();
+        eventually("the key has three quarters of the slots", || async {
+            let reply = greedy.object("more").invoke("value", json!({})).await;
+            let body = String::from_utf8_lossy(&reply.body);
+            (reply.status == 429 && body.contains("has 12 calls in progress")).then_some(())
+        })
+        .await;
+        class
+            .object("other")
+            .invoke("value", json!({}))
+            .await
+            .expect(200);
+        for nap in naps {
+            nap.abort();
+        }
     });
 }
 

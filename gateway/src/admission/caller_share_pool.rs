@@ -1,4 +1,4 @@
-//! What callers share besides call slots: places for other requests, and memory.
+//! What callers share: places for requests, and memory.
 //!
 //! A client decides how long it sends a body or reads a stream. So a caller may only hold three times as much as is still free:
 //! one alone gets three quarters, and always leaves something to the next one. The hosts share their places among classes by the
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::http::api_error::ApiError;
 
 /// How many times the free units one caller may hold.
-const FREE_FACTOR: usize = 3;
+pub(super) const FREE_FACTOR: usize = 3;
 
 /// Units that callers share.
 #[derive(Debug)]
@@ -95,6 +95,22 @@ impl CallerPool {
 
     pub(crate) fn in_use(&self) -> usize {
         self.usage.lock().in_use
+    }
+
+    /// The units of a caller with a name.
+    pub(super) fn held_by(&self, caller: &str) -> usize {
+        let usage = self.usage.lock();
+        usage.by_caller.get(caller).copied().unwrap_or(0)
+    }
+
+    /// The most units that any other caller with a name holds. Visits all of them.
+    pub(super) fn most_held_except(&self, caller: &str) -> usize {
+        let usage = self.usage.lock();
+        let others = usage
+            .by_caller
+            .iter()
+            .filter(|(name, _)| &***name != caller);
+        others.map(|(_, held)| *held).max().unwrap_or(0)
     }
 
     pub(crate) fn units_max(&self) -> usize {

@@ -89,6 +89,15 @@ impl LatencyMonitor {
         self.limit.load(Ordering::Relaxed)
     }
 
+    /// Sets the limit until a response ends the window.
+    #[cfg(test)]
+    pub(super) fn set_limit(&self, limit: usize) {
+        self.limit.store(limit, Ordering::Relaxed);
+        // otherwise a call on a slow machine would end the window
+        self.window_end_ms
+            .store(u64::MAX - OVERDUE_MS, Ordering::Relaxed);
+    }
+
     /// Records that `calls` are in progress.
     pub(super) fn record_concurrency(&self, calls: usize, now_ms: u64) {
         self.peak.fetch_max(calls, Ordering::Relaxed);

@@ -7,6 +7,7 @@ use oprc_types::access::KEY_CALLER_PREFIX;
 use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
 
+use super::call_shares::CallShares;
 use super::caller_share_pool::{CallerPool, CallerShare};
 use super::handler_limits::HandlerLimits;
 use super::latency_monitor::LatencyMonitor;
@@ -42,6 +43,7 @@ pub(crate) struct AdmissionLimits {
 pub(crate) struct Admission {
     calls: AtomicUsize,
     calls_max: usize,
+    call_shares: CallShares,
     bodies: Arc<CallerPool>,
     management_requests: Arc<CallerPool>,
     admin_requests: Arc<CallerPool>,
@@ -95,6 +97,7 @@ pub(crate) struct RequestPermit {
 
 /// An admitted call, which occupies a slot.
 pub(crate) struct CallPermit<'a> {
+    _caller: Option<CallerShare>,
     _call: CountGuard<'a>,
     _class: TenantPermit,
 }
@@ -104,6 +107,7 @@ impl Admission {
         Self {
             calls: AtomicUsize::new(0),
             calls_max: limits.calls_max,
+            call_shares: CallShares::new(),
             bodies: CallerPool::new(limits.calls_max.saturating_mul(BODIES_PER_CALL)),
             management_requests: CallerPool::new(ADMIN_REQUESTS_MAX),
             admin_requests: CallerPool::new(ADMIN_REQUESTS_MAX),
@@ -145,7 +149,7 @@ impl Admission {
         let limit = self.latency.limit();
         let now_ms = self.latency.now_ms();
         let is_call = kind == RequestKind::Call;
-        if is_call && calls >= limit + limit / RESERVE_DIVISOR {
+        if is_call && self.calls_against(caller, calls, limit) >= with_reserve(limit) {
             if !caller.is_empty() {
                 self.callers.record_rejection(caller, now_ms);
             }
@@ -196,31 +200,43 @@ impl Admission {
             })
     }
 
-    /// Admits a call of `class`.
+    /// Admits a call of `class`, and counts its slot for `caller`, which is empty for anonymous callers.
     ///
     /// # Errors
-    /// `overloaded` if the class exceeds its limits or its fair share, or if all call slots are in use.
+    /// `overloaded` if the class exceeds its limits, the class or the caller its fair share, or if all call slots are in use.
     pub(crate) fn admit_call(
         &self,
+        caller: &str,
         class: &str,
         rates: RateLimits,
     ) -> Result<CallPermit<'_>, ApiError> {
-        self.try_admit_call(class, rates)
+        self.try_admit_call(caller, class, rates)
             .inspect_err(|_| self.rejected.calls.increment())
     }
 
-    fn try_admit_call(&self, class: &str, rates: RateLimits) -> Result<CallPermit<'_>, ApiError> {
+    fn try_admit_call(
+        &self,
+        caller: &str,
+        class: &str,
+        rates: RateLimits,
+    ) -> Result<CallPermit<'_>, ApiError> {
         let (call, calls) = CountGuard::new(&self.calls);
         let limit = self.latency.limit();
         let now_ms = self.latency.now_ms();
-        if calls >= limit {
-            let has_reserve = calls < limit + limit / RESERVE_DIVISOR;
-            if !has_reserve || self.classes.in_progress(class) >= RESERVE_CALLS_PER_CLASS {
+        let in_use = self.calls_against(caller, calls, limit);
+        let slots = with_reserve(limit);
+        let class_calls = || self.classes.in_progress(class);
+        if in_use >= limit {
+            let has_reserve = in_use < slots;
+            if !has_reserve || class_calls() >= RESERVE_CALLS_PER_CLASS {
                 drop(call);
                 self.classes.record_rejection(class, now_ms);
                 return Err(self.all_slots_in_use(limit));
             }
         }
+        // no rejection is recorded for the class: a caller could otherwise claim shares for classes that it does not use
+        let share = self.call_shares.take(caller, in_use, slots, class_calls);
+        let share = share.map_err(|reached| reached.error("calls in progress"))?;
         let capacity = Capacity {
             in_use: calls,
             total: limit,
@@ -230,9 +246,21 @@ impl Admission {
             .map_err(|reached| limit_error(&reached, &rates, &format!("class {class}"), "class"))?;
         self.latency.record_concurrency(calls + 1, now_ms);
         Ok(CallPermit {
+            _caller: share,
             _call: call,
             _class: permit,
         })
+    }
+
+    /// How many of the `calls` in progress count against a new one of `caller`; see [`CallShares::excess_of_others`].
+    fn calls_against(&self, caller: &str, calls: usize, limit: usize) -> usize {
+        if calls < limit || limit >= self.calls_max {
+            return calls;
+        }
+        let excess = self
+            .call_shares
+            .excess_of_others(caller, with_reserve(limit));
+        calls.saturating_sub(excess)
     }
 
     /// Reserves memory for `bytes` of a request body of `caller`, until the share is dropped.
@@ -297,6 +325,11 @@ impl Admission {
             responses_rejected: self.rejected.responses.get(),
         }
     }
+}
+
+/// The number of call slots including the reserve.
+const fn with_reserve(limit: usize) -> usize {
+    limit + limit / RESERVE_DIVISOR
 }
 
 /// The error of a tenant that has reached a limit. `tenant` identifies it in the message; `kind` says where

@@ -9,6 +9,7 @@
 //! The number of slots adapts to the latency of the cluster ([`adaptive_limit`], [`latency_monitor`]). Once
 //! more than half are in use, each caller and class gets a fair share ([`fair_share`], [`tenant_limits`]).
 //! Places for other requests, and the memory of bodies, are shared by another rule ([`caller_share_pool`]).
+//! That rule also applies to a caller when it takes a slot ([`call_shares`]), because the first check can be long ago.
 //! An HTTP handler can outlive its call, so each caller has a limit for these ([`handler_limits`]).
 //! Rejections are immediate: the gateway itself queues no call.
 //!
@@ -17,6 +18,7 @@
 mod adaptive_limit;
 #[cfg(test)]
 mod adaptive_limit_tests;
+mod call_shares;
 mod caller_share_pool;
 mod cpu_work_queue;
 mod fair_share;

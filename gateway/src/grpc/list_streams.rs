@@ -64,10 +64,21 @@ pub(super) fn list_fields(
         let object = object.clone();
         async move {
             let PageCursor {
-                state, class, page, ..
+                state,
+                caller,
+                class,
+                page,
+                ..
             } = &cursor;
-            let found =
-                fields::fetch_page(state, cursor.page_deadline(), class, &object, page).await?;
+            let found = fields::fetch_page(
+                state,
+                caller.name(),
+                cursor.page_deadline(),
+                class,
+                &object,
+                page,
+            )
+            .await?;
             let last = found
                 .items
                 .last()
@@ -109,9 +120,15 @@ pub(super) fn list_objects(
     };
     let pages = open().map_err(&to_status)?.pages(|cursor| async move {
         let PageCursor {
-            state, class, page, ..
+            state,
+            caller,
+            class,
+            page,
+            ..
         } = &cursor;
-        let found = object_listing::fetch_page(state, cursor.page_deadline(), class, page).await?;
+        let found =
+            object_listing::fetch_page(state, caller.name(), cursor.page_deadline(), class, page)
+                .await?;
         let last = found
             .items
             .last()

@@ -237,7 +237,15 @@ impl Objects {
         caller.check(Permission::InClass(Action::Read, &class))?;
         let consistency = consistency(message.consistency)?;
         let conditions = precondition_headers(message.precondition.as_ref())?;
-        let found = objects::fetch(&self.0, deadline.at, &class, &object, consistency).await?;
+        let found = objects::fetch(
+            &self.0,
+            caller.name(),
+            deadline.at,
+            &class,
+            &object,
+            consistency,
+        )
+        .await?;
         let not_modified = etag::for_read(&conditions, found.tag)? == ReadCondition::NotModified;
         let fields = if not_modified {
             Vec::new()
@@ -269,7 +277,16 @@ impl Objects {
         let key = FieldKey::parse(&message.key)?;
         let consistency = consistency(message.consistency)?;
         let conditions = precondition_headers(message.precondition.as_ref())?;
-        let field = fields::fetch(&self.0, deadline.at, &class, &object, &key, consistency).await?;
+        let field = fields::fetch(
+            &self.0,
+            caller.name(),
+            deadline.at,
+            &class,
+            &object,
+            &key,
+            consistency,
+        )
+        .await?;
         let not_modified = etag::for_read(&conditions, field.tag)? == ReadCondition::NotModified;
         let value = if not_modified {
             Bytes::new()
@@ -312,8 +329,16 @@ impl Objects {
                 fields: fields?,
                 precondition: etag::for_write(&conditions)?,
             };
-            let written =
-                objects::apply_write(&self.0, deadline.at, &class, &object, write, &id).await?;
+            let written = objects::apply_write(
+                &self.0,
+                caller.name(),
+                deadline.at,
+                &class,
+                &object,
+                write,
+                &id,
+            )
+            .await?;
             Ok::<_, ApiError>(pb::WriteResult {
                 state: written.tag.map(object_state).transpose()?,
                 created: written.created,

@@ -51,6 +51,7 @@ pub(super) async fn find(
     };
     let page = object_query::find(
         state,
+        caller.name(),
         deadline.at,
         &class,
         query,
@@ -94,9 +95,15 @@ pub(super) async fn count(
     let class = ClassName::parse(&message.class_name)?;
     caller.check(Permission::InClass(Action::Read, &class))?;
     let consistency = consistency(message.consistency)?;
-    let (counted, stale_ms) =
-        object_count::count_objects(state, deadline.at, &class, message.conditions, consistency)
-            .await?;
+    let (counted, stale_ms) = object_count::count_objects(
+        state,
+        caller.name(),
+        deadline.at,
+        &class,
+        message.conditions,
+        consistency,
+    )
+    .await?;
     Ok(pb::CountResponse {
         count: counted.count,
         more: counted.more,

@@ -71,7 +71,13 @@ pub(crate) async fn submit(
         })
     };
     let invocation = match state
-        .call(target, deadline, Idempotency::Deduplicated, operation)
+        .call(
+            caller.name(),
+            target,
+            deadline,
+            Idempotency::Deduplicated,
+            operation,
+        )
         .await
     {
         Ok(Answer::Submitted(invocation)) => invocation,
@@ -161,7 +167,13 @@ pub(crate) async fn cancel(
     let operation = |revision| Op::ReadInvocation(request(revision));
     match context
         .state
-        .call(target, context.deadline.at, Idempotency::Natural, operation)
+        .call(
+            context.caller.name(),
+            target,
+            context.deadline.at,
+            Idempotency::Natural,
+            operation,
+        )
         .await?
     {
         Answer::Invocation(invocation) => Ok(json(
@@ -188,7 +200,7 @@ pub(crate) async fn wait_until_finished(
         return Err(of_another_caller());
     }
     if wait.is_zero() {
-        let _permit = state.admit_call(Target::Function(&id.class))?;
+        let _permit = state.admit_call(caller.name(), Target::Function(&id.class))?;
         return read_state(state, id, deadline.at, Instant::now()).await;
     }
     let permit = state.hubs.acquire_permit(caller.name());

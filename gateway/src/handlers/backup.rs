@@ -273,7 +273,7 @@ async fn read_component(
     let op = |_| Op::ReadChunk(read.clone());
     let answer = context
         .state
-        .call(
+        .call_admitted(
             Target::Catalog,
             context.deadline.at,
             Idempotency::Natural,

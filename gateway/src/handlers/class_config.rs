@@ -108,7 +108,7 @@ async fn read(
     };
     match context
         .state
-        .call(Target::Catalog, deadline, Idempotency::Natural, operation)
+        .call_admitted(Target::Catalog, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Config(read) => Ok(read.items),

@@ -105,7 +105,13 @@ async fn forward_whole(
     let deadline = context.state.call_deadline(class, context.deadline);
     let answer = context
         .state
-        .call(target, deadline, Idempotency::None, operation)
+        .call(
+            context.caller.name(),
+            target,
+            deadline,
+            Idempotency::None,
+            operation,
+        )
         .await?;
     let Answer::HttpHandled(head) = answer else {
         return Err(ApiError::unexpected_answer());

@@ -91,7 +91,7 @@ pub(super) async fn upload(
     let handler = HandlerGuard::admit(context, class)?;
     let body_permit = state.admission.admit_body(caller)?;
     let memory = state.admission.reserve_body_memory(caller, MEMORY_BYTES)?;
-    let _call_permit = state.admit_call(Target::Function(class))?;
+    let _call_permit = state.admit_call(caller, Target::Function(class))?;
     let deadline = state.call_deadline(class, context.deadline);
     let source = PieceReader {
         body,

@@ -372,7 +372,7 @@ pub(crate) async fn versions(
     };
     let answer = context
         .state
-        .call(
+        .call_admitted(
             Target::Catalog,
             context.deadline.at,
             Idempotency::Natural,

@@ -148,7 +148,7 @@ impl UploadedComponent {
             offset += chunk.data.len() as u64;
             let operation = |_| Op::PutChunk(put.clone());
             match state
-                .call(Target::Node(host), deadline, Idempotency::None, operation)
+                .call_admitted(Target::Node(host), deadline, Idempotency::None, operation)
                 .await?
             {
                 Answer::ChunkStored(stored) if stored.complete => return Ok(self.digest),

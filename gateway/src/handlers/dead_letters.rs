@@ -259,7 +259,7 @@ async fn list_partition(
     let target = Target::Group(group);
     match context
         .state
-        .call(target, context.deadline.at, Idempotency::Natural, operation)
+        .call_admitted(target, context.deadline.at, Idempotency::Natural, operation)
         .await?
     {
         Answer::DeadLetters(page) => Ok(page),
@@ -320,7 +320,7 @@ pub(crate) async fn change(
         // a repetition has no further effect, because the dead letters are gone
         match context
             .state
-            .call(target, context.deadline.at, Idempotency::Natural, operation)
+            .call_admitted(target, context.deadline.at, Idempotency::Natural, operation)
             .await?
         {
             Answer::DeadLettersChanged(changed) => count += changed.count,

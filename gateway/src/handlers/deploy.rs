@@ -211,11 +211,12 @@ async fn deploy_on(
             .await?
         }
     };
-    let answer = context
-        .state
-        .call(Target::Node(host), deadline, Idempotency::None, |_| {
-            op.clone()
-        });
+    let answer =
+        context
+            .state
+            .call_admitted(Target::Node(host), deadline, Idempotency::None, |_| {
+                op.clone()
+            });
     let mut answer = Box::pin(answer); // it is large
     if let Ok(answer) = timeout(RESEND_TIME, &mut answer).await {
         return answer;

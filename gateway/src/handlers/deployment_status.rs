@@ -114,9 +114,10 @@ pub(crate) async fn read(
             number: id.number,
         })
     };
-    let answer = context
-        .state
-        .call(Target::Node(id.host), deadline, Idempotency::Natural, read);
+    let answer =
+        context
+            .state
+            .call_admitted(Target::Node(id.host), deadline, Idempotency::Natural, read);
     let status = match answer.await {
         Ok(Answer::Deployment(status)) => status,
         Ok(_) => return Err(ApiError::unexpected_answer()),

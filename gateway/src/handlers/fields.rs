@@ -33,6 +33,7 @@ pub(crate) async fn read(
     let consistency = Query::parse(context.query(), &[CONSISTENCY])?.consistency()?;
     let field = fetch(
         context.state,
+        context.caller.name(),
         context.deadline.at,
         class,
         object,
@@ -48,6 +49,7 @@ pub(crate) async fn read(
 /// Reads a field from the cluster, by default with the gateway's consistency.
 pub(crate) async fn fetch(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     object: &ObjectId,
@@ -66,7 +68,7 @@ pub(crate) async fn fetch(
     };
     let target = Target::object_read(class, object, consistency);
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(caller, target, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Field(field) => Ok(field),
@@ -128,7 +130,15 @@ pub(crate) async fn list(
     object: &ObjectId,
 ) -> Result<ApiResponse, ApiError> {
     let wanted = Page::parse(context.query(), ListingKind::Field)?;
-    let page = fetch_page(context.state, context.deadline.at, class, object, &wanted).await?;
+    let page = fetch_page(
+        context.state,
+        context.caller.name(),
+        context.deadline.at,
+        class,
+        object,
+        &wanted,
+    )
+    .await?;
     let last = page.items.last().filter(|_| page.more);
     let next = last.map(|last| page_token::encode(ListingKind::Field, &last.key));
     conditional(context.headers(), page.tag, page.stale_ms, || {
@@ -143,6 +153,7 @@ pub(crate) async fn list(
 /// Reads a page of fields from the cluster.
 pub(crate) async fn fetch_page(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     object: &ObjectId,
@@ -170,7 +181,7 @@ pub(crate) async fn fetch_page(
     };
     let target = Target::object_read(class, object, consistency);
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(caller, target, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Fields(page) => Ok(page),

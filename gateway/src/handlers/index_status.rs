@@ -57,7 +57,15 @@ pub(crate) async fn describe_indexes(
     let deadline = context.deadline.at.min(Instant::now() + TIMEOUT);
     let mut documents = Vec::with_capacity(class.settings.indexes.len());
     for index in &class.settings.indexes {
-        let state = read_state(context.state, deadline, name, grid, index).await;
+        let state = read_state(
+            context.state,
+            context.caller.name(),
+            deadline,
+            name,
+            grid,
+            index,
+        )
+        .await;
         documents.push(IndexDocument {
             name: index.name.clone(),
             fields: index.fields.clone(),
@@ -70,6 +78,7 @@ pub(crate) async fn describe_indexes(
 
 async fn read_state(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     name: &ClassName,
     grid: &Grid,
@@ -82,7 +91,7 @@ async fn read_state(
         consistency: state.consistency(None) as i32,
         ..QueryObjects::default()
     };
-    let send = |group, query| query_log(state, deadline, name, group, query);
+    let send = |group, query| query_log(state, caller, deadline, name, group, query);
     let queries: Vec<_> = partition_sets(grid, &plan)
         .into_iter()
         .map(|groups| {

@@ -193,7 +193,10 @@ impl InvocationRequest<'_> {
         };
         let deadline = state.call_deadline(class, deadline);
         let start = Instant::now();
-        let result = match state.call_with_catalog(target, deadline, operation).await {
+        let result = match state
+            .call_with_catalog(&self.caller, target, deadline, operation)
+            .await
+        {
             Ok(Answer::Invoked(invoked)) => Ok(invoked),
             Ok(_) => Err(ApiError::unexpected_answer()),
             Err(error) => Err(error.invocation(&self.id.invocation)),

@@ -87,7 +87,7 @@ pub(crate) async fn open(
     let mut after = Bytes::new();
     loop {
         let page = query
-            .read_page(state, deadline, &after, PAGE_ITEMS_MAX)
+            .read_page(state, caller.name(), deadline, &after, PAGE_ITEMS_MAX)
             .await?;
         for found in &page.items {
             live.add(&found.object).map_err(|_| too_many_objects())?;

@@ -42,6 +42,7 @@ pub(crate) async fn read(
     let consistency = query.consistency()?;
     let (count, stale_ms) = count_objects(
         context.state,
+        context.caller.name(),
         context.deadline.at,
         class,
         conditions,
@@ -57,6 +58,7 @@ pub(crate) async fn read(
 /// `invalid` for a malformed condition or a scan beyond its limits, `unavailable` while the index is being built.
 pub(crate) async fn count_objects(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     conditions: Vec<String>,
@@ -77,7 +79,7 @@ pub(crate) async fn count_objects(
     let ClassQuery { plan, sets, .. } = query;
     let mut progress = CountProgress::new(sets);
     let mut staleness = Staleness::default();
-    let send = |group, query| count_in_log(state, deadline, class, group, query);
+    let send = |group, query| count_in_log(state, caller, deadline, class, group, query);
     while let Some(CountStep { sets, limit }) = progress.step() {
         let queries: Vec<_> = sets
             .into_iter()
@@ -105,6 +107,7 @@ pub(crate) async fn count_objects(
 /// Counts in the log of the partition `group`.
 async fn count_in_log(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     group: u64,
@@ -118,7 +121,7 @@ async fn count_in_log(
         })
     };
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(caller, target, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Counted(counted) if counted.is_built => Ok(counted),

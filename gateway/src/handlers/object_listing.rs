@@ -68,7 +68,14 @@ pub(crate) async fn list(
     class: &ClassName,
 ) -> Result<ApiResponse, ApiError> {
     let wanted = Page::parse(context.query(), ListingKind::Object)?;
-    let page = fetch_page(context.state, context.deadline.at, class, &wanted).await?;
+    let page = fetch_page(
+        context.state,
+        context.caller.name(),
+        context.deadline.at,
+        class,
+        &wanted,
+    )
+    .await?;
     let items = page.items.into_iter().map(ObjectSummary::from).collect();
     let listing = Listing::page(ListingKind::Object, items, page.more, |last| {
         last.id.clone()
@@ -82,6 +89,7 @@ pub(crate) async fn list(
 /// Reads a page of a class's objects from the cluster.
 pub(crate) async fn fetch_page(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     page: &Page,
@@ -100,7 +108,7 @@ pub(crate) async fn fetch_page(
             revision: 0,
         };
         async move {
-            let answer = list_partition(state, deadline, class, query).await?;
+            let answer = list_partition(state, caller, deadline, class, query).await?;
             Ok(vec![PartialAnswer { groups, answer }])
         }
     };
@@ -121,6 +129,7 @@ pub(crate) fn grid_of<'v>(view: &'v CatalogView, class: &Class) -> Result<&'v Gr
 
 async fn list_partition(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     query: ListObjects,
@@ -133,7 +142,7 @@ async fn list_partition(
         })
     };
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(caller, target, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Objects(ObjectPage {

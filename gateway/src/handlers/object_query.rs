@@ -60,6 +60,7 @@ pub(crate) async fn list(
     let consistency = query.consistency()?;
     let page = find(
         context.state,
+        context.caller.name(),
         context.deadline.at,
         class,
         wanted,
@@ -99,6 +100,7 @@ pub(crate) fn next_cursor(page: &ItemPage<QueryMatch>) -> Option<String> {
 /// `invalid` for a malformed query or a scan beyond its limits, `unavailable` while the index is being built.
 pub(crate) async fn find(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     query: ObjectQuery,
@@ -114,7 +116,7 @@ pub(crate) async fn find(
     )
     .await?;
     query
-        .read_page(state, deadline, &query.plan.after, limit)
+        .read_page(state, caller, deadline, &query.plan.after, limit)
         .await
 }
 
@@ -157,12 +159,13 @@ impl ClassQuery {
     pub(crate) async fn read_page(
         &self,
         state: &GatewayState,
+        caller: &str,
         deadline: Instant,
         after: &Bytes,
         limit: usize,
     ) -> Result<ItemPage<QueryMatch>, ApiError> {
         let send = |group, query| async move {
-            let page = query_log(state, deadline, &self.class, group, query).await?;
+            let page = query_log(state, caller, deadline, &self.class, group, query).await?;
             if page.is_built {
                 Ok(page)
             } else {
@@ -194,6 +197,7 @@ pub(crate) fn index_not_ready(class: &ClassName, query: &QueryObjects) -> ApiErr
 /// Those of [`GatewayState::call`].
 pub(crate) async fn query_log(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     group: u64,
@@ -207,7 +211,7 @@ pub(crate) async fn query_log(
         })
     };
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(caller, target, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Matches(page) => Ok(page),

@@ -34,6 +34,7 @@ pub(crate) async fn read(
     let consistency = Query::parse(context.query(), &[CONSISTENCY])?.consistency()?;
     let found = fetch(
         context.state,
+        context.caller.name(),
         context.deadline.at,
         class,
         object,
@@ -52,6 +53,7 @@ pub(crate) async fn read(
 /// Reads an object with all its fields from the cluster, by default with the gateway's consistency.
 pub(crate) async fn fetch(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     object: &ObjectId,
@@ -68,7 +70,7 @@ pub(crate) async fn fetch(
     };
     let target = Target::object_read(class, object, consistency);
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(caller, target, deadline, Idempotency::Natural, operation)
         .await?
     {
         Answer::Object(found) => Ok(found),
@@ -170,6 +172,7 @@ pub(crate) async fn write_from_request(
     };
     let written = apply_write(
         context.state,
+        context.caller.name(),
         context.deadline.at,
         class,
         object,
@@ -201,6 +204,7 @@ fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
 /// Writes an object. Writes with the same `id` take effect once.
 pub(crate) async fn apply_write(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     object: &ObjectId,
@@ -226,6 +230,7 @@ pub(crate) async fn apply_write(
     };
     match state
         .call(
+            caller,
             Target::Object(class, object),
             deadline,
             Idempotency::Deduplicated,

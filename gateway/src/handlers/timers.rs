@@ -59,7 +59,13 @@ pub(crate) async fn list(
     let target = Target::Object(class, object);
     match context
         .state
-        .call(target, context.deadline.at, Idempotency::Natural, operation)
+        .call(
+            context.caller.name(),
+            target,
+            context.deadline.at,
+            Idempotency::Natural,
+            operation,
+        )
         .await?
     {
         Answer::Timers(timers) => {
@@ -93,7 +99,13 @@ pub(crate) async fn cancel(
     let target = Target::Object(class, object);
     match context
         .state
-        .call(target, context.deadline.at, Idempotency::None, operation)
+        .call(
+            context.caller.name(),
+            target,
+            context.deadline.at,
+            Idempotency::None,
+            operation,
+        )
         .await?
     {
         Answer::TimerCancelled(_) => Ok(empty(StatusCode::NO_CONTENT)),

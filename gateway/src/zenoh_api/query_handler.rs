@@ -177,14 +177,30 @@ impl AdmittedQuery<'_> {
             }
             Resource::Object(class, object) => {
                 self.expect_no_payload()?;
-                let found = objects::fetch(state, deadline.at, class, object, consistency).await?;
+                let found = objects::fetch(
+                    state,
+                    self.caller.name(),
+                    deadline.at,
+                    class,
+                    object,
+                    consistency,
+                )
+                .await?;
                 let document = write_object(class, object, found.tag.version, &found.fields);
                 reply::read(document.into(), reply::JSON, found.tag, found.stale_ms)
             }
             Resource::Field(class, object, key) => {
                 self.expect_no_payload()?;
-                let field =
-                    fields::fetch(state, deadline.at, class, object, key, consistency).await?;
+                let field = fields::fetch(
+                    state,
+                    self.caller.name(),
+                    deadline.at,
+                    class,
+                    object,
+                    key,
+                    consistency,
+                )
+                .await?;
                 reply::read(field.value, reply::OCTETS, field.tag, field.stale_ms)
             }
             // `key_expressions::parse` returns no other resource

@@ -164,7 +164,7 @@ async fn read_page(
     let operation = |_| Op::ReadAuditLog(read.clone());
     match context
         .state
-        .call(
+        .call_admitted(
             Target::Catalog,
             context.deadline.at,
             Idempotency::Natural,

@@ -25,7 +25,7 @@ pub(super) async fn is_supported(context: &RequestContext<'_>) -> Result<bool, A
     let read = |_| Op::ReadCatalog(ReadCatalog::default());
     match context
         .state
-        .call(Target::Catalog, deadline, Idempotency::Natural, read)
+        .call_admitted(Target::Catalog, deadline, Idempotency::Natural, read)
         .await?
     {
         Answer::Catalog(read) => Ok(read.catalog.log_version() >= AUDIT_LOG_VERSION),
@@ -36,7 +36,7 @@ pub(super) async fn is_supported(context: &RequestContext<'_>) -> Result<bool, A
 /// Sends an operation that changes the catalog to its leader.
 ///
 /// # Errors
-/// Those of [`crate::shared_state::GatewayState::call`].
+/// Those of [`crate::shared_state::GatewayState::call_admitted`].
 pub(crate) async fn change_catalog(
     context: &RequestContext<'_>,
     op: Op,
@@ -46,7 +46,7 @@ pub(crate) async fn change_catalog(
     let op = audited(context, op).await?;
     context
         .state
-        .call(Target::Catalog, deadline, idempotency, |_| op.clone())
+        .call_admitted(Target::Catalog, deadline, idempotency, |_| op.clone())
         .await
 }
 
@@ -76,7 +76,7 @@ pub(crate) async fn record(context: &RequestContext<'_>, op: &Op) -> Result<(), 
     let request = |_| Op::RecordOperation(description.clone());
     let recorded = context
         .state
-        .call(
+        .call_admitted(
             Target::Catalog,
             context.deadline.at,
             Idempotency::Natural,

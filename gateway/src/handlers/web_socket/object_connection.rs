@@ -10,6 +10,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::SocketMethods;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::limits::DEADLINE_MS_MAX;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
@@ -60,7 +61,7 @@ impl ObjectConnection {
     }
 
     /// Calls the class's method for `event`, if it has one. While the gateway or the class is overloaded, the call waits and is
-    /// tried again, until its deadline.
+    /// tried again, until its deadline. For [`ConnectionEvent::Close`] it waits as long as other calls can keep their slots.
     ///
     /// # Errors
     /// Those of the call; `not-found` for a message without a method; `overloaded` without memory for its arguments.
@@ -82,7 +83,8 @@ impl ObjectConnection {
         let _memory = memory
             .transpose()
             .map_err(|error| error.on("invoke", address))?;
-        let deadline = Deadline::default_from(Instant::now());
+        let start = Instant::now();
+        let mut deadline = Deadline::default_from(start);
         let invocation = IdempotencyKey::generate().invocation;
         loop {
             let id = IdempotencyKey {
@@ -100,6 +102,12 @@ impl ObjectConnection {
             let Err(error) = result else { return Ok(()) };
             let retry_at = retry_after_ms(error.problem())
                 .map(|ms| Instant::now() + Duration::from_millis(ms));
+            let waits_until = start + event.overload_wait();
+            if let Some(at) = retry_at.filter(|at| *at < waits_until)
+                && error.problem().kind() == Code::Overloaded
+            {
+                deadline = Deadline::default_from(at);
+            }
             match retry_at.filter(|at| *at < deadline.at) {
                 Some(at) => sleep_until(at).await,
                 None => return Err(error.on("invoke", address)),
@@ -128,6 +136,15 @@ impl ObjectConnection {
 }
 
 impl ConnectionEvent {
+    /// For how long an overload postpones the deadline of its call. No client can repeat `Close`, and the slow calls of
+    /// its key can use the key's share of the call slots.
+    fn overload_wait(&self) -> Duration {
+        match self {
+            Self::Close => Duration::from_millis(DEADLINE_MS_MAX),
+            Self::Connect | Self::Text(_) | Self::Binary(_) => Duration::ZERO,
+        }
+    }
+
     /// The arguments of its method, as JSON.
     fn arguments(&self, connection: &str) -> Bytes {
         let arguments = match self {

@@ -27,6 +27,8 @@ pub const OBJECT_ID_BYTES_MAX: usize = 256;
 pub const FIELD_KEY_BYTES_MAX: usize = 256;
 /// Size of one field's value; more is `payload-too-large`.
 pub const FIELD_VALUE_BYTES_MAX: usize = MIB;
+/// Memory of a field or an id in a decoded list, besides its content. Its encoding can have as few as five bytes.
+pub const DECODED_ITEM_BYTES: usize = 128;
 /// Size of a component; more is `payload-too-large`.
 pub const COMPONENT_BYTES_MAX: usize = 64 * MIB;
 /// Size of the chunks in which components are sent.

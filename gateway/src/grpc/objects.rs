@@ -312,8 +312,16 @@ impl Objects {
                 fields: fields?,
                 precondition: etag::for_write(&conditions)?,
             };
-            let written =
-                objects::apply_write(&self.0, deadline.at, &class, &object, write, &id).await?;
+            let written = objects::apply_write(
+                &self.0,
+                caller.name(),
+                deadline.at,
+                &class,
+                &object,
+                write,
+                &id,
+            )
+            .await?;
             Ok::<_, ApiError>(pb::WriteResult {
                 state: written.tag.map(object_state).transpose()?,
                 created: written.created,

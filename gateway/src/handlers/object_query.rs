@@ -138,6 +138,8 @@ impl ClassQuery {
         query: ObjectQuery,
         consistency: Consistency,
     ) -> Result<Self, ApiError> {
+        // before the wait: decoded lists take far more memory than their request counts
+        query.check_limits()?;
         let (view, deployed) = state.find_class(class, deadline).await?;
         let plan = QueryObjects {
             consistency: consistency as i32,

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderMap};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::limits::REQUEST_BYTES_MAX;
+use oprc_types::limits::{DECODED_ITEM_BYTES, REQUEST_BYTES_MAX};
 use oprc_types::wire::{
     Answer, Consistency, FieldWrite, Object, ObjectAddress, Op, Precondition, Tag, WriteMode,
     WriteObject, Written,
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::handlers::object_json::{WriteKind, read_object, write_object};
 use crate::http::api_error::ApiError;
-use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, detached};
+use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, UNCOUNTED_BYTES, detached};
 use crate::http::request::etag;
 use crate::http::request::etag::ReadCondition;
 use crate::http::request::idempotency_key::IdempotencyKey;
@@ -170,6 +170,7 @@ pub(crate) async fn write_from_request(
     };
     let written = apply_write(
         context.state,
+        context.caller.name(),
         context.deadline.at,
         class,
         object,
@@ -198,15 +199,29 @@ fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
     fields
 }
 
-/// Writes an object. Writes with the same `id` take effect once.
+/// The memory that a waiting write takes besides its body: the list of fields with their keys, and its copy in the present attempt.
+fn decoded_bytes(fields: &[FieldWrite]) -> usize {
+    let key_bytes: usize = fields.iter().map(|field| field.key.len()).sum();
+    2 * (key_bytes + fields.len() * DECODED_ITEM_BYTES)
+}
+
+/// Writes an object for `caller`. Writes with the same `id` take effect once.
+///
+/// # Errors
+/// `overloaded` if the caller has no memory for the fields; those of [`GatewayState::call`].
 pub(crate) async fn apply_write(
     state: &GatewayState,
+    caller: &str,
     deadline: Instant,
     class: &ClassName,
     object: &ObjectId,
     write: ObjectWrite,
     id: &IdempotencyKey,
 ) -> Result<Written, ApiError> {
+    let counted_bytes = decoded_bytes(&write.fields).saturating_sub(UNCOUNTED_BYTES);
+    let _memory = (counted_bytes > 0)
+        .then(|| state.admission.reserve_body_memory(caller, counted_bytes))
+        .transpose()?;
     let message = WriteObject {
         class: class.as_str().to_owned(),
         object: object.as_str().to_owned(),

@@ -7,7 +7,7 @@ use oprc_types::wire::{WriteObject, Written};
 use tokio::time::Instant;
 
 use crate::turn::TurnExecutor;
-use crate::turn::external_write::check_fields;
+use crate::turn::external_write::{check_before_queue, check_fields};
 use crate::turn::request::TurnRequest;
 use crate::turn::span_attributes::describe;
 
@@ -49,6 +49,9 @@ async fn run(
         .classes
         .wait_for_class(&class, write.revision, deadline)
         .await?;
+    if let Some(deployed) = turns.locator.catalog().class(class.as_str()) {
+        check_before_queue(&write, deployed)?;
+    }
     let _memory = turns.write_memory(&class, &write)?;
     turns
         .execute(&TurnRequest::write(&class, &object, &write, deadline))

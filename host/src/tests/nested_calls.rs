@@ -10,13 +10,14 @@ use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::limits::{CALL_DEPTH, MIB};
-use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller, WriteObject};
+use oprc_types::limits::{CALL_DEPTH, DECODED_ITEM_BYTES, MIB, WRITE_KEYS};
+use oprc_types::wire::{Answer, FieldWrite, Invoke, Invoked, Op, WaitingCaller, WriteObject};
 use tokio::time::{Instant, sleep};
 
 use super::test_host::{TestHost, soon};
 use crate::fairness::Shareholder;
 use crate::requests::invoke::invoke;
+use crate::requests::write_object::write_object;
 use crate::turn::TurnExecutor;
 use crate::turn::mailbox::QueuedCall;
 use crate::wasm::tests::guest;
@@ -166,5 +167,38 @@ async fn waiting_requests_leave_half_of_the_memory_share_for_turns() {
     let take = || host.runtime.take_mib(Shareholder::class("C"));
     let for_turns: Vec<_> = std::iter::from_fn(take).collect();
     assert!(for_turns.len() >= requests_max);
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tiny_fields_count_for_memory_and_too_many_do_not_wait() {
+    let host = TestHost::new().await;
+    let class = ClassName::parse("C").unwrap();
+    let deletions = |count: u64| {
+        let deletion = |number: u64| FieldWrite {
+            key: number.to_string(),
+            value: None,
+        };
+        WriteObject {
+            class: "C".into(),
+            object: "o".into(),
+            fields: (0..count).map(deletion).collect(),
+            revision: host.revision,
+            ..WriteObject::default()
+        }
+    };
+    // its encoding has 7 kB
+    let memory = host.turns.write_memory(&class, &deletions(1_000)).unwrap();
+    assert!(host.runtime.usage().memory_bytes >= 1_000 * DECODED_ITEM_BYTES);
+    drop(memory);
+
+    // without memory, only the check before the queue can give `write-limit`
+    let at_limit = deletions(WRITE_KEYS.default);
+    let wait = || host.turns.write_memory(&class, &at_limit).ok().flatten();
+    let _waiting: Vec<_> = std::iter::from_fn(wait).collect();
+    for (excess, code) in [(0, Code::Overloaded), (1, Code::WriteLimit)] {
+        let write = write_object(&host.turns, deletions(WRITE_KEYS.default + excess), soon());
+        assert_eq!(Box::pin(write).await.unwrap_err().kind(), code);
+    }
     host.odgm.shutdown().await;
 }

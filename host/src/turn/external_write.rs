@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_odgm::Change;
-use oprc_types::catalog::ClassLimits;
+use oprc_types::catalog::{Class, ClassLimits};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB};
@@ -28,14 +28,15 @@ pub(super) fn plan(
     check_size(&write.fields, &snapshot.location.limits)?;
     let mut planned = change(write, snapshot)?;
     if let Some(planned) = &mut planned {
-        detach_values(&mut planned.writes, write.encoded_len());
+        detach(&mut planned.writes, write.encoded_len());
     }
     Ok(planned)
 }
 
-/// Copies values that are a small part of their request, which can consist of deletions of absent fields. A slice would keep
-/// the whole request, but the cache of the log counts only the size of the commit.
-fn detach_values(writes: &mut [FieldWrite], request_bytes: usize) {
+/// Frees what a commit would keep of its request, which can consist of deletions of absent fields. The cache of the log counts
+/// only the size of the commit. The list has room for all fields of the request, and a slice would keep the whole request.
+fn detach(writes: &mut Vec<FieldWrite>, request_bytes: usize) {
+    writes.shrink_to_fit();
     let values = writes.iter().filter_map(|write| write.value.as_ref());
     let value_bytes: usize = values.map(Bytes::len).sum();
     if request_bytes > 2 * value_bytes + REQUEST_OVERHEAD_BYTES_MAX {
@@ -62,6 +63,20 @@ pub(crate) fn check_fields(fields: &[FieldWrite]) -> Result<(), Problem> {
         }
     }
     Ok(())
+}
+
+/// Rejects a write that is too large for each version of its class, so that it does not wait for its object.
+///
+/// A write with a key is left to its turn: it may repeat one that took effect under higher limits.
+///
+/// # Errors
+/// `write-limit`
+pub(crate) fn check_before_queue(write: &WriteObject, class: &Class) -> Result<(), Problem> {
+    let check = |class: &Class| check_size(&write.fields, &class.settings.limits);
+    if write.keyed || class.variants().any(|variant| check(variant).is_ok()) {
+        return Ok(());
+    }
+    check(class)
 }
 
 /// Checks the size of a whole write.
@@ -205,11 +220,13 @@ mod tests {
     fn small_value_does_not_keep_a_large_request() {
         for (excess, is_copied) in [(0, false), (1, true)] {
             let request = Bytes::from(vec![7; 2 + REQUEST_OVERHEAD_BYTES_MAX + excess]);
-            let mut writes = [FieldWrite {
+            let mut writes = vec![FieldWrite {
                 key: "k".into(),
                 value: Some(request.slice(..1)),
             }];
-            detach_values(&mut writes, request.len());
+            writes.reserve(1_000);
+            detach(&mut writes, request.len());
+            assert_eq!(writes.capacity(), 1);
             assert_eq!(writes[0].value, Some(Bytes::from_static(&[7])));
             assert_eq!(request.is_unique(), is_copied);
         }

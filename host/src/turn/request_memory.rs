@@ -1,11 +1,11 @@
-//! Counts the arguments of nested calls, and the values of writes, for the memory of their class or team.
+//! Counts the arguments of nested calls, and the fields of writes, for the memory of their class or team.
 //!
 //! Turns on all hosts can send these, and they can wait here for an object or a commit. So they count from their arrival on.
 //! They get at most half of the share: the rerun of a held turn that they wait for needs memory too.
 
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
-use oprc_types::limits::KIB;
+use oprc_types::limits::{DECODED_ITEM_BYTES, KIB};
 use oprc_types::wire::{Invoke, WriteObject};
 use prost::Message as _;
 
@@ -43,7 +43,7 @@ impl TurnExecutor {
         class: &ClassName,
         write: &WriteObject,
     ) -> Result<Option<Share>, Problem> {
-        let bytes = write.encoded_len();
+        let bytes = write.encoded_len() + write.fields.len() * DECODED_ITEM_BYTES;
         if bytes <= SMALL_BYTES_MAX {
             return Ok(None);
         }

@@ -60,7 +60,11 @@ impl ObjectQuery {
         })
     }
 
-    fn check_limits(&self) -> Result<(), Problem> {
+    /// Checks the limits that need no class.
+    ///
+    /// # Errors
+    /// `invalid`
+    pub fn check_limits(&self) -> Result<(), Problem> {
         for (what, count, allowed) in [
             ("conditions", self.conditions.len(), QUERY_CONDITIONS_MAX),
             ("fields to return", self.fields.len(), QUERY_FIELDS_MAX),

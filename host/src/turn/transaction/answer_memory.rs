@@ -5,7 +5,8 @@
 
 use oprc_telemetry::trace::in_current_span;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{Answer, TransactionResult, TransactionStepResult};
+use oprc_types::limits::DECODED_ITEM_BYTES;
+use oprc_types::wire::{Answer, QueryMatch, TransactionResult, TransactionStepResult};
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -85,13 +86,25 @@ pub(super) fn receive(
     }
 }
 
+/// The number of fields and objects in the answer to a read.
+fn item_count(answer: &Answer) -> usize {
+    let of_match = |found: &QueryMatch| 1 + found.fields.len() + found.omitted.len();
+    match answer {
+        Answer::Object(object) => object.fields.len(),
+        Answer::Fields(page) => page.items.len(),
+        Answer::Objects(page) => page.items.len(),
+        Answer::Matches(page) => page.items.iter().map(of_match).sum(),
+        _ => 0,
+    }
+}
+
 /// Counts an answer in `memory`, or drops it.
 fn counted(
     mut answer: Result<Answer, Problem>,
     memory: &mut BufferMemory,
 ) -> Result<Answer, RequestError> {
     let bytes = match &answer {
-        Ok(answer) => answer.encoded_len(),
+        Ok(answer) => answer.encoded_len() + item_count(answer) * DECODED_ITEM_BYTES,
         Err(problem) => problem.encoded_len(),
     };
     if let Err(overloaded) = memory.reserve_answer(bytes) {

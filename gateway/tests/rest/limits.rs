@@ -95,6 +95,23 @@ async fn bodies_past_the_memory_limit_are_rejected() {
     text(server.post(ECHO, vec![b' '; 1 << 20]), 200).await;
 }
 
+/// Each of these fields takes 262 bytes, and the first 64 KiB are not counted.
+#[tokio::test]
+async fn tiny_fields_count_for_the_memory_of_bodies() {
+    let server = start_with(GatewayConfig {
+        request_buffer_bytes_max: 0,
+        ..GatewayConfig::default()
+    })
+    .await;
+    let put = |count: usize| {
+        let fields: Vec<_> = (0..count).map(|key| format!("\"{key:03}\":1")).collect();
+        let document = format!("{{\"fields\":{{{}}}}}", fields.join(","));
+        server.put("/classes/Counter/objects/many", document)
+    };
+    text(put(250), 201).await;
+    problem(put(251), 429, "overloaded").await;
+}
+
 #[tokio::test]
 async fn call_past_its_deadline_fails() {
     let server = start().await;

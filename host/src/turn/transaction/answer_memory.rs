@@ -128,7 +128,7 @@ mod tests {
     use std::future::ready;
 
     use oprc_types::limits::{KIB, MIB};
-    use oprc_types::wire::{Branch, CalledInTransaction, Invoked};
+    use oprc_types::wire::{Branch, CalledInTransaction, Field, FieldPage, Invoked};
 
     use super::*;
     use crate::fairness::FairPool;
@@ -154,6 +154,17 @@ mod tests {
         assert!(matches!(small, Err(RequestError::Failed(_))));
         let large = receive(ready(Err(error(16 * KIB + 1))), memory(&full)).await;
         assert!(matches!(large, Err(RequestError::NoMemory(_))));
+    }
+
+    #[test]
+    fn tiny_fields_count_with_their_decoded_size() {
+        let page = Answer::Fields(FieldPage {
+            items: vec![Field::default(); 1_000],
+            ..FieldPage::default()
+        });
+        assert!(page.encoded_len() < 16 * KIB);
+        let answer = counted(Ok(page), &mut memory(&FairPool::new(1)));
+        assert!(matches!(answer, Err(RequestError::NoMemory(_))));
     }
 
     #[test]

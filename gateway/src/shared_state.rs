@@ -19,7 +19,8 @@ use tokio_util::task::TaskTracker;
 use tower_http::cors::CorsLayer;
 
 use crate::admission::{
-    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender, WaitingRoom,
+    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender,
+    ResponseEncoder, WaitingRoom,
 };
 use crate::auth::{Authenticator, Caller, Permission, RejectionLog};
 use crate::config::{
@@ -74,6 +75,8 @@ pub(crate) struct GatewayState {
     pub(crate) descriptions: BlockingQueue,
     /// Builds the OpenAPI documents of classes, which takes much longer.
     pub(crate) class_documents: BlockingQueue,
+    /// Builds the responses that contain data of a class.
+    pub(crate) encoder: ResponseEncoder,
     /// Cancelled when the gateway shuts down.
     pub(crate) shutdown: CancellationToken,
     /// Private, so that no handler sends a call past admission control.
@@ -123,6 +126,7 @@ impl GatewayState {
             body_discarder: BodyDiscarder::new(background_tasks.clone(), KEYLESS_WAITS_MAX),
             descriptions: BlockingQueue::new(1),
             class_documents: BlockingQueue::new(1),
+            encoder: ResponseEncoder::new(),
             cors: config.cors_origins.layer(),
             evictions: Notify::new(),
             unauthenticated_connections: WaitingRoom::new(config.sockets_max()),

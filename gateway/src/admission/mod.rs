@@ -12,7 +12,7 @@
 //! An HTTP handler can outlive its call, so each caller has a limit for these ([`handler_limits`]).
 //! Rejections are immediate: the gateway itself queues no call.
 //!
-//! Long computations wait for a thread ([`cpu_work_queue`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
+//! Long computations wait for a thread ([`cpu_work_queue`], [`response_encoder`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
 
 mod adaptive_limit;
 #[cfg(test)]
@@ -26,6 +26,7 @@ mod load_metrics;
 mod load_shedding;
 mod measured_sender;
 mod rate_limiter;
+mod response_encoder;
 mod stream_buffer;
 mod tenant_limits;
 mod unauthenticated_waits;
@@ -36,5 +37,6 @@ pub(crate) use self::load_shedding::{
     Admission, AdmissionLimits, CallPermit, RequestKind, RequestPermit,
 };
 pub(crate) use self::measured_sender::MeasuredSender;
+pub(crate) use self::response_encoder::ResponseEncoder;
 pub(crate) use self::stream_buffer::StreamBuffer;
 pub(crate) use self::unauthenticated_waits::WaitingRoom;

@@ -16,6 +16,7 @@ use oprc_types::limits::{DEADLINE_MS_DEFAULT, INVOCATION_WAIT_MS_MAX};
 use oprc_types::wire::{
     Answer, Consistency, Invocation, Invoked, Op, PayloadForm, ReadInvocation, Submit,
 };
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -96,9 +97,31 @@ pub(crate) async fn respond_accepted(
     )
     .await?;
     let id = id.to_string();
-    let response = json(StatusCode::OK, &InvocationDocument::new(&id, &invocation))?;
-    let response = into_accepted(response, format!("/api/v1/invocations/{id}"))?;
-    request.id.add_headers(response, invocation.replayed)
+    let location = format!("/api/v1/invocations/{id}");
+    let replayed = invocation.replayed;
+    let response = state_response(context.state, context.caller, id, invocation).await?;
+    request
+        .id
+        .add_headers(into_accepted(response, location)?, replayed)
+}
+
+/// The response with the state of the call `id`.
+async fn state_response(
+    state: &GatewayState,
+    caller: &Caller,
+    id: String,
+    invocation: Invocation,
+) -> Result<ApiResponse, ApiError> {
+    let answer_bytes = invocation.encoded_len();
+    let encode = move || {
+        Ok(json(
+            StatusCode::OK,
+            &InvocationDocument::new(&id, &invocation),
+        )?)
+    };
+    let response = state.encoder.run(caller.name(), answer_bytes, encode).await;
+    // the call exists, so `not-run` would be wrong
+    response.map_err(|error| error.execution(Execution::Unknown))
 }
 
 /// Turns a response with a state into the answer to `Prefer: respond-async`. `location` is the path of the state.
@@ -125,10 +148,7 @@ pub(crate) async fn read(
     let deadline = Deadline::from_headers(&parts.headers)?;
     let wait = parse_wait(&Query::parse(parts.uri.query(), &["wait"])?)?;
     let invocation = wait_until_finished(state, caller, deadline, id, wait).await?;
-    let response = json(
-        StatusCode::OK,
-        &InvocationDocument::new(&id.to_string(), &invocation),
-    )?;
+    let response = state_response(state, caller, id.to_string(), invocation).await?;
     IdempotencyKey {
         invocation: id.invocation.clone(),
         from_client: true,
@@ -164,10 +184,9 @@ pub(crate) async fn cancel(
         .call(target, context.deadline.at, Idempotency::Natural, operation)
         .await?
     {
-        Answer::Invocation(invocation) => Ok(json(
-            StatusCode::OK,
-            &InvocationDocument::new(&id.to_string(), &invocation),
-        )?),
+        Answer::Invocation(invocation) => {
+            state_response(context.state, context.caller, id.to_string(), invocation).await
+        }
         _ => Err(ApiError::unexpected_answer()),
     }
 }

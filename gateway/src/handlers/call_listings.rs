@@ -9,6 +9,7 @@ use oprc_types::access::Action;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{Answer, CallListing, CallPage, ListCalls, ListedCall, Op};
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -162,6 +163,7 @@ pub(crate) async fn list(
         partition_groups(context).await?
     };
     let mut items = Vec::new();
+    let mut bytes = 0;
     let mut next = None;
     for group in groups.into_iter().filter(|group| *group >= after.group) {
         let request = ListCalls {
@@ -183,6 +185,7 @@ pub(crate) async fn list(
             group,
             position: last.position.clone(),
         });
+        bytes += page.encoded_len();
         items.extend(
             page.items
                 .into_iter()
@@ -194,7 +197,8 @@ pub(crate) async fn list(
             break;
         }
     }
-    Ok(json(StatusCode::OK, &Listing::with_cursor(items, next))?)
+    let encode = move || Ok(json(StatusCode::OK, &Listing::with_cursor(items, next))?);
+    context.encode(bytes, encode).await
 }
 
 async fn read(

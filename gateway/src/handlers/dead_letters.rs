@@ -196,7 +196,7 @@ pub(crate) async fn list(
                 .ok_or_else(|| ApiError::invalid("the cursor is not from this listing"))?,
         ),
     };
-    let mut items: Vec<DeadLetterDocument> = Vec::new();
+    let mut items: Vec<(u64, DeadLetter)> = Vec::new();
     let mut bytes = 0;
     let mut more = false;
     let first_group = after.map_or(0, |after| after.group);
@@ -225,19 +225,19 @@ pub(crate) async fn list(
                 })
                 .or(after);
             bytes += answer.encoded_len();
-            items.extend(
-                answer
-                    .items
-                    .into_iter()
-                    .map(|letter| DeadLetterDocument::new(group, letter)),
-            );
+            items.extend(answer.items.into_iter().map(|letter| (group, letter)));
             if !answer.more {
                 break;
             }
         }
     }
-    let page = Listing::page(ListingKind::DeadLetter, items, more, |last| last.id.clone());
-    Ok(json(StatusCode::OK, &page)?)
+    let encode = move || {
+        let document = |(group, letter)| DeadLetterDocument::new(group, letter);
+        let items: Vec<DeadLetterDocument> = items.into_iter().map(document).collect();
+        let page = Listing::page(ListingKind::DeadLetter, items, more, |last| last.id.clone());
+        Ok(json(StatusCode::OK, &page)?)
+    };
+    context.encode(bytes, encode).await
 }
 
 async fn list_partition(

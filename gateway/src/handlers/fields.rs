@@ -1,6 +1,8 @@
 //! `/classes/{class}/objects/{id}/fields`: reads and writes single fields as raw bytes, and lists the fields
 //! of an object.
 
+use std::future::ready;
+
 use hyper::StatusCode;
 use hyper::header::ETAG;
 use oprc_mesh::cluster_client::{Idempotency, Target};
@@ -9,6 +11,7 @@ use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX};
 use oprc_types::wire::{
     Answer, Consistency, FieldPage, FieldRead, FieldWrite, ListFields, Op, ReadField, WriteMode,
 };
+use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::handlers::object_json::write_fields;
@@ -40,9 +43,8 @@ pub(crate) async fn read(
         consistency,
     )
     .await?;
-    conditional(context.headers(), field.tag, field.stale_ms, || {
-        bytes(StatusCode::OK, OCTETS, field.value)
-    })
+    let full = ready(Ok(bytes(StatusCode::OK, OCTETS, field.value)));
+    conditional(context.headers(), field.tag, field.stale_ms, full).await
 }
 
 /// Reads a field from the cluster, by default with the gateway's consistency.
@@ -131,13 +133,13 @@ pub(crate) async fn list(
     let page = fetch_page(context.state, context.deadline.at, class, object, &wanted).await?;
     let last = page.items.last().filter(|_| page.more);
     let next = last.map(|last| page_token::encode(ListingKind::Field, &last.key));
-    conditional(context.headers(), page.tag, page.stale_ms, || {
-        bytes(
-            StatusCode::OK,
-            JSON,
-            write_fields(&page.items, next.as_deref()).into(),
-        )
-    })
+    let FieldPage { tag, stale_ms, .. } = page;
+    let answer_bytes = page.encoded_len();
+    let full = context.encode(answer_bytes, move || {
+        let text = write_fields(&page.items, next.as_deref());
+        Ok(bytes(StatusCode::OK, JSON, text.into()))
+    });
+    conditional(context.headers(), tag, stale_ms, full).await
 }
 
 /// Reads a page of fields from the cluster.

@@ -188,7 +188,8 @@ pub(crate) async fn list(
     }
     let position = |_: &HeldTurnDocument| after.as_ref().map_or_else(String::new, Position::text);
     let page = Listing::page(ListingKind::HeldTurn, items, more, position);
-    Ok(json(StatusCode::OK, &page)?)
+    let encode = move || Ok(json(StatusCode::OK, &page)?);
+    context.encode(bytes, encode).await
 }
 
 /// `GET .../held/{id}`.

@@ -9,6 +9,7 @@ use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{Answer, Consistency, Op, QueryMatch, QueryObjects, QueryPage};
+use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::handlers::object_listing::{self, ObjectSummary, grid_of};
@@ -68,14 +69,18 @@ pub(crate) async fn list(
     )
     .await?;
     let next = next_cursor(&page);
-    let items = page
-        .items
-        .into_iter()
-        .map(|found| ObjectSummary::of_match(found, has_fields));
-    let listing = Listing::with_cursor(items.collect::<Result<_, _>>()?, next);
+    let ItemPage {
+        items, stale_ms, ..
+    } = page;
+    let bytes: usize = items.iter().map(QueryMatch::encoded_len).sum();
+    let encode = move || {
+        let summary = |found| ObjectSummary::of_match(found, has_fields);
+        let items = items.into_iter().map(summary).collect::<Result<_, _>>()?;
+        Ok(json(StatusCode::OK, &Listing::with_cursor(items, next))?)
+    };
     Ok(with_staleness(
-        json(StatusCode::OK, &listing)?,
-        page.stale_ms,
+        context.encode(bytes, encode).await?,
+        stale_ms,
     ))
 }
 

@@ -1,6 +1,7 @@
 //! `/classes/{class}/objects/{id}`: reads and writes whole objects as JSON documents. Each write is a turn on
 //! the object's leader, which also checks the preconditions.
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderMap};
 use oprc_mesh::cluster_client::{Idempotency, Target};
@@ -10,6 +11,7 @@ use oprc_types::wire::{
     Answer, Consistency, FieldWrite, Object, ObjectAddress, Op, Precondition, Tag, WriteMode,
     WriteObject, Written,
 };
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -40,13 +42,33 @@ pub(crate) async fn read(
         consistency,
     )
     .await?;
-    conditional(context.headers(), found.tag, found.stale_ms, || {
-        bytes(
-            StatusCode::OK,
-            JSON,
-            write_object(class, object, found.tag.version, &found.fields).into(),
-        )
-    })
+    let Object { tag, stale_ms, .. } = found;
+    let full = async move {
+        let text = document(context.state, context.caller.name(), class, object, found).await?;
+        Ok(bytes(StatusCode::OK, JSON, text))
+    };
+    conditional(context.headers(), tag, stale_ms, full).await
+}
+
+/// The JSON document of an object, for `caller`.
+///
+/// # Errors
+/// `overloaded` if too many large responses wait for a thread.
+pub(crate) async fn document(
+    state: &GatewayState,
+    caller: &str,
+    class: &ClassName,
+    object: &ObjectId,
+    found: Object,
+) -> Result<Bytes, ApiError> {
+    let answer_bytes = found.encoded_len();
+    let class = class.clone();
+    let object = object.clone();
+    let encode = move || {
+        let text = write_object(&class, &object, found.tag.version, &found.fields);
+        Ok(Bytes::from(text))
+    };
+    state.encoder.run(caller, answer_bytes, encode).await
 }
 
 /// Reads an object with all its fields from the cluster, by default with the gateway's consistency.
@@ -78,14 +100,15 @@ pub(crate) async fn fetch(
 
 /// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has this
 /// version.
-pub(crate) fn conditional(
+pub(crate) async fn conditional(
     headers: &HeaderMap,
     tag: Tag,
     stale_ms: Option<u64>,
-    full: impl FnOnce() -> ApiResponse,
+    full: impl Future<Output = Result<ApiResponse, ApiError>>,
 ) -> Result<ApiResponse, ApiError> {
-    let mut response = match etag::for_read(headers, tag)? {
-        ReadCondition::Send => full(),
+    let condition = etag::for_read(headers, tag)?;
+    let mut response = match condition {
+        ReadCondition::Send => full.await?,
         ReadCondition::NotModified => empty(StatusCode::NOT_MODIFIED),
     };
     response.headers_mut().insert(ETAG, etag::render(tag)?);
@@ -256,8 +279,6 @@ pub(crate) async fn apply_write(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     #[test]

@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{Answer, CancelTimer, ListTimers, Op, Timer};
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -63,12 +64,14 @@ pub(crate) async fn list(
         .await?
     {
         Answer::Timers(timers) => {
+            let bytes = timers.encoded_len();
             let items: Vec<TimerDocument> =
                 timers.items.into_iter().map(TimerDocument::from).collect();
             let page = Listing::page(ListingKind::Timer, items, timers.more, |last| {
                 last.name.clone()
             });
-            Ok(json(StatusCode::OK, &page)?)
+            let encode = move || Ok(json(StatusCode::OK, &page)?);
+            context.encode(bytes, encode).await
         }
         _ => Err(ApiError::unexpected_answer()),
     }

@@ -41,6 +41,19 @@ impl RequestContext<'_> {
         Box::pin(self.state.descriptions.run(self.caller.name(), build))
     }
 
+    /// Builds a response from an answer of `answer_bytes`; a large one on another thread.
+    ///
+    /// # Errors
+    /// Those of [`crate::admission::ResponseEncoder::run`].
+    pub(crate) fn encode<T: Send + 'static>(
+        &self,
+        answer_bytes: usize,
+        encode: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+    ) -> impl Future<Output = Result<T, ApiError>> {
+        let encoder = &self.state.encoder;
+        encoder.run(self.caller.name(), answer_bytes, encode)
+    }
+
     pub(crate) fn headers(&self) -> &HeaderMap {
         &self.parts.headers
     }

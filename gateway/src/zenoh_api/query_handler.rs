@@ -9,7 +9,7 @@ use oprc_mesh::{ClientQuery, ClientReply, MeshError, QueryHandler, QueryServer};
 use oprc_telemetry::metrics::OVERFLOW;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::REQUEST_BYTES_MAX;
-use oprc_types::wire::Consistency;
+use oprc_types::wire::{Consistency, Object};
 use tokio::time::Instant;
 
 use super::key_expressions;
@@ -20,7 +20,6 @@ use crate::auth::Caller;
 use crate::auth::required_permission::required_permission;
 use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
 use crate::handlers::invoke::guest_headers;
-use crate::handlers::object_json::write_object;
 use crate::handlers::{fields, objects};
 use crate::http::api_error::ApiError;
 use crate::http::request::body::too_large;
@@ -178,8 +177,10 @@ impl AdmittedQuery<'_> {
             Resource::Object(class, object) => {
                 self.expect_no_payload()?;
                 let found = objects::fetch(state, deadline.at, class, object, consistency).await?;
-                let document = write_object(class, object, found.tag.version, &found.fields);
-                reply::read(document.into(), reply::JSON, found.tag, found.stale_ms)
+                let Object { tag, stale_ms, .. } = found;
+                let caller = self.caller.name();
+                let document = objects::document(state, caller, class, object, found).await?;
+                reply::read(document, reply::JSON, tag, stale_ms)
             }
             Resource::Field(class, object, key) => {
                 self.expect_no_payload()?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderValue};
 use oprc_types::id::ClassName;
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -45,11 +46,13 @@ pub(crate) async fn read(
         .min(Instant::now() + Duration::from_millis(READ_MS));
     let HostPages { pages, missing } = read_hosts(context.state, class, &query, deadline).await;
     let missing = missing.iter().map(ToString::to_string).collect();
+    let bytes: usize = pages.iter().map(|(_, page)| page.encoded_len()).sum();
     let lines = LogLineList {
         items: merge_newest(class, pages, query.tail),
         missing,
     };
-    let mut response = json(StatusCode::OK, &lines)?;
+    let encode = move || Ok(json(StatusCode::OK, &lines)?);
+    let mut response = context.encode(bytes, encode).await?;
     // log lines may contain secrets
     response
         .headers_mut()

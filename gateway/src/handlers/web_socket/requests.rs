@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::access::Action;
-use oprc_types::error::Code;
+use oprc_types::error::{Code, Execution};
 use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_types::wire::{Header, Invoked, PayloadForm};
 use tokio::time::Instant;
@@ -104,7 +104,12 @@ impl Client {
         let invoked = self
             .invoke_admitted(address, &call.payload, key, deadline)
             .await?;
-        Ok(server_message::result(id, &invoked, &invocation))
+        let result_bytes = invoked.payload.as_ref().map_or(0, Bytes::len);
+        let id = id.to_owned();
+        let encode = move || Ok(server_message::result(&id, &invoked, &invocation));
+        let message = self.state.encoder.run(caller, result_bytes, encode).await;
+        // the call has run
+        message.map_err(|error| error.execution(Execution::Unknown))
     }
 
     /// Admits a call with JSON arguments, and runs it. The method can be one of `[class.socket]`.

@@ -1,22 +1,24 @@
 //! `/classes/{class}/objects/{id}`: reads and writes whole objects as JSON documents. Each write is a turn on
 //! the object's leader, which also checks the preconditions.
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderMap};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::limits::REQUEST_BYTES_MAX;
+use oprc_types::limits::{DECODED_ITEM_BYTES, REQUEST_BYTES_MAX};
 use oprc_types::wire::{
     Answer, Consistency, FieldWrite, Object, ObjectAddress, Op, Precondition, Tag, WriteMode,
     WriteObject, Written,
 };
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::handlers::object_json::{WriteKind, read_object, write_object};
 use crate::http::api_error::ApiError;
-use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, detached};
+use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, UNCOUNTED_BYTES, detached};
 use crate::http::request::etag;
 use crate::http::request::etag::ReadCondition;
 use crate::http::request::idempotency_key::IdempotencyKey;
@@ -41,13 +43,33 @@ pub(crate) async fn read(
         consistency,
     )
     .await?;
-    conditional(context.headers(), found.tag, found.stale_ms, || {
-        bytes(
-            StatusCode::OK,
-            JSON,
-            write_object(class, object, found.tag.version, &found.fields).into(),
-        )
-    })
+    let Object { tag, stale_ms, .. } = found;
+    let full = async move {
+        let text = document(context.state, context.caller.name(), class, object, found).await?;
+        Ok(bytes(StatusCode::OK, JSON, text))
+    };
+    conditional(context.headers(), tag, stale_ms, full).await
+}
+
+/// The JSON document of an object, for `caller`.
+///
+/// # Errors
+/// `overloaded` if too many large responses wait for a thread.
+pub(crate) async fn document(
+    state: &GatewayState,
+    caller: &str,
+    class: &ClassName,
+    object: &ObjectId,
+    found: Object,
+) -> Result<Bytes, ApiError> {
+    let answer_bytes = found.encoded_len();
+    let class = class.clone();
+    let object = object.clone();
+    let encode = move || {
+        let text = write_object(&class, &object, found.tag.version, &found.fields);
+        Ok(Bytes::from(text))
+    };
+    state.encoder.run(caller, answer_bytes, encode).await
 }
 
 /// Reads an object with all its fields from the cluster, by default with the gateway's consistency.
@@ -80,14 +102,15 @@ pub(crate) async fn fetch(
 
 /// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has this
 /// version.
-pub(crate) fn conditional(
+pub(crate) async fn conditional(
     headers: &HeaderMap,
     tag: Tag,
     stale_ms: Option<u64>,
-    full: impl FnOnce() -> ApiResponse,
+    full: impl Future<Output = Result<ApiResponse, ApiError>>,
 ) -> Result<ApiResponse, ApiError> {
-    let mut response = match etag::for_read(headers, tag)? {
-        ReadCondition::Send => full(),
+    let condition = etag::for_read(headers, tag)?;
+    let mut response = match condition {
+        ReadCondition::Send => full.await?,
         ReadCondition::NotModified => empty(StatusCode::NOT_MODIFIED),
     };
     response.headers_mut().insert(ETAG, etag::render(tag)?);
@@ -201,7 +224,16 @@ fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
     fields
 }
 
-/// Writes an object. Writes with the same `id` take effect once.
+/// The memory that a waiting write takes besides its body: the list of fields with their keys, and its copy in the present attempt.
+fn decoded_bytes(fields: &[FieldWrite]) -> usize {
+    let key_bytes: usize = fields.iter().map(|field| field.key.len()).sum();
+    2 * (key_bytes + fields.len() * DECODED_ITEM_BYTES)
+}
+
+/// Writes an object for `caller`. Writes with the same `id` take effect once.
+///
+/// # Errors
+/// `overloaded` if the caller has no memory for the fields; those of [`GatewayState::call`].
 pub(crate) async fn apply_write(
     state: &GatewayState,
     caller: &str,
@@ -211,6 +243,10 @@ pub(crate) async fn apply_write(
     write: ObjectWrite,
     id: &IdempotencyKey,
 ) -> Result<Written, ApiError> {
+    let counted_bytes = decoded_bytes(&write.fields).saturating_sub(UNCOUNTED_BYTES);
+    let _memory = (counted_bytes > 0)
+        .then(|| state.admission.reserve_body_memory(caller, counted_bytes))
+        .transpose()?;
     let message = WriteObject {
         class: class.as_str().to_owned(),
         object: object.as_str().to_owned(),
@@ -246,8 +282,6 @@ pub(crate) async fn apply_write(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     #[test]

@@ -1,7 +1,6 @@
 //! The state that all requests of a gateway share, and the handlers' access to the cluster.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use hyper::HeaderMap;
@@ -19,7 +18,8 @@ use tokio_util::task::TaskTracker;
 use tower_http::cors::CorsLayer;
 
 use crate::admission::{
-    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender, WaitingRoom,
+    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender,
+    UnauthenticatedConnections, WaitingRoom,
 };
 use crate::auth::{Authenticator, Caller, Permission, RejectionLog};
 use crate::config::{
@@ -28,6 +28,7 @@ use crate::config::{
 };
 use crate::event_stream::hubs::HubRegistry;
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ClientSource;
 use crate::http::connection_places::ConnectionPlaces;
 use crate::http::request::body::BodyDiscarder;
 use crate::http::request::deadline::Deadline;
@@ -45,7 +46,7 @@ pub(crate) struct GatewayState {
     /// Notified when a new connection needs a place: the connection that has been idle longest then closes.
     pub(crate) evictions: Notify,
     /// Connections that have had no authenticated request. They are evicted before idle ones.
-    pub(crate) unauthenticated_connections: Arc<WaitingRoom>,
+    pub(crate) unauthenticated_connections: UnauthenticatedConnections,
     /// Limits the connections of callers with credentials.
     pub(crate) connection_places: Arc<ConnectionPlaces>,
     /// Short tasks that outlive their request, such as discarding an unread body. Shutdown waits for them.
@@ -125,7 +126,7 @@ impl GatewayState {
             class_documents: BlockingQueue::new(1),
             cors: config.cors_origins.layer(),
             evictions: Notify::new(),
-            unauthenticated_connections: WaitingRoom::new(config.sockets_max()),
+            unauthenticated_connections: UnauthenticatedConnections::new(config.sockets_max()),
             connection_places: ConnectionPlaces::new(config.connections_max),
             mesh,
             config,
@@ -139,20 +140,23 @@ impl GatewayState {
         self.mesh.directory().catalog()
     }
 
-    /// Identifies the sender of a request from `address`, and logs invalid credentials.
+    /// Identifies the sender of a request from `source`, and logs invalid credentials.
     ///
     /// # Errors
     /// Those of [`Authenticator::authenticate`].
     pub(crate) async fn authenticate(
         &self,
         headers: &HeaderMap,
-        address: Option<IpAddr>,
+        source: ClientSource,
     ) -> Result<Caller, ApiError> {
         let view = self.catalog();
-        let caller = self.authenticator.authenticate(headers, &view).await;
+        let caller = self
+            .authenticator
+            .authenticate(headers, source, &view)
+            .await;
         caller.inspect_err(|error| {
             self.rejections
-                .unauthenticated(headers, address, error.problem());
+                .unauthenticated(headers, source.address, error.problem());
         })
     }
 

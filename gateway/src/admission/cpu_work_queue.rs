@@ -54,6 +54,21 @@ impl BlockingQueue {
         })?
     }
 
+    /// As [`Self::run`], but the members of `caller` also take turns among themselves.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub(crate) async fn run_for_member<T: Send + 'static>(
+        &self,
+        caller: &str,
+        member: &str,
+        work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let own = self.semaphore_of(&format!("{caller} {member}"));
+        let _own = own.acquire_owned().await;
+        self.run(caller, work).await
+    }
+
     fn semaphore_of(&self, caller: &str) -> Arc<Semaphore> {
         let mut callers = self.callers.lock();
         if let Some(semaphore) = callers.get(caller).and_then(Weak::upgrade) {
@@ -101,5 +116,23 @@ mod tests {
         assert_eq!(*order.lock(), ["b", "a", "a"]);
         queue.run("c", || Ok(())).await.unwrap();
         assert_eq!(queue.callers.lock().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn members_of_a_caller_take_turns() {
+        let queue = BlockingQueue::new(1);
+        let thread = queue.threads.acquire().await.unwrap();
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let mut waiting = Box::pin(try_join_all(["a", "a", "b"].map(|member| {
+            let order = order.clone();
+            queue.run_for_member("caller", member, move || {
+                order.lock().push(member);
+                Ok(())
+            })
+        })));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        drop(thread);
+        waiting.await.unwrap();
+        assert_eq!(*order.lock(), ["a", "b", "a"]);
     }
 }

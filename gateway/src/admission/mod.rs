@@ -13,6 +13,7 @@
 //! Rejections are immediate: the gateway itself queues no call.
 //!
 //! Long computations wait for a thread ([`cpu_work_queue`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
+//! A full gateway evicts [`unauthenticated_connections`] first.
 
 mod adaptive_limit;
 #[cfg(test)]
@@ -28,6 +29,7 @@ mod measured_sender;
 mod rate_limiter;
 mod stream_buffer;
 mod tenant_limits;
+mod unauthenticated_connections;
 mod unauthenticated_waits;
 
 pub(crate) use self::caller_share_pool::{CallerPool, CallerShare, NoUnits};
@@ -37,4 +39,5 @@ pub(crate) use self::load_shedding::{
 };
 pub(crate) use self::measured_sender::MeasuredSender;
 pub(crate) use self::stream_buffer::StreamBuffer;
+pub(crate) use self::unauthenticated_connections::UnauthenticatedConnections;
 pub(crate) use self::unauthenticated_waits::WaitingRoom;

@@ -16,7 +16,6 @@ use oprc_types::clock::now_ms;
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
@@ -24,12 +23,13 @@ use super::errors::{jwt_rejected, keys_not_loaded, malformed, unauthenticated, u
 use super::jwt::{IssuerKeysError, JwtVerifier, VerifiedToken, is_jwt};
 use super::permission::Permission;
 use super::required_credentials::Access;
-use crate::admission::{BlockingQueue, NoUnits};
+use crate::admission::{BlockingQueue, NoUnits, WaitingRoom};
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ClientSource;
 
 /// Interval at which open streams check whether their credentials have expired.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// JWTs whose signatures wait for their check; one more is `overloaded`.
+/// JWTs whose signatures wait for their check; with one more, a JWT of the source with the most is `overloaded`.
 pub(super) const UNCHECKED_JWTS_MAX: usize = 1_024;
 
 /// Identifies the callers of a gateway.
@@ -43,7 +43,7 @@ pub(crate) struct Authenticator {
     /// Checks signatures on half of the processors. A check can take a millisecond, and anyone can make up tokens.
     signature_checks: BlockingQueue,
     /// Limits the JWTs in `signature_checks`.
-    pub(super) unchecked_jwts: Semaphore,
+    pub(super) unchecked_jwts: Arc<WaitingRoom>,
 }
 
 /// The keys of one catalog revision, by the ids of their tokens.
@@ -82,7 +82,7 @@ impl Authenticator {
             key_index: RwLock::default(),
             jwt,
             signature_checks: BlockingQueue::new(processors.div_ceil(2)),
-            unchecked_jwts: Semaphore::new(UNCHECKED_JWTS_MAX),
+            unchecked_jwts: WaitingRoom::new(UNCHECKED_JWTS_MAX),
         })
     }
 
@@ -115,10 +115,11 @@ impl Authenticator {
     /// Identifies the sender of a request.
     ///
     /// # Errors
-    /// As [`Self::authenticate_token`]; `overloaded` if too many new JWTs wait for their check.
+    /// As [`Self::authenticate_token`]; `overloaded` if too many new JWTs of `source` wait for their check.
     pub(crate) async fn authenticate(
         &self,
         headers: &HeaderMap,
+        source: ClientSource,
         view: &CatalogView,
     ) -> Result<Caller, ApiError> {
         let text = self.bearer_token(headers)?;
@@ -128,7 +129,7 @@ impl Authenticator {
         let token = match jwt.known_result(text, now_ms()) {
             Some(result) => result.map_err(jwt_rejected)?,
             // boxed, because it is rare and would enlarge the future of every connection
-            None => Box::pin(self.verify_new_jwt(jwt, text)).await?,
+            None => Box::pin(self.verify_new_jwt(jwt, text, source)).await?,
         };
         Ok(Caller {
             scopes: token.scopes().clone(),
@@ -136,20 +137,35 @@ impl Authenticator {
         })
     }
 
-    /// Verifies a JWT that is not cached. If it names an unknown key of the issuer, the gateway refreshes the keys.
+    /// Verifies a JWT that is not cached, within the share of `source`.
     async fn verify_new_jwt(
         &self,
         jwt: &Arc<JwtVerifier>,
         text: &str,
+        source: ClientSource,
     ) -> Result<Arc<VerifiedToken>, ApiError> {
-        let _permit = self.unchecked_jwts.try_acquire().map_err(|_| {
+        let check = self.check_signature(jwt, text, source);
+        let result = self.unchecked_jwts.wait(source, check).await;
+        result.ok_or_else(|| {
             NoUnits::AllInUse(UNCHECKED_JWTS_MAX).error("new tokens that wait for their check")
-        })?;
+        })?
+    }
+
+    /// Checks a JWT in the turn of `source`. If it names an unknown key of the issuer, the gateway refreshes the keys.
+    async fn check_signature(
+        &self,
+        jwt: &Arc<JwtVerifier>,
+        text: &str,
+        source: ClientSource,
+    ) -> Result<Arc<VerifiedToken>, ApiError> {
+        let network = format!("{:?}", source.network());
+        let connection = format!("{:?}", source.connection);
         let verify = || {
             let jwt = jwt.clone();
             let text = text.to_owned();
             let work = move || jwt.verify(&text, now_ms()).map_err(jwt_rejected);
-            self.signature_checks.run("", work)
+            self.signature_checks
+                .run_for_member(&network, &connection, work)
         };
         let may_need_keys = jwt.has_unknown_key(text);
         let result = verify().await;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use futures::future::AbortHandle;
 use jsonwebtoken::Algorithm;
 use oprc_types::access::{Action, Token};
 use oprc_types::catalog::CatalogView;
@@ -14,6 +15,7 @@ use super::authenticator::UNCHECKED_JWTS_MAX;
 use super::jwt::test_issuer::{TestIssuer, claims, config, key_set};
 use super::{Access, Authenticator, Caller, KeySource, Permission};
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ClientSource;
 use crate::testing::headers;
 
 fn root() -> Token {
@@ -50,7 +52,9 @@ async fn authenticate(
     view: &CatalogView,
 ) -> Result<Caller, ApiError> {
     let headers = headers(&[("authorization", &format!("Bearer {token}"))]);
-    authenticator.authenticate(&headers, view).await
+    authenticator
+        .authenticate(&headers, ClientSource::default(), view)
+        .await
 }
 
 /// Code and detail of the rejection of a token.
@@ -164,19 +168,18 @@ async fn every_invalid_jwt_gets_the_same_response() {
 }
 
 #[tokio::test]
-async fn full_queue_of_signature_checks_rejects_only_new_jwts() {
+async fn full_queue_of_signature_checks_keeps_no_other_source_out() {
     let issuer = TestIssuer::new("a", Algorithm::EdDSA);
     let (authenticator, _folder) = with_issuer(&issuer);
-    let known = issuer.sign(&valid_claims(&[]));
-    let new = issuer.sign(&valid_claims(&[("sub", json!("bob"))]));
-    let places = &authenticator.unchecked_jwts;
-    let _others = places
-        .try_acquire_many(UNCHECKED_JWTS_MAX as u32 - 1)
-        .unwrap();
-    authenticate(&authenticator, &known, &view()).await.unwrap();
-    let _last = places.try_acquire().unwrap();
-    assert_eq!(error(&authenticator, &new).await.0, Code::Overloaded);
-    for token in [known.as_str(), root().reveal()] {
+    let attacker = ClientSource::of_peer("192.0.2.1:5".parse().unwrap());
+    let (abort, _) = AbortHandle::new_pair();
+    let enter = || authenticator.unchecked_jwts.enter(attacker, abort.clone());
+    let _places: Vec<_> = (0..UNCHECKED_JWTS_MAX).map(|_| enter()).collect();
+    assert!(!abort.is_aborted());
+    let _one_more = enter();
+    assert!(abort.is_aborted());
+    let new = issuer.sign(&valid_claims(&[]));
+    for token in [new.as_str(), root().reveal()] {
         authenticate(&authenticator, token, &view()).await.unwrap();
     }
 }

@@ -1,6 +1,5 @@
 //! Dispatches gRPC requests to their services.
 
-use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +26,7 @@ use super::pb::object_service_server::{self, ObjectServiceServer};
 use super::{health, reflection, request_parsing, status};
 use crate::admission::RequestKind;
 use crate::http::api_error::ApiError;
-use crate::http::client_address::ConnectionEnds;
+use crate::http::client_address::{ClientSource, ConnectionEnds};
 use crate::http::connection_places::PlaceClaim;
 use crate::http::csrf_protection;
 use crate::http::request::body::{RequestBody, read_to_end};
@@ -68,11 +67,11 @@ pub(crate) async fn handle_request(
         .and_then(|path| path.split_once('/'))
         .map_or("", |(name, _)| name);
     let mut caller_name = None;
-    let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
+    let source = state.config.trusted_proxies.source(ends, &parts.headers);
     let handled = AssertUnwindSafe(dispatch(
         state,
         service,
-        address,
+        source,
         parts,
         body,
         &mut caller_name,
@@ -99,7 +98,7 @@ pub(crate) async fn handle_request(
         && let Some(status) = Status::from_header_map(response.headers())
     {
         let reason = format!("call {path}: {}", status.message());
-        state.rejections.denied(caller, Some(address), &reason);
+        state.rejections.denied(caller, source.address, &reason);
     }
     let outcome = RequestOutcome::Grpc(code.unwrap_or(usize::MAX));
     state
@@ -115,7 +114,7 @@ pub(crate) async fn handle_request(
 async fn dispatch(
     state: &Arc<GatewayState>,
     service: &str,
-    address: IpAddr,
+    source: ClientSource,
     parts: Parts,
     body: RequestBody,
     caller_name: &mut Option<Arc<str>>,
@@ -127,11 +126,13 @@ async fn dispatch(
         | object_service_server::SERVICE_NAME
         | event_service_server::SERVICE_NAME => {
             let path = parts.uri.path().to_owned();
-            let result = admit_and_call(state, service, address, parts, body, caller_name).await;
+            let result = admit_and_call(state, service, source, parts, body, caller_name).await;
             result.map_err(|error| status::from_error(error.on("call", path)))
         }
         // not subject to admission control, so that it also works under overload
-        "grpc.health.v1.Health" => health::handle_request(state, without_head(parts, body)).await,
+        "grpc.health.v1.Health" => {
+            health::handle_request(state, source, without_head(parts, body)).await
+        }
         _ if service.starts_with("grpc.reflection.") => {
             reflection::handle_request(state, service, without_head(parts, body)).await
         }
@@ -154,13 +155,13 @@ fn without_head(parts: Parts, body: RequestBody) -> Request<Body> {
 async fn admit_and_call(
     state: &Arc<GatewayState>,
     service: &str,
-    address: IpAddr,
+    source: ClientSource,
     parts: Parts,
     body: RequestBody,
     caller_name: &mut Option<Arc<str>>,
 ) -> Result<Response<Body>, ApiError> {
     let deadline = request_parsing::deadline(&parts.headers)?;
-    let caller = state.authenticate(&parts.headers, Some(address)).await?;
+    let caller = state.authenticate(&parts.headers, source).await?;
     PlaceClaim::take_for(&parts, &caller)?;
     *caller_name = caller.shared_name();
     // `GetInvocation` may wait for the end of a call

@@ -20,6 +20,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use super::message_check::{PREFIX_BYTES, only_message};
 use super::{pb, status};
 use crate::handlers::health;
+use crate::http::client_address::ClientSource;
 use crate::response_buffer::STREAM;
 use crate::shared_state::GatewayState;
 
@@ -35,8 +36,8 @@ const SERVICE_NAMES: [&str; 4] = [
     pb::event_service_server::SERVICE_NAME,
 ];
 
-/// The implementation of the service.
-struct HealthService(Arc<GatewayState>);
+/// The implementation of the service for one request, with the source of that request.
+struct HealthService(Arc<GatewayState>, ClientSource);
 
 /// Handles a request to the health service.
 ///
@@ -44,9 +45,12 @@ struct HealthService(Arc<GatewayState>);
 /// `DEADLINE_EXCEEDED` if its message does not arrive in time; `RESOURCE_EXHAUSTED` if too many later requests wait for theirs.
 pub(super) async fn handle_request(
     state: &Arc<GatewayState>,
+    source: ClientSource,
     request: hyper::Request<Body>,
 ) -> Result<hyper::Response<Body>, Status> {
-    let response = state.health_requests.wait(read_and_call(state, request));
+    let response = state
+        .health_requests
+        .wait(source, read_and_call(state, source, request));
     match timeout(Duration::from_millis(state.config.body_ms), response).await {
         Ok(Some(response)) => response,
         Ok(None) => Err(Status::resource_exhausted(
@@ -61,6 +65,7 @@ pub(super) async fn handle_request(
 /// Reads the body first, because tonic would decode any number of further messages.
 async fn read_and_call(
     state: &Arc<GatewayState>,
+    source: ClientSource,
     request: hyper::Request<Body>,
 ) -> Result<hyper::Response<Body>, Status> {
     let (parts, mut body) = request.into_parts();
@@ -75,7 +80,7 @@ async fn read_and_call(
     }
     only_message(&bytes).map_err(status::from_error)?;
     let request = hyper::Request::from_parts(parts, Full::new(Bytes::from(bytes)));
-    let mut server = HealthServer::new(HealthService(state.clone()))
+    let mut server = HealthServer::new(HealthService(state.clone(), source))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let Ok(response) = server.call(request).await;
     Ok(response)
@@ -123,7 +128,7 @@ impl Health for HealthService {
         let stream = STREAM
             .try_with(AbortHandle::clone)
             .map_err(|_| Status::internal("the health watch has no HTTP/2 stream"))?;
-        let place = self.0.health_watches.enter(stream);
+        let place = self.0.health_watches.enter(self.1, stream);
         let changes = unfold(
             (self.0.clone(), service, None, place),
             |(state, service, last, place)| async move {

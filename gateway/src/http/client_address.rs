@@ -1,8 +1,8 @@
-//! The address of a client, for the logs. Behind a reverse proxy, the proxy names it in `X-Forwarded-For`. Clients
-//! can send this header too, so it counts only if it comes from a configured proxy.
+//! The address of a client, for the logs and for shares of clients without a key. A reverse proxy names it in `X-Forwarded-For`.
+//! Clients can send this header too, so it counts only if it comes from a configured proxy.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use hyper::header::{HeaderMap, HeaderName};
 use oprc_types::egress::Network;
@@ -31,6 +31,32 @@ impl ConnectionEnds {
         Ok(Self {
             client: canonical(stream.peer_addr()?),
             gateway: canonical(stream.local_addr()?),
+        })
+    }
+}
+
+/// Where a request comes from. It tells clients apart before they are authenticated. The default stands for all Zenoh clients.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ClientSource {
+    pub(crate) address: Option<IpAddr>,
+    /// The other end of the connection, which can be a proxy.
+    pub(crate) connection: Option<SocketAddr>,
+}
+
+impl ClientSource {
+    /// The source of a connection from `peer`.
+    pub(crate) fn of_peer(peer: SocketAddr) -> Self {
+        Self {
+            address: Some(peer.ip()),
+            connection: Some(peer),
+        }
+    }
+
+    /// The address that has one share. For IPv6 it is the /64 prefix, because one machine can use all of its addresses.
+    pub(crate) fn network(self) -> Option<IpAddr> {
+        self.address.map(|address| match address.to_canonical() {
+            IpAddr::V4(v4) => IpAddr::V4(v4),
+            IpAddr::V6(v6) => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() & (u128::MAX << 64))),
         })
     }
 }
@@ -88,6 +114,14 @@ impl TrustedProxies {
     /// The address of the client that has sent a request, without a port.
     pub(crate) fn client_ip(&self, ends: &ConnectionEnds, headers: &HeaderMap) -> IpAddr {
         self.behind_proxies(ends.client, headers)
+    }
+
+    /// The address of the client that has sent a request, and its connection.
+    pub(crate) fn source(&self, ends: &ConnectionEnds, headers: &HeaderMap) -> ClientSource {
+        ClientSource {
+            address: Some(self.client_ip(ends, headers)),
+            connection: Some(ends.client),
+        }
     }
 
     fn behind_proxies(&self, peer: SocketAddr, headers: &HeaderMap) -> IpAddr {
@@ -174,6 +208,15 @@ mod tests {
         let trusted = proxies(&["10.0.0.0/8"]).unwrap();
         let address = trusted.client_address("10.0.0.1:5".parse().unwrap(), &headers);
         assert_eq!(address, "192.0.2.7");
+    }
+
+    #[test]
+    fn addresses_of_one_ipv6_prefix_have_one_share() {
+        let network = |peer: &str| ClientSource::of_peer(peer.parse().unwrap()).network();
+        assert_eq!(network("[1:2:3:4::1]:5"), network("[1:2:3:4:ffff::]:6"));
+        assert_ne!(network("[1:2:3:4::1]:5"), network("[1:2:3:5::1]:5"));
+        assert_eq!(network("[::ffff:192.0.2.1]:5"), network("192.0.2.1:6"));
+        assert_ne!(network("192.0.2.1:5"), network("192.0.2.2:5"));
     }
 
     #[test]

@@ -166,14 +166,14 @@ async fn admit(
         body.discard(); // otherwise it would stay in memory while the request waits
     }
     let permission = required_permission(resource, verb);
-    let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
+    let source = state.config.trusted_proxies.source(ends, &parts.headers);
     let caller = if permission == Permission::Public {
         Caller::default()
     } else if matches!(resource, Resource::WebSocket | Resource::ObjectSocket(..)) {
         let headers = web_socket::with_credentials(&parts.headers);
-        Box::pin(state.authenticate(&headers, Some(address))).await?
+        Box::pin(state.authenticate(&headers, source)).await?
     } else {
-        state.authenticate(&parts.headers, Some(address)).await?
+        state.authenticate(&parts.headers, source).await?
     };
     PlaceClaim::take_for(parts, &caller)?;
     *caller_name = caller.shared_name();

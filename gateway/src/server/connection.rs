@@ -1,6 +1,7 @@
 //! Serves one connection: TLS handshake, then HTTP/1.1 or HTTP/2, until the client leaves, a timeout expires
 //! or the gateway shuts down. After an upgrade to a WebSocket, the connection lasts as long as the socket.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -55,12 +56,12 @@ impl ConnectionHandler {
     }
 
     /// Serves a connection until it is closed.
-    pub(crate) async fn serve(self, stream: TcpStream) {
+    pub(crate) async fn serve(self, stream: TcpStream, peer: SocketAddr) {
         let state = self.state.clone();
         let guard = state.connection_places.open();
         tokio::select! {
             biased;
-            reason = evicted(&state, &guard.0) => {
+            reason = evicted(&state, peer, &guard.0) => {
                 tracing::debug!(reason, "connection aborted");
             }
             () = self.serve_socket(stream, guard.0.clone()) => {}

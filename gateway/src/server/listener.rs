@@ -3,12 +3,11 @@
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_mesh::{Mesh, MeshError, QueryServer};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -17,13 +16,15 @@ use tokio_util::task::TaskTracker;
 use crate::auth::{Access, Authenticator, IssuerKeysError, report_unconfirmed_keys};
 use crate::config::GatewayConfig;
 use crate::server::connection::ConnectionHandler;
-use crate::server::eviction::evict_one;
+use crate::server::eviction::acquire_permit;
 use crate::server::tls::{Tls, TlsError};
 use crate::shared_state::GatewayState;
 use crate::zenoh_api;
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors, which resolves itself.
 const ACCEPT_PAUSE_MS: u64 = 50;
+/// Connections that wait in the operating system, which can have a lower limit (`net.core.somaxconn` on Linux).
+const BACKLOG_MAX: u32 = 4_096;
 
 /// Why a gateway cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +68,7 @@ impl Gateway {
         let authenticator = Authenticator::new(config.access.clone())?;
         let listen = config.listen;
         let listen_error = |source| GatewayError::Listen { listen, source };
-        let listener = TcpListener::bind(listen).await.map_err(listen_error)?;
+        let listener = bind_listener(listen).map_err(listen_error)?;
         let local_addr = listener.local_addr().map_err(listen_error)?;
         let state = Arc::new(GatewayState::new(config, authenticator, mesh));
         let queries = zenoh_api::serve(&state).await?;
@@ -153,11 +154,11 @@ async fn accept_connections(
     ));
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, peer)) => {
                 let Some(permit) = acquire_permit(&permits, state).await else {
                     return;
                 }; // never closed
-                tasks.spawn(serve(handler.clone(), stream, permit));
+                tasks.spawn(serve(handler.clone(), stream, peer, permit));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -167,21 +168,24 @@ async fn accept_connections(
     }
 }
 
-async fn acquire_permit(
-    permits: &Arc<Semaphore>,
-    state: &GatewayState,
-) -> Option<OwnedSemaphorePermit> {
-    if let Ok(permit) = permits.clone().try_acquire_owned() {
-        return Some(permit);
-    }
-    evict_one(state);
-    let permit = permits.clone().acquire_owned().await.ok();
-    // if another connection closed by itself, take the notification back: none needs to be evicted
-    pin!(state.evictions.notified()).enable();
-    permit
+/// As [`TcpListener::bind`], whose backlog has only 128 places.
+fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.set_reuseaddr(true)?; // a restart must not wait for the connections of the previous process
+    socket.bind(address)?;
+    socket.listen(BACKLOG_MAX)
 }
 
-async fn serve(handler: ConnectionHandler, stream: TcpStream, permit: OwnedSemaphorePermit) {
-    handler.serve(stream).await;
+async fn serve(
+    handler: ConnectionHandler,
+    stream: TcpStream,
+    peer: SocketAddr,
+    permit: OwnedSemaphorePermit,
+) {
+    handler.serve(stream, peer).await;
     drop(permit);
 }

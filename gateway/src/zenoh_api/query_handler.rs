@@ -23,6 +23,7 @@ use crate::handlers::invoke::guest_headers;
 use crate::handlers::object_json::write_object;
 use crate::handlers::{fields, objects};
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ClientSource;
 use crate::http::request::body::too_large;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::idempotency_key::IdempotencyKey;
@@ -111,7 +112,9 @@ async fn admit(
     attachment: &QueryAttachment,
 ) -> Result<ClientReply, ApiError> {
     let permission = required_permission(resource, key_expressions::operation(resource).verb);
-    let caller = state.authenticate(&attachment.headers, None).await?;
+    let caller = state
+        .authenticate(&attachment.headers, ClientSource::default())
+        .await?;
     state.check_permission(&caller, permission)?;
     let _permit =
         state

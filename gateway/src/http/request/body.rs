@@ -19,6 +19,7 @@ use super::incoming_body::{BodyAborted, IncomingBody};
 use super::min_data_rate::{DataRateCheck, RATE_WINDOW_MS};
 use crate::admission::{Admission, CallerShare, WaitingRoom};
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ClientSource;
 
 /// The first bytes of a body that need no share of the memory for bodies.
 pub(crate) const UNCOUNTED_BYTES: usize = 64 * 1024;
@@ -45,7 +46,8 @@ impl BodyDiscarder {
     fn start(&self, body: IncomingBody) {
         let room = self.room.clone();
         let discarded = timeout(Duration::from_millis(DISCARD_MS), discard(body));
-        self.tasks.spawn(async move { room.wait(discarded).await });
+        self.tasks
+            .spawn(async move { room.wait(ClientSource::default(), discarded).await });
     }
 }
 

@@ -13,7 +13,8 @@
 //! An HTTP handler can outlive its call, so each caller has a limit for these ([`handler_limits`]).
 //! Rejections are immediate: the gateway itself queues no call.
 //!
-//! Long computations wait for a thread ([`cpu_work_queue`], [`response_encoder`]). Waits that need no credentials are bounded by [`unauthenticated_waits`].
+//! Long computations wait for a thread ([`cpu_work_queue`], [`response_encoder`]). Waits that need no credentials are bounded by
+//! [`unauthenticated_waits`]. A full gateway evicts [`unauthenticated_connections`] first.
 
 mod adaptive_limit;
 #[cfg(test)]
@@ -33,6 +34,7 @@ mod rate_limiter;
 mod response_encoder;
 mod stream_buffer;
 mod tenant_limits;
+mod unauthenticated_connections;
 mod unauthenticated_waits;
 
 pub(crate) use self::caller_share_pool::{CallerPool, CallerShare, NoUnits};
@@ -43,4 +45,5 @@ pub(crate) use self::load_shedding::{
 pub(crate) use self::measured_sender::MeasuredSender;
 pub(crate) use self::response_encoder::ResponseEncoder;
 pub(crate) use self::stream_buffer::StreamBuffer;
+pub(crate) use self::unauthenticated_connections::UnauthenticatedConnections;
 pub(crate) use self::unauthenticated_waits::WaitingRoom;

@@ -62,6 +62,7 @@ pub(crate) async fn fetch(
             key: key.as_str().to_owned(),
             consistency: consistency as i32,
             revision,
+            class_id: 0,
         })
     };
     let target = Target::object_read(class, object, consistency);
@@ -166,6 +167,7 @@ pub(crate) async fn fetch_page(
             limit: page.limit as u32,
             consistency: consistency as i32,
             revision,
+            class_id: 0,
         })
     };
     let target = Target::object_read(class, object, consistency);

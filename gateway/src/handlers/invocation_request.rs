@@ -133,6 +133,7 @@ impl InvocationRequest<'_> {
             age: None,
             may_yield: false,
             sending_class: String::new(),
+            class_id: 0,
         }
     }
 

@@ -98,6 +98,7 @@ pub(crate) async fn fetch_page(
             limit,
             consistency: state.consistency(page.consistency) as i32,
             revision: 0,
+            class_id: 0,
         };
         async move {
             let answer = list_partition(state, deadline, class, query).await?;

@@ -217,6 +217,7 @@ pub(crate) async fn apply_write(
         invocation: id.invocation.clone(),
         keyed: id.from_client,
         consistency: state.consistency(None) as i32,
+        class_id: 0,
     };
     let operation = |revision| {
         Op::WriteObject(WriteObject {

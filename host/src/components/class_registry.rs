@@ -162,7 +162,8 @@ impl ClassRegistry {
     /// Their turns get only the secrets that were set before `begun_ms`.
     ///
     /// # Errors
-    /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer.
+    /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer, `not-found` if the class was
+    /// purged.
     pub(crate) async fn load_revision(
         &self,
         name: &ClassName,
@@ -188,6 +189,10 @@ impl ClassRegistry {
             current.retain(|entry| !entry.is_secret() || is_earlier(entry));
             current
         });
+        // After the read by name, which finds the configuration of the next owner.
+        if catalog.is_purged(class.id) {
+            return Err(not_found(name));
+        }
         self.load_component(name, class.clone(), set_config).await
     }
 

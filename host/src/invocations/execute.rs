@@ -62,6 +62,11 @@ pub(crate) async fn execute(
             CallTarget::new(object.as_ref(), &invocation.invocation),
         )
         .await?;
+    // The name may have got its next class since the first check, or this host may still know the previous one.
+    if loaded.class.id != invocation.class {
+        let detail = format!("the invocation is for another class named {class}");
+        return Err(Problem::new(Code::Unavailable, detail)); // it uses no attempt
+    }
     let catalog = turns.locator.catalog();
     let owner = catalog.locate_call(
         &loaded.class,
@@ -206,6 +211,7 @@ fn invoke(message: &Message, invocation: &AsyncInvocation) -> Invoke {
         result_form: invocation.accept,
         invocation: invocation.invocation.clone(),
         keyed: true,
+        class_id: invocation.class,
         caller: invocation.caller.clone(),
         headers: invocation.headers.clone(),
         ..Invoke::default()

@@ -139,6 +139,7 @@ fn context(
 ) -> Result<CallContext, Problem> {
     Ok(CallContext {
         class: class.name.clone(),
+        class_id: class.class.id,
         team: class.team,
         method: MethodName::parse(HTTP_HANDLER_METHOD)?,
         payload: bytes::Bytes::new(),

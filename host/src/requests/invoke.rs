@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
+use crate::turn::object_location::check_class;
 use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::span_attributes::{describe, run_name};
@@ -111,6 +112,7 @@ async fn run(
         .classes
         .resolve(name, CallTarget::new(object, &invoke.invocation))
         .await?;
+    check_class(invoke.class_id, class.class.id)?;
     let Some(object) = object else {
         return run_function(&turns.guests, &class, &call).await;
     };

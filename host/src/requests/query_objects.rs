@@ -84,7 +84,14 @@ async fn read_log<T: Send + 'static>(
         let problem = Problem::new(Code::Invalid, "the query names no partition");
         return Err(problem.with_execution(Execution::NotRun));
     };
-    let class = class_number(turns, &query.class, query.revision, deadline).await?;
+    let class = class_number(
+        turns,
+        &query.class,
+        query.revision,
+        query.class_id,
+        deadline,
+    )
+    .await?;
     let partition = turns.locator.partition(*first)?;
     let permission = confirm_read(&partition, query.consistency()).await?;
     let local: Vec<Arc<Partition>> = others

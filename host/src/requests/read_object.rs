@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::undecided_reads::StoredObject;
+use crate::turn::object_location::check_class;
 use crate::turn::read_consistency::{confirm_object_read, confirm_read};
 
 /// How a read is to be done.
@@ -23,6 +24,8 @@ pub(crate) struct ReadOptions {
     pub(crate) consistency: Consistency,
     /// The class revision that the caller knows. The host catches up with it first.
     pub(crate) revision: u64,
+    /// See [`oprc_types::wire::Invoke::class_id`].
+    pub(crate) class_id: u64,
     pub(crate) deadline: Instant,
 }
 
@@ -53,6 +56,7 @@ pub(crate) async fn object_snapshot(
         .wait_for_class(&class, options.revision, options.deadline)
         .await?;
     let location = turns.locator.locate(&class, &object)?;
+    check_class(options.class_id, location.class)?;
     let ReadOptions {
         consistency,
         deadline,
@@ -88,11 +92,12 @@ pub(crate) async fn object_snapshot(
 /// Waits until this host knows a revision of a class. Returns the number of the class.
 ///
 /// # Errors
-/// `not-found`; `stale-class`.
+/// `not-found`, also if [`check_class`] rejects `class_id`; `stale-class`.
 pub(crate) async fn class_number(
     turns: &TurnExecutor,
     class: &str,
     revision: u64,
+    class_id: u64,
     deadline: Instant,
 ) -> Result<u64, Problem> {
     let name = ClassName::parse(class)?;
@@ -100,7 +105,9 @@ pub(crate) async fn class_number(
         .classes
         .wait_for_class(&name, revision, deadline)
         .await?;
-    Ok(find_class(&turns.locator.catalog(), &name)?.id)
+    let found = find_class(&turns.locator.catalog(), &name)?.id;
+    check_class(class_id, found)?;
+    Ok(found)
 }
 
 /// Reads an object whole.
@@ -115,6 +122,7 @@ pub(crate) async fn read_object(
     let options = ReadOptions {
         consistency: read.consistency(),
         revision: read.revision,
+        class_id: 0,
         deadline,
     };
     let snapshot = object_snapshot(turns, &read.class, &read.object, options).await?;
@@ -156,6 +164,7 @@ pub(crate) async fn read_field(
     let options = ReadOptions {
         consistency: read.consistency(),
         revision: read.revision,
+        class_id: read.class_id,
         deadline,
     };
     let snapshot = object_snapshot(turns, &read.class, &read.object, options).await?;
@@ -189,6 +198,7 @@ pub(crate) async fn list_fields(
     let options = ReadOptions {
         consistency: list.consistency(),
         revision: list.revision,
+        class_id: list.class_id,
         deadline,
     };
     let snapshot = object_snapshot(turns, &list.class, &list.object, options).await?;
@@ -227,7 +237,7 @@ pub(crate) async fn list_objects(
     deadline: Instant,
 ) -> Result<ObjectPage, Problem> {
     let limit = page_limit(list.limit)?;
-    let class = class_number(turns, &list.class, list.revision, deadline).await?;
+    let class = class_number(turns, &list.class, list.revision, list.class_id, deadline).await?;
     let partition = turns.locator.partition(list.group)?;
     let permission = confirm_read(&partition, list.consistency()).await?;
     let reader = partition.snapshot();

@@ -13,6 +13,7 @@ mod loaded_classes;
 mod nested_calls;
 mod old_values;
 mod output_gate;
+mod purged_classes;
 mod reads;
 mod refused_calls;
 mod test_host;

@@ -62,6 +62,7 @@ impl TestHost {
         ReadOptions {
             consistency,
             revision: self.revision,
+            class_id: 0,
             deadline: soon(),
         }
     }

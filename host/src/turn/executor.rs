@@ -30,7 +30,7 @@ use super::hold::lazy_hold::{TurnDurability, TurnOrigin};
 use super::hold::unfinished_turns::HeldObjectKey;
 use super::idempotency::IdempotencyKey;
 use super::mailbox::{MailboxCounts, MailboxTicket, Mailboxes};
-use super::object_location::{ObjectLocation, ObjectLocator};
+use super::object_location::{ObjectLocation, ObjectLocator, check_class};
 use super::outcome::TurnOutcome;
 use super::problems::{
     already_settled, check_deadline, keeps_changing, purged, still_held, too_many_transactions,
@@ -148,6 +148,7 @@ impl TurnExecutor {
     /// `not-found` for the class; `not-leader`; `overloaded`; `yield`.
     pub(crate) async fn queue(&self, request: &TurnRequest<'_>) -> Result<QueuedTurn, Problem> {
         let location = self.locator.locate(request.class, request.object)?;
+        check_class(request.class_id(), location.class)?;
         location.partition.leader_term()?; // otherwise the call would wait for nothing
         let ticket = self
             .mailboxes
@@ -207,9 +208,10 @@ impl TurnExecutor {
             if (*had_effects || request.is_message()) && self.locator.is_purged(location.class) {
                 return Err(purged()); // a new class of this name would repeat the effects, or get the message
             }
-            let LoadedTurn { body, location } = loaded?;
+            let LoadedTurn { body, location: at } = loaded?;
+            check_class(location.class, at.class)?;
             check_deadline(request.deadline())?;
-            let snapshot = take_snapshot(request, location, speculative)?;
+            let snapshot = take_snapshot(request, at, speculative)?;
             let reads = &self.guests.objects.reads;
             match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished

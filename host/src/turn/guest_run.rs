@@ -127,6 +127,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
     let attempt = source.attempt_number();
     CallContext {
         class: class.name.clone(),
+        class_id: class.class.id,
         team: class.team,
         method: method.clone(),
         payload: invoke.payload.clone(),

@@ -159,6 +159,18 @@ impl ObjectLocator {
     }
 }
 
+/// Checks that the class that was `found` by its name is the `expected` one; see [`oprc_types::wire::Invoke::class_id`].
+///
+/// # Errors
+/// `not-found`, as before the name got its next class.
+pub(crate) fn check_class(expected: u64, found: u64) -> Result<(), Problem> {
+    if expected == 0 || expected == found {
+        return Ok(());
+    }
+    let problem = Problem::new(Code::NotFound, "the class of the request was purged");
+    Err(problem.with_execution(Execution::NotRun))
+}
+
 fn no_replica(leader: Option<NodeId>) -> Problem {
     let problem = Problem::new(Code::NotLeader, "this host has no replica of the partition");
     Problem {

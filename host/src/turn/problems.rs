@@ -42,7 +42,7 @@ pub(super) fn given_up(reason: &str) -> Problem {
     Problem::new(Code::Conflict, detail)
 }
 
-/// The purge of its class has ended a turn that had effects.
+/// The purge of its class has ended a run that may have had effects.
 pub(super) fn purged() -> Problem {
     given_up("the class was purged during the call")
 }

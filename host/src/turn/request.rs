@@ -183,6 +183,15 @@ impl<'a> TurnRequest<'a> {
         catalog.check_writable(self.class)
     }
 
+    /// See [`Invoke::class_id`].
+    pub(super) fn class_id(&self) -> u64 {
+        match self.body {
+            TurnBody::Method(call) => call.invoke.class_id,
+            TurnBody::Write { write, .. } => write.class_id,
+            TurnBody::FieldExpiry(_) => 0,
+        }
+    }
+
     /// When the caller stops waiting.
     pub(super) fn deadline(&self) -> Instant {
         match self.body {

@@ -21,6 +21,8 @@ use crate::logs::GuestLogContext;
 pub(crate) struct CallContext {
     /// The class.
     pub(crate) class: ClassName,
+    /// The number of the class, which the next class with its name does not share. 0 if no catalog has the class.
+    pub(crate) class_id: u64,
     /// The team of the class, if it has one.
     pub(crate) team: Option<Team>,
     /// The method's or function's name.
@@ -83,6 +85,7 @@ impl CallContext {
     pub(super) fn blank(class: &str, method: &str) -> Result<Self, Problem> {
         Ok(Self {
             class: ClassName::parse(class)?,
+            class_id: 0,
             team: None,
             method: MethodName::parse(method)?,
             payload: Bytes::new(),

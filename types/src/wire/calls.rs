@@ -73,6 +73,10 @@ pub struct Invoke {
     /// The class of the object that sent the message which this call delivers; empty if it delivers none.
     #[prost(string, tag = "19")]
     pub sending_class: String,
+    /// The [number](crate::catalog::Class::id) of the class that the caller may use; 0 for any class with the name.
+    /// After a purge, the name can have another owner. The host then answers `not-found`.
+    #[prost(uint64, tag = "20")]
+    pub class_id: u64,
 }
 
 /// When a turn began. An earlier one is older.

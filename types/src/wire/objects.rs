@@ -76,6 +76,9 @@ pub struct WriteObject {
     /// How the host confirms the result of a write that changes nothing.
     #[prost(enumeration = "Consistency", tag = "9")]
     pub consistency: i32,
+    /// See [`super::Invoke::class_id`].
+    #[prost(uint64, tag = "10")]
+    pub class_id: u64,
 }
 
 /// How a write treats the fields that it does not list.
@@ -161,6 +164,9 @@ pub struct ReadField {
     /// See [`super::Invoke::revision`].
     #[prost(uint64, tag = "5")]
     pub revision: u64,
+    /// See [`super::Invoke::class_id`].
+    #[prost(uint64, tag = "6")]
+    pub class_id: u64,
 }
 
 /// The value of a field.
@@ -201,6 +207,9 @@ pub struct ListFields {
     /// See [`super::Invoke::revision`].
     #[prost(uint64, tag = "7")]
     pub revision: u64,
+    /// See [`super::Invoke::class_id`].
+    #[prost(uint64, tag = "8")]
+    pub class_id: u64,
 }
 
 /// A page of fields.
@@ -244,6 +253,9 @@ pub struct ListObjects {
     /// See [`super::Invoke::revision`].
     #[prost(uint64, tag = "7")]
     pub revision: u64,
+    /// See [`super::Invoke::class_id`].
+    #[prost(uint64, tag = "8")]
+    pub class_id: u64,
 }
 
 /// A page of objects.

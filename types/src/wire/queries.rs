@@ -42,6 +42,9 @@ pub struct QueryObjects {
     /// The class does not have [`Self::index`]. The partition computes its rows from the objects, if there are few.
     #[prost(bool, tag = "11")]
     pub is_scan: bool,
+    /// See [`super::Invoke::class_id`].
+    #[prost(uint64, tag = "12")]
+    pub class_id: u64,
 }
 
 /// Compares a field of an object with a value.

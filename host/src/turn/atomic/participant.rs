@@ -18,6 +18,7 @@ use crate::turn::executor::{QueuedTurn, take_snapshot};
 use crate::turn::guest_run::{call_context, reply};
 use crate::turn::hold::deadlock_prevention::name_busy_object;
 use crate::turn::method_events::event_of;
+use crate::turn::object_location::check_class;
 use crate::turn::problems::check_deadline;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::stateless_function::run_function_in_transaction;
@@ -84,6 +85,7 @@ async fn call_function(
         .classes
         .resolve(name, CallTarget::new(None, &call.invoke.invocation))
         .await?;
+    check_class(call.invoke.class_id, class.class.id)?;
     let result = run_function_in_transaction(&turns.guests, &class, &call, scope.clone()).await;
     Ok(called(scope, result, false))
 }
@@ -216,6 +218,7 @@ async fn lock(
             .classes
             .resolve(request.class, CallTarget::Object(request.object))
             .await?;
+        check_class(location.class, class.class.id)?;
         if call
             .invoke
             .readonly

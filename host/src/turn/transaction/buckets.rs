@@ -16,11 +16,13 @@ use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
 /// Reads a page of fields. `None` if the object does not exist.
 ///
 /// # Errors
-/// `not-found` for the class; `call-timeout` if the object's partition gives no answer; `overloaded` if `share` has no room for it.
+/// `not-found` for the class, `conflict` if it was purged; `call-timeout` if the object's partition gives no answer; `overloaded` if
+/// `share` has no room for it.
 pub(super) async fn read(
     client: Arc<ObjectClient>,
     share: AnswerShare,
     class: ClassName,
+    class_id: u64,
     read: BucketRead,
     until: Instant,
 ) -> Result<Option<FieldPage>, Problem> {
@@ -31,7 +33,8 @@ pub(super) async fn read(
         after: read.after,
         limit: read.limit as u32,
         consistency: Consistency::Lease as i32,
-        revision: revision(&client, &class)?,
+        revision: revision(&client, &class, class_id)?,
+        class_id,
     });
     let target = ReadTarget::Object(class, read.object);
     match client.remote_read(&share, target, list, until).await {
@@ -50,6 +53,7 @@ pub(super) async fn write(
     client: Arc<ObjectClient>,
     share: AnswerShare,
     class: ClassName,
+    class_id: u64,
     write: BucketWrite,
     until: Instant,
 ) -> Result<bool, Problem> {
@@ -66,7 +70,8 @@ pub(super) async fn write(
         precondition,
         mode: WriteMode::Merge as i32,
         fields,
-        revision: revision(&client, &class)?,
+        revision: revision(&client, &class, class_id)?,
+        class_id,
         invocation: Uuid::now_v7().to_string(),
         keyed: false,
         consistency: Consistency::Lease as i32,
@@ -101,8 +106,9 @@ pub(super) async fn write(
     }
 }
 
-fn revision(client: &ObjectClient, class: &ClassName) -> Result<u64, Problem> {
+fn revision(client: &ObjectClient, class: &ClassName, class_id: u64) -> Result<u64, Problem> {
     let catalog = client.catalog();
+    client.check_not_purged(class_id)?;
     let known = catalog.class(class.as_str());
     Ok(known.ok_or_else(|| no_class(class))?.revision)
 }

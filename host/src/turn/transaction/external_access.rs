@@ -235,7 +235,9 @@ impl ExternalAccess {
             number: self.calls,
         };
         self.calls += 1;
-        from.plan(callee, &self.client.catalog())
+        let catalog = self.client.catalog();
+        self.client.check_not_purged(call.class_id)?;
+        from.plan(callee, &catalog)
     }
 
     /// How the HTTP requests of an atomic method leave the cluster: behind `gate`, and only those that read.

@@ -97,6 +97,7 @@ impl ObjectAccess for FunctionAccess {
             self.external.client.clone(),
             AnswerShare::of(call),
             call.class.clone(),
+            call.class_id,
             read,
             until,
         )
@@ -117,6 +118,7 @@ impl ObjectAccess for FunctionAccess {
             self.external.client.clone(),
             AnswerShare::of(call),
             call.class.clone(),
+            call.class_id,
             write,
             until,
         )

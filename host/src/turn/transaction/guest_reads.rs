@@ -24,6 +24,7 @@ use crate::wasm::{CallContext, RemoteObjects};
 pub(super) struct GuestReads {
     client: Arc<ObjectClient>,
     class: ClassName,
+    class_id: u64,
     access: Arc<ClassAccess>,
     caller_deadline: Instant,
     share: AnswerShare,
@@ -43,6 +44,7 @@ impl GuestReads {
         Self {
             client,
             class: call.class.clone(),
+            class_id: call.class_id,
             access: call.access.clone(),
             caller_deadline: call.deadline,
             share: AnswerShare::of(call),
@@ -115,6 +117,7 @@ impl GuestReads {
         until: Instant,
         read: impl FnOnce() -> F,
     ) -> Result<T, Problem> {
+        self.client.check_not_purged(self.class_id)?;
         let own = self.class.as_str();
         // The other owner has no say in this part of the check.
         self.access.check_use(own, class.as_str(), ClassUse::Read)?;
@@ -124,7 +127,10 @@ impl GuestReads {
                 .check_use(&self.class, &self.access, class, ClassUse::Read);
         if self.access.has_same_owner(own, class.as_str()) {
             accepted?;
-            return read().await;
+            let answer = read().await;
+            // The read has looked up the name itself, in a catalog that may be newer.
+            self.client.check_not_purged(self.class_id)?;
+            return answer;
         }
         accepted.inspect_err(|_| self.foreign_waits.set_unreadable(class))?;
         let until = until.min(self.caller_deadline); // a timeout ends the run

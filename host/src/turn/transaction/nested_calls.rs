@@ -234,6 +234,7 @@ impl CallingRun<'_> {
             headers,
             readonly: Some(readonly),
             revision: class.revision,
+            class_id: class.id,
             keyed: self.call.keyed,
             chain,
             age: self.call.age,

@@ -41,6 +41,7 @@ impl ObjectClient {
         let plan = &QueryObjects {
             consistency: Consistency::Lease as i32,
             revision: known.revision,
+            class_id: known.id,
             ..plan
         };
         let send = |group, query| async move {

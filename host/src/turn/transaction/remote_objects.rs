@@ -24,6 +24,7 @@ use super::answer_memory::{AnswerShare, RequestError, receive};
 use crate::fairness::ReadPool;
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
+use crate::turn::problems::purged;
 use crate::turn::read_consistency::confirm_object_read;
 use crate::wasm::{BufferMemory, Runtime};
 
@@ -69,6 +70,19 @@ impl ObjectClient {
     /// The newest catalog that this host knows.
     pub(in crate::turn) fn catalog(&self) -> Arc<CatalogView> {
         self.odgm.catalog().view()
+    }
+
+    /// Checks that the class of a run was not purged. Access rules go by names, so the run would pass for the next owner of its name.
+    ///
+    /// Call it after the lookup of the run's target: this host knows a purge before its catalog shows the next class.
+    ///
+    /// # Errors
+    /// `conflict`, which ends the run.
+    pub(super) fn check_not_purged(&self, class_id: u64) -> Result<(), Problem> {
+        if class_id != 0 && self.odgm.catalog().is_purged(class_id) {
+            return Err(purged());
+        }
+        Ok(())
     }
 
     /// The number of an object's class, if this host leads the partition of the object.
@@ -242,6 +256,7 @@ impl ObjectClient {
             key: key.as_str().to_owned(),
             consistency: Consistency::Lease as i32,
             revision: known.revision,
+            class_id: known.id,
         });
         let target = ReadTarget::Object(class.clone(), object.clone());
         match self.remote_read(share, target, read, until).await {
@@ -282,6 +297,7 @@ impl ObjectClient {
                 limit,
                 consistency: Consistency::Lease as i32,
                 revision: known.revision,
+                class_id: known.id,
             };
             let page = self.list_partition(share, known, list, until);
             let ObjectPage {

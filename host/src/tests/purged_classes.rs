@@ -1,0 +1,172 @@
+//! Class `C` is purged and deployed again, while code and requests of the purged class are still under way.
+
+#![allow(clippy::unwrap_used)]
+
+use bytes::Bytes;
+use oprc_types::catalog::Class;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, Digest, FieldKey, MethodName, ObjectId};
+use oprc_types::wire::{AuditedOperation, FieldWrite, Invoke, ListObjects, ReadField, WriteObject};
+
+use super::test_host::{TestHost, deploy, soon};
+use crate::requests::invoke::invoke;
+use crate::requests::read_object::{list_objects, read_field};
+use crate::requests::write_object::write_object;
+use crate::turn::request::TurnRequest;
+use crate::turn::transaction::function_access::FunctionAccess;
+use crate::wasm::bench::call;
+use crate::wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _};
+
+fn name() -> ClassName {
+    ClassName::parse("C").unwrap()
+}
+
+fn object() -> ObjectId {
+    ObjectId::parse("o").unwrap()
+}
+
+fn deployed(host: &TestHost) -> Class {
+    host.turns.locator.catalog().class("C").unwrap().clone()
+}
+
+/// A write of the field `secret` of `C/o`.
+fn write_of(class_id: u64) -> WriteObject {
+    WriteObject {
+        class: "C".into(),
+        object: "o".into(),
+        fields: vec![FieldWrite {
+            key: "secret".into(),
+            value: Some("1".into()),
+        }],
+        invocation: format!("write-{class_id}"),
+        class_id,
+        ..WriteObject::default()
+    }
+}
+
+/// Purges `C` and deploys it again, with the object `o`. Returns the purged class.
+async fn replace_class(host: &TestHost) -> Class {
+    let old = deployed(host);
+    let operation = AuditedOperation::default();
+    let catalog = host.odgm.catalog();
+    catalog
+        .purge(&name(), false, None, &operation)
+        .await
+        .unwrap();
+    deploy(&host.odgm, Digest::from_bytes(&old.digest).unwrap()).await;
+    let write = write_of(deployed(host).id);
+    write_object(&host.turns, write, soon()).await.unwrap();
+    old
+}
+
+fn code<T>(result: Result<T, Problem>) -> Option<Code> {
+    result.err().map(|problem| problem.kind())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
+    let host = TestHost::new().await;
+    let old = replace_class(&host).await;
+    let context = |class_id| CallContext {
+        class_id,
+        ..call("C", "m").unwrap()
+    };
+    let mut access = FunctionAccess::new(host.turns.guests.objects.clone(), false);
+    let key = FieldKey::parse("secret").unwrap();
+    let objects = access.remote_objects(&context(deployed(&host).id));
+    let value = objects.read(&name(), &object(), &key, soon()).await;
+    assert!(value.unwrap().is_some());
+
+    let purged = context(old.id);
+    let objects = access.remote_objects(&purged);
+    let callee = Callee {
+        class: name(),
+        object: Some(object()),
+        method: MethodName::parse("other").unwrap(),
+        payload: Bytes::new(),
+    };
+    let read = BucketRead {
+        object: object(),
+        prefix: String::new(),
+        after: String::new(),
+        limit: 1,
+    };
+    let write = BucketWrite {
+        object: object(),
+        fields: write_of(old.id).fields,
+        precondition: None,
+    };
+    let codes = [
+        code(objects.read(&name(), &object(), &key, soon()).await),
+        code(objects.list(&name(), "", "", 1, soon()).await),
+        code(access.call(&purged, callee, soon()).await),
+        code(access.read_bucket(&purged, read, soon()).await),
+        code(access.write_bucket(&purged, write, soon()).await),
+    ];
+    assert_eq!(codes, [Some(Code::Conflict); 5]);
+    host.odgm.shutdown().await;
+}
+
+/// Such requests come from a host that has not learned of the purge.
+#[tokio::test(flavor = "multi_thread")]
+async fn request_for_a_purged_class_does_not_reach_the_next_class() {
+    let host = TestHost::new().await;
+    let old = replace_class(&host).await;
+    let new = deployed(&host);
+    let turns = &host.turns;
+    let location = turns.locator.locate(&name(), &object()).unwrap();
+    for (class_id, expected) in [(old.id, Some(Code::NotFound)), (new.id, None), (0, None)] {
+        let method = Invoke {
+            class: "C".into(),
+            object: Some("o".into()),
+            method: "value".into(),
+            class_id,
+            ..Invoke::default()
+        };
+        let read = ReadField {
+            class: "C".into(),
+            object: "o".into(),
+            key: "secret".into(),
+            class_id,
+            ..ReadField::default()
+        };
+        let list = ListObjects {
+            class: "C".into(),
+            group: location.partition.group(),
+            limit: 1,
+            class_id,
+            ..ListObjects::default()
+        };
+        let codes = [
+            code(invoke(turns, method, soon()).await),
+            code(read_field(turns, &read, soon()).await),
+            code(list_objects(turns, &list, soon()).await),
+            code(write_object(turns, write_of(class_id), soon()).await),
+        ];
+        assert_eq!(codes, [expected; 4], "class {class_id}");
+    }
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turn_that_waits_during_a_purge_does_not_run_in_the_next_class() {
+    let host = TestHost::new().await;
+    let class = name();
+    let object = object();
+    let write = write_of(0);
+    let request = TurnRequest::write(&class, &object, &write, soon());
+    let queued = host.turns.queue(&request).await.unwrap();
+    replace_class(&host).await;
+    let outcome = host.turns.run(&request, queued).await;
+    assert_eq!(code(outcome), Some(Code::NotFound));
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_turn_of_a_purged_class_is_not_loaded_with_the_next_configuration() {
+    let host = TestHost::new().await;
+    let old = replace_class(&host).await;
+    let loaded = host.classes.load_revision(&name(), &old, None, 0).await;
+    assert_eq!(code(loaded), Some(Code::NotFound));
+    host.odgm.shutdown().await;
+}

@@ -12,6 +12,7 @@ use futures::stream::{self, BoxStream};
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::{Response, StatusCode};
 use serde::Serialize;
@@ -323,7 +324,10 @@ fn whole(
 ) -> ApiResponse {
     let mut response = Response::new(ResponseContent::from(BodySource::Whole(body, owner)));
     *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, content_type);
+    // Clients choose the values of fields. A browser must not run one as a script or page of the gateway's origin.
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 

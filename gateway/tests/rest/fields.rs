@@ -31,6 +31,7 @@ async fn field_is_read_and_written_as_raw_bytes() {
     );
     let response = server.get(&path).send().await.unwrap();
     assert_eq!(response.headers()[CONTENT_TYPE], "application/octet-stream");
+    assert_eq!(response.headers()["x-content-type-options"], "nosniff");
     assert_eq!(response.headers()[CONTENT_LENGTH], "3");
     assert!(response.headers().contains_key(ETAG));
     assert_eq!(response.bytes().await.unwrap(), bytes);

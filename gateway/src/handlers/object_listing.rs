@@ -106,6 +106,7 @@ pub(crate) async fn fetch_page(
             limit,
             consistency: state.consistency(page.consistency) as i32,
             revision: 0,
+            class_id: 0,
         };
         async move {
             let answer = list_partition(state, caller, deadline, class, query).await?;

@@ -143,16 +143,7 @@ impl ClassRegistry {
         });
         match loaded {
             Some(loaded) => Ok(loaded),
-            None => {
-                Box::pin(self.load(
-                    name,
-                    Class {
-                        canary: None,
-                        ..class.clone()
-                    },
-                ))
-                .await
-            }
+            None => Box::pin(self.load(name, class)).await,
         }
     }
 
@@ -188,19 +179,15 @@ impl ClassRegistry {
             current.retain(|entry| !entry.is_secret() || is_earlier(entry));
             current
         });
-        self.load_component(name, class.clone(), set_config).await
+        self.load_component(name, class, set_config).await
     }
 
-    async fn load(&self, name: &ClassName, class: Class) -> Result<LoadedClass, Problem> {
+    async fn load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
         let revision = class.revision;
         let version = class.version;
         // Before the component: it can take minutes to load, and be replaced meanwhile. The configuration is not older than this
         // revision of the class, because a change of it is a new one.
-        let set_config = self
-            .odgm
-            .catalog()
-            .config_for(&class)
-            .ok_or_else(replaced)?;
+        let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
         let loaded = self.load_component(name, class, set_config).await?;
         let mut classes = self.loaded.write();
         let view = self.odgm.catalog().view();
@@ -228,7 +215,7 @@ impl ClassRegistry {
     async fn load_component(
         &self,
         name: &ClassName,
-        class: Class,
+        class: &Class,
         set_config: Vec<ConfigEntry>,
     ) -> Result<LoadedClass, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
@@ -255,6 +242,11 @@ impl ClassRegistry {
                 version: class.version,
             })
         });
+        // Only now: many calls can wait for the component, and each would have a copy meanwhile.
+        let class = Class {
+            canary: None,
+            ..class.clone()
+        };
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
             class,

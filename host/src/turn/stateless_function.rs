@@ -83,7 +83,7 @@ fn is_trusted_sender(objects: &ObjectClient, class: &LoadedClass, sender: &str) 
         return is_trusted(deployed);
     }
     let removed = ClassName::parse(sender).map(|name| objects.stored_versions(&name));
-    removed.is_ok_and(|versions| versions.last().is_some_and(is_trusted))
+    removed.is_ok_and(|versions| versions.last().is_some_and(|last| is_trusted(last)))
 }
 
 /// Returns whether each run of a function makes all its calls and HTTP requests anew.

@@ -5,6 +5,7 @@
 //! needs more space than there is deletes old versions, repeatedly the oldest one of the largest class.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::Class;
@@ -112,12 +113,12 @@ fn deployable(change: &CatalogChange) -> Option<&ClassPatterns> {
     }
 }
 
-/// The class as it is after the writes of the command.
+/// The class as it is after the writes of the command. It shares the versions that they do not replace.
 fn entry_after(before: Option<&ClassEntry>, writes: &[CatalogWrite]) -> ClassEntry {
     let mut entry = before.cloned().unwrap_or_default();
     for write in writes {
         match write {
-            CatalogWrite::Put(CatalogItem::Class(record)) => entry.record = record.clone(),
+            CatalogWrite::Put(CatalogItem::Class(record)) => entry.put_record(record.clone()),
             CatalogWrite::Put(CatalogItem::Version(class)) => entry.put_version(class.clone()),
             CatalogWrite::Delete(CatalogKey::Version { version, .. }) => {
                 entry.delete_version(*version);
@@ -133,7 +134,7 @@ struct ClassSpace<'s> {
     name: &'s str,
     bytes: u64,
     /// All versions except for the current one, oldest first.
-    old: &'s [Class],
+    old: &'s [Arc<Class>],
 }
 
 impl<'s> ClassSpace<'s> {

@@ -70,8 +70,8 @@ fn add_class(catalog: &mut TestCatalog, name: &str, bytes: u64) {
         name.into(),
         ClassEntry {
             record,
-            versions: Vec::new(),
             bytes,
+            ..ClassEntry::default()
         },
     );
 }
@@ -300,4 +300,23 @@ fn partitions_of_a_team_are_limited() {
         Ok(()),
         "a caller that can deploy all classes"
     );
+}
+
+#[test]
+fn check_and_readers_share_the_stored_versions() {
+    let mut catalog = TestCatalog::without_store();
+    for digest in ["one", "two"] {
+        Deployment::by(true)
+            .run(&mut catalog, "ShopA", digest)
+            .unwrap();
+    }
+    let stored = &catalog.state.classes["ShopA"];
+    let checked = entry_after(Some(stored), &[]).versions;
+    for shared in [checked, catalog.state.stored_versions("ShopA")] {
+        assert!(Arc::ptr_eq(&shared[0], &stored.versions[0]));
+        assert!(Arc::ptr_eq(&shared[1], &stored.versions[1]));
+    }
+    let view = catalog.view();
+    let current = view.classes.get("ShopA").unwrap();
+    assert!(Arc::ptr_eq(current, &stored.versions[1]));
 }

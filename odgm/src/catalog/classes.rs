@@ -58,7 +58,7 @@ pub(super) fn deploy_version(
 ) -> CommandResult {
     let entry = state.classes.get(&deploy.class);
     let mut changes = ChangeSet::new(state, index);
-    let grid = match entry.and_then(|entry| entry.versions.last()) {
+    let grid = match entry.and_then(ClassEntry::newest) {
         Some(before) => keep_grid(before, &deploy.settings)?,
         None => new_grid(state, &mut changes, deploy)?,
     };
@@ -107,7 +107,7 @@ pub(super) fn replace_current<'s>(
         });
     }
     let with_canary = entry
-        .and_then(|entry| entry.versions.last())
+        .and_then(ClassEntry::newest)
         .filter(|before| before.canary.is_some());
     if let Some(before) = with_canary {
         changes.put(CatalogItem::Version(Class {

@@ -88,7 +88,8 @@ impl Catalog {
     }
 
     /// The versions of a class, oldest first, also if the class was removed. Empty if it was purged or never deployed.
-    pub fn stored_versions(&self, class: &ClassName) -> Vec<Class> {
+    /// It copies only pointers.
+    pub fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
         self.shared
             .with(|state| state.stored_versions(class.as_str()))
     }

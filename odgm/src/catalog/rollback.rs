@@ -1,6 +1,8 @@
 //! The rollback command: deploys an earlier version of a class again, as a new version. If the class has a
 //! canary, the default is to end the canary.
 
+use std::sync::Arc;
+
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 
@@ -66,7 +68,8 @@ pub(super) fn target<'s>(
             )
             .hint("deploy the component that you want")
         };
-        return versions.iter().rev().nth(1).ok_or_else(no_previous);
+        let previous = versions.iter().rev().nth(1);
+        return previous.map(Arc::as_ref).ok_or_else(no_previous);
     }
     if current
         .canary
@@ -77,7 +80,7 @@ pub(super) fn target<'s>(
         return Err(Problem::new(Code::Conflict, detail).hint("use `oprc promote` for a canary"));
     }
     let version = versions.iter().find(|version| version.version == to);
-    version.ok_or_else(|| {
+    version.map(Arc::as_ref).ok_or_else(|| {
         let stored =
             versions
                 .first()

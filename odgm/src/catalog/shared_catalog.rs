@@ -15,7 +15,7 @@ use super::change_set::CatalogReply;
 use super::class_teams::ClassTeams;
 use super::record_keys::CatalogWrite;
 use super::rollback;
-use super::state::CatalogState;
+use super::state::{CatalogState, ClassEntry};
 use crate::error::OdgmError;
 use crate::storage::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
 
@@ -56,7 +56,7 @@ impl SharedCatalog {
         }
         let view = Arc::new(state.view());
         let classes = state.classes.values();
-        let teams = ClassTeams::new(classes.filter_map(|entry| entry.versions.last()));
+        let teams = ClassTeams::new(classes.filter_map(ClassEntry::newest));
         *self.state.write() = state;
         *self.teams.write() = Arc::new(teams);
         self.view.send_replace(view);
@@ -128,7 +128,7 @@ impl SharedCatalog {
         for (class, name) in purged {
             Arc::make_mut(&mut teams).purge(*class, name);
         }
-        let newest = |name| state.classes.get::<String>(name)?.versions.last();
+        let newest = |name| state.classes.get::<String>(name)?.newest();
         for class in changed.iter().filter_map(newest) {
             Arc::make_mut(&mut teams).put(class);
         }
@@ -199,7 +199,7 @@ mod tests {
         let state = catalog.with(CatalogState::clone);
         assert_eq!(*catalog.view(), state.view());
         let classes = state.classes.values();
-        let teams = ClassTeams::new(classes.filter_map(|entry| entry.versions.last()));
+        let teams = ClassTeams::new(classes.filter_map(ClassEntry::newest));
         assert_eq!(*catalog.teams(), teams);
     }
 

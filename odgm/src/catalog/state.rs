@@ -39,16 +39,23 @@ pub(crate) struct CatalogState {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct ClassEntry {
     pub(super) record: ClassRecord,
-    /// Oldest first. The last one is current.
-    pub(super) versions: Vec<Class>,
+    /// Oldest first. The last one is current. Views and readers share them, because a copy of all could take 100 MB.
+    pub(super) versions: Vec<Arc<Class>>,
     /// Size of the encoded versions.
     pub(super) bytes: u64,
+    /// Size of the encoded configuration in `record`.
+    pub(super) config_bytes: u64,
 }
 
 impl ClassEntry {
+    /// The last version, also if the class was removed.
+    pub(super) fn newest(&self) -> Option<&Class> {
+        self.versions.last().map(Arc::as_ref)
+    }
+
     /// The current version; `None` if the class was removed.
     pub(super) fn current(&self) -> Option<&Class> {
-        self.versions.last().filter(|_| !self.record.removed)
+        self.newest().filter(|_| !self.record.removed)
     }
 
     /// What is suspended of the class; `None` if nothing is, or if the class was removed.
@@ -70,19 +77,20 @@ impl ClassEntry {
 
     /// Size of what the catalog stores of the class: its versions and its configuration.
     pub(super) fn total_bytes(&self) -> u64 {
-        let config = self
-            .record
-            .config
-            .iter()
-            .map(|entry| entry.encoded_len() as u64);
-        self.bytes + config.sum::<u64>()
+        self.bytes + self.config_bytes
+    }
+
+    pub(super) fn put_record(&mut self, record: ClassRecord) {
+        let sizes = record.config.iter().map(|entry| entry.encoded_len() as u64);
+        self.config_bytes = sizes.sum();
+        self.record = record;
     }
 
     /// Adds a version. The current one is written again when its canary changes.
     pub(super) fn put_version(&mut self, class: Class) {
         self.delete_version(class.version);
         self.bytes += class.encoded_len() as u64;
-        self.versions.push(class);
+        self.versions.push(Arc::new(class));
     }
 
     pub(super) fn delete_version(&mut self, version: u64) {
@@ -142,7 +150,7 @@ impl CatalogState {
                 let name = record.name.clone();
                 self.class_names.insert(record.id, name.clone());
                 self.classes.entry(name.clone()).or_default();
-                self.change_class(&name, |entry| entry.record = record);
+                self.change_class(&name, |entry| entry.put_record(record));
             }
             CatalogItem::Version(class) => {
                 self.change_class(&class.name.clone(), |entry| entry.put_version(class));
@@ -200,7 +208,7 @@ impl CatalogState {
         self.classes
             .values()
             .flat_map(|entry| &entry.versions)
-            .flat_map(Class::variants)
+            .flat_map(|class| class.variants())
     }
 
     /// The content that other components see: sorted by name and id, without removed classes.
@@ -218,8 +226,9 @@ impl CatalogState {
         let mut suspensions = before.suspensions.clone();
         for name in changed {
             let entry = self.classes.get(name);
-            match entry.and_then(ClassEntry::current) {
-                Some(class) => classes.put(Arc::new(class.clone())),
+            let deployed = entry.filter(|entry| !entry.record.removed);
+            match deployed.and_then(|entry| entry.versions.last()) {
+                Some(class) => classes.put(Arc::clone(class)),
                 None => drop(classes.remove(name)),
             }
             let first = suspensions.partition_point(|other| other.class < *name);
@@ -258,7 +267,14 @@ impl CatalogState {
         self.classes
             .get(class)
             .filter(|entry| !entry.record.removed)
-            .map(|entry| entry.versions.iter().map(convert).collect())
+            .map(|entry| {
+                entry
+                    .versions
+                    .iter()
+                    .map(Arc::as_ref)
+                    .map(convert)
+                    .collect()
+            })
     }
 
     /// The versions of a class, oldest first; `None` if it is not deployed.
@@ -267,8 +283,8 @@ impl CatalogState {
         self.map_versions(class, Class::clone)
     }
 
-    /// The same, also if the class was removed. Empty if it was purged.
-    pub(crate) fn stored_versions(&self, class: &str) -> Vec<Class> {
+    /// The same, also if the class was removed. Empty if it was purged. It copies only pointers.
+    pub(crate) fn stored_versions(&self, class: &str) -> Vec<Arc<Class>> {
         self.classes
             .get(class)
             .map(|entry| entry.versions.clone())

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::access::{ClassPatterns, Team};
-use oprc_types::catalog::Class;
 use oprc_types::id::Digest;
 
 use super::client::Catalog;
@@ -51,7 +50,7 @@ fn teams(state: &CatalogState) -> BTreeMap<Team, TeamClasses> {
             .or_insert_with(|| TeamClasses::new(deployable.clone()));
         let in_grid = team.by_grid.entry(newest.grid.clone()).or_default();
         in_grid.push(newest.id);
-        let versions = entry.versions.iter().flat_map(Class::variants);
+        let versions = entry.versions.iter().flat_map(|class| class.variants());
         team.components
             .extend(versions.filter_map(|class| Digest::from_bytes(&class.digest).ok()));
     }

@@ -275,12 +275,17 @@ impl HeldCall {
     }
 }
 
-/// The part of a class that running it needs.
+/// The part of a class that running it needs. It does not clone the whole class, which can have thousands of parameters.
 pub(super) fn stored_class(class: &Class) -> Class {
     Class {
+        name: class.name.clone(),
+        grid: class.grid.clone(),
+        digest: class.digest.clone(),
+        settings: class.settings.clone(),
+        schedule_starts_ms: class.schedule_starts_ms.clone(),
         methods: Vec::new(),
         canary: None,
-        ..class.clone()
+        ..*class
     }
 }
 

@@ -209,7 +209,7 @@ impl ExternalAccess {
         let versions = self.client.stored_versions(&callee.class).into_iter().rev();
         let outgoing = versions
             .map(|version| CatalogView {
-                classes: [version].into(),
+                classes: std::iter::once(version).collect(),
                 ..CatalogView::default()
             })
             .find_map(|catalog| call_in(&catalog))?;

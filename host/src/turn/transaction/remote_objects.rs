@@ -84,7 +84,7 @@ impl ObjectClient {
     }
 
     /// The versions of a class, oldest first, also if the class was removed.
-    pub(in crate::turn) fn stored_versions(&self, class: &ClassName) -> Vec<Class> {
+    pub(in crate::turn) fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
         self.odgm.catalog().stored_versions(class)
     }
 
@@ -92,7 +92,8 @@ impl ObjectClient {
     pub(super) fn stored_group(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
         let catalog = self.catalog();
         let class = catalog
-            .class(name.as_str())
+            .classes
+            .get(name.as_str())
             .cloned()
             .or_else(|| self.stored_versions(name).pop())?;
         Some(catalog.locate(&class, name, object)?.group)

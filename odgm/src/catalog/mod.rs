@@ -21,6 +21,7 @@ mod classes;
 #[cfg(test)]
 mod classes_tests;
 pub(crate) mod client;
+mod command_queues;
 mod command_router;
 mod compatibility;
 mod initial_placement;

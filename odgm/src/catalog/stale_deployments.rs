@@ -31,11 +31,23 @@ pub(super) fn check_key(state: &CatalogState, change: &CatalogChange) -> Result<
     let Some(entry) = code_change(change).and(change.audit.as_ref()) else {
         return Ok(());
     };
-    let Some(id) = entry.initiator().token_id else {
+    check_token(state, entry.initiator().token_id, entry.at_ms)
+}
+
+/// Checks that the token of an API key is valid at `at_ms`. The root key and JWTs have no `token_id`, and pass.
+///
+/// # Errors
+/// `unauthenticated`.
+pub(super) fn check_token(
+    state: &CatalogState,
+    token_id: Option<u64>,
+    at_ms: u64,
+) -> Result<(), Problem> {
+    let Some(id) = token_id else {
         return Ok(());
     };
     let is_valid = state.api_keys.values().any(|key| {
-        let is_accepted = |token: &TokenHash| token.id == id && key.accepts(token, entry.at_ms);
+        let is_accepted = |token: &TokenHash| token.id == id && key.accepts(token, at_ms);
         key.tokens.iter().any(is_accepted)
     });
     if is_valid {

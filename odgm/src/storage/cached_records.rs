@@ -104,6 +104,7 @@ mod tests {
             let record = ClassUsageRecord {
                 usage: SpaceUsage { count, bytes: 0 },
                 dropped_through: 7,
+                kept_until_ms: 0,
             };
             records.add(&StateWrite::SetClassUsage { share, record });
             assert_eq!(records.usage[&share].dropped_through, dropped_through);

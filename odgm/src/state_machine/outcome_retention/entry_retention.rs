@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oprc_types::wire::Tag;
 use prost::Message as _;
 
-use super::bounds::{NESTED_RESERVE_DIVISOR, NESTED_RESULT_MS_MIN, has_room_for, is_half_full};
+use super::bounds::{has_room_for, is_half_full};
 use super::result_place::{ResultPlace, bytes_apart, without_result};
 use super::stored_outcomes::{Expiry, RetainedOutcomes, SeparateResult};
 use crate::commit::CommitOutcome;
@@ -23,16 +23,12 @@ use crate::storage::records::{
 const BY_CLASS_VERSION: u32 = 1;
 /// The log version from which on an outcome has the time at which it was stored.
 const STORED_TIME_VERSION: u32 = 8;
-/// The log version from which on there is a reserve for the results of nested calls.
-const NESTED_RESERVE_VERSION: u32 = 8;
 /// The log version from which on a hold needs room to begin, and its excess does not count for the partition.
 const HOLD_ROOM_VERSION: u32 = 8;
 /// An entry deletes up to this many outcomes, plus two for each of its commits.
 const DELETED_BASE: usize = 8;
 /// The same while ids use half of their space, so that expired ones do not keep others out.
 const DELETED_MAX: usize = 1_024;
-/// An entry drops up to this many results.
-const DROPPED_MAX: usize = 1_024;
 /// Approximate size of the keys of an outcome and of its expiry, without texts.
 const ID_OVERHEAD_BYTES: usize = 96;
 
@@ -52,17 +48,21 @@ struct Account {
 
 /// The stored outcomes of a partition while one entry is applied.
 pub(in crate::state_machine) struct OutcomeRetention<'s, S> {
-    stored: &'s S,
+    pub(super) stored: &'s S,
     /// See [`CommitBatch::log_version`].
-    log_version: u32,
+    pub(super) log_version: u32,
     before: RetentionRecord,
-    now: RetentionRecord,
+    pub(super) now: RetentionRecord,
     /// What the classes use whose outcomes the entry has read or changed.
     classes: BTreeMap<ClassShare, ClassUsageRecord>,
     deleted: Vec<Expiry>,
     /// The numbers of `deleted`. Their results are still in the committed state.
-    deleted_numbers: BTreeSet<u64>,
-    dropped: Vec<StateWrite<'static>>,
+    pub(super) deleted_numbers: BTreeSet<u64>,
+    pub(super) dropped: Vec<StateWrite<'static>>,
+    /// Size of the results that the entry has read to make room.
+    pub(super) read_bytes: u64,
+    /// The shares in which the committed state has no further result.
+    pub(super) exhausted: BTreeSet<ClassShare>,
 }
 
 impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
@@ -86,6 +86,8 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             deleted: Vec::new(),
             deleted_numbers: BTreeSet::new(),
             dropped: Vec::new(),
+            read_bytes: 0,
+            exhausted: BTreeSet::new(),
         };
         if now.is_by_class && now.now_ms >= stored.earliest_expiry_ms() {
             retention.delete_expired(batch.commits.len())?;
@@ -95,6 +97,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
 
     /// Whether there is room for the outcome of a commit, if it has one. The last commit of a turn that holds its
     /// object always has: the turn has called others, so it must be finished. Its first commit needs the room.
+    /// The check may drop old results, also if the commit then has no effect.
     pub(in crate::state_machine) fn has_room(
         &mut self,
         commit: &CommitRecord,
@@ -121,9 +124,9 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(false);
         }
         match result_bytes.filter(|_| outcome.is_nested) {
-            Some(bytes) => Ok(self
-                .room_for_result(bytes, result_share(commit, outcome), commit.team)?
-                .is_some()),
+            Some(bytes) => {
+                self.has_room_for_result(bytes, result_share(commit, outcome), commit.team)
+            }
             None => Ok(true),
         }
     }
@@ -148,7 +151,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(false);
         }
         let results = share(OutcomeSpace::NestedResults);
-        Ok(!planned.is_nested || self.room_for_result(1, results, commit.team)?.is_some())
+        Ok(!planned.is_nested || self.has_room_for_result(1, results, commit.team)?)
     }
 
     /// Stores the outcome of a commit that takes effect, if it has one. `tag` is the object's version after
@@ -250,15 +253,12 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(ResultPlace::WithOutcome);
         };
         let share = result_share(commit, outcome);
-        match self.room_for_result(bytes, share, commit.team)? {
-            Some(dropped) => dropped
-                .into_iter()
-                .try_for_each(|result| self.drop_result(result, share))?,
-            // It ends a hold (see `has_room`).
-            None if outcome.is_nested => {
-                record.is_result_excess = self.log_version >= HOLD_ROOM_VERSION;
+        if !self.make_room(bytes, share, commit.team)? {
+            if !outcome.is_nested {
+                return Ok(ResultPlace::Dropped);
             }
-            None => return Ok(ResultPlace::Dropped),
+            // It ends a hold (see `has_room`).
+            record.is_result_excess = self.log_version >= HOLD_ROOM_VERSION;
         }
         record.result_space = share.space as u32;
         record.result_bytes = bytes;
@@ -270,68 +270,11 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         Ok(ResultPlace::Apart)
     }
 
-    /// Returns the results of a class to drop, the oldest first, so that there is room for another one of
-    /// `bytes`. `None` if there is no room even then. Results of other classes remain. `team` is 0 if the class has none.
-    fn room_for_result(
+    pub(super) fn drop_result(
         &mut self,
-        bytes: u64,
+        result: SeparateResult,
         share: ClassShare,
-        team: u64,
-    ) -> Result<Option<Vec<SeparateResult>>, OdgmError> {
-        let new = SpaceUsage { count: 1, bytes };
-        let bounds = self.stored.bounds();
-        let max = bounds.of(share.space);
-        let ClassUsageRecord {
-            usage: mut class,
-            dropped_through,
-        } = *self.class(share)?;
-        let mut total = *self.now.spaces.of(share.space);
-        // With the new result; 0 without a team.
-        let mut team_bytes = match share.of_team(team) {
-            Some(team) => self.class(team)?.usage.bytes + bytes,
-            None => 0,
-        };
-        let has_reserve = share.space == OutcomeSpace::NestedResults
-            && self.log_version >= NESTED_RESERVE_VERSION;
-        if has_reserve && team_bytes.max(class.bytes + bytes) <= max.bytes / NESTED_RESERVE_DIVISOR
-        {
-            return Ok(Some(Vec::new()));
-        }
-        let others = only_bytes(team_bytes.saturating_sub(class.bytes));
-        // The class may have more than the total, because of its excess.
-        let without_class = only_bytes(total.bytes.saturating_sub(class.bytes));
-        if !has_room_for(new, others, without_class, max) {
-            return Ok(None);
-        }
-        let mut after = dropped_through;
-        let mut dropped = Vec::new();
-        while !has_room_for(new, class.plus(only_bytes(team_bytes)), total, max) {
-            let Some(oldest) = self.stored.oldest_result(share, after)? else {
-                return Ok(None);
-            };
-            let is_kept = share.space == OutcomeSpace::NestedResults
-                && self.now.now_ms < oldest.stored_ms.saturating_add(NESTED_RESULT_MS_MIN);
-            if is_kept || self.dropped.len() + dropped.len() >= DROPPED_MAX {
-                return Ok(None);
-            }
-            after = oldest.number;
-            if !self.deleted_numbers.contains(&oldest.number) {
-                let freed = only_bytes(oldest.bytes);
-                class = class.minus(freed);
-                if !oldest.is_excess {
-                    total = total.minus(freed);
-                }
-                // The class may have had another team then.
-                if team != 0 && oldest.team == team {
-                    team_bytes = team_bytes.saturating_sub(oldest.bytes);
-                }
-                dropped.push(oldest);
-            }
-        }
-        Ok(Some(dropped))
-    }
-
-    fn drop_result(&mut self, result: SeparateResult, share: ClassShare) -> Result<(), OdgmError> {
+    ) -> Result<(), OdgmError> {
         let number = result.number;
         let account = Account {
             share,
@@ -441,7 +384,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
     }
 
     /// What one class uses of a space, as the entry has changed it.
-    fn class(&mut self, share: ClassShare) -> Result<&mut ClassUsageRecord, OdgmError> {
+    pub(super) fn class(&mut self, share: ClassShare) -> Result<&mut ClassUsageRecord, OdgmError> {
         Ok(match self.classes.entry(share) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.stored.class_usage(share)?),
@@ -467,7 +410,7 @@ impl Account {
     }
 }
 
-fn only_bytes(bytes: u64) -> SpaceUsage {
+pub(super) fn only_bytes(bytes: u64) -> SpaceUsage {
     SpaceUsage { count: 0, bytes }
 }
 

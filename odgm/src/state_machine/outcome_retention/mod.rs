@@ -21,6 +21,9 @@ mod entry_retention;
 pub(super) mod model;
 #[cfg(test)]
 mod random_load_tests;
+mod result_drops;
+#[cfg(test)]
+mod result_drops_tests;
 mod result_place;
 mod room_check;
 mod stored_outcomes;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::bounds::OUTCOME_BOUNDS;
@@ -14,6 +15,11 @@ use crate::state_machine::state_write::StateWrite;
 use crate::storage::records::{
     ClassShare, ClassUsageRecord, ExpiryRecord, OutcomeSpace, OutcomeSpaces, RetentionRecord,
 };
+
+thread_local! {
+    /// Counts the searches for the oldest result of a class.
+    pub(super) static RESULT_SEARCHES: Cell<usize> = const { Cell::new(0) };
+}
 
 /// The stored outcomes of a partition.
 #[derive(Debug, Clone, PartialEq)]
@@ -191,6 +197,7 @@ impl RetainedOutcomes for StoredCalls {
         share: ClassShare,
         after: u64,
     ) -> Result<Option<SeparateResult>, OdgmError> {
+        RESULT_SEARCHES.set(RESULT_SEARCHES.get() + 1);
         let next = self
             .results
             .range((share, after + 1)..=(share, u64::MAX))

@@ -10,15 +10,17 @@ use proptest::test_runner::TestCaseError;
 
 use super::RESULT_OVERHEAD_BYTES;
 use super::bounds::{NESTED_RESULT_MS_MIN, is_half_full};
+use super::result_drops::PARTIAL_DROPS_VERSION;
 use super::tests::{HOUR, MINUTE, call, small};
 use crate::commit::{CommitOutcome, CommitReply};
 use crate::state_machine::test_model::Model;
-use crate::storage::records::{ClassShare, CommitRecord, OutcomeSpace, SpaceUsage};
+use crate::storage::records::{ClassShare, CommitBatch, CommitRecord, OutcomeSpace, SpaceUsage};
 
 /// One entry of a random load.
 #[derive(Debug, Clone)]
 struct Entry {
     pause_ms: u64,
+    log_version: u32,
     calls: Vec<CommitRecord>,
 }
 
@@ -39,8 +41,14 @@ fn any_entry() -> impl Strategy<Value = Entry> {
         call
     });
     let pause = prop_oneof![3 => 0..1_000_u64, 1 => 0..HOUR];
-    (pause, proptest::collection::vec(any_call, 0..8))
-        .prop_map(|(pause_ms, calls)| Entry { pause_ms, calls })
+    let version = prop_oneof![Just(0), Just(PARTIAL_DROPS_VERSION)];
+    (pause, version, proptest::collection::vec(any_call, 0..8)).prop_map(
+        |(pause_ms, log_version, calls)| Entry {
+            pause_ms,
+            log_version,
+            calls,
+        },
+    )
 }
 
 /// A call that took effect.
@@ -94,8 +102,14 @@ fn check_replies(
                     let total = model.calls.retention.spaces.of(space).plus(new);
                     is_half_full(&total, model.calls.bounds.of(space))
                 };
+                // A later duplicate in the entry drops results without storing one.
+                let may_be_freed = entry.log_version >= PARTIAL_DROPS_VERSION
+                    && replies
+                        .iter()
+                        .any(|reply| matches!(reply, CommitReply::Duplicate(_)));
                 let is_full = is_used(OutcomeSpace::of_id(outcome.retention_ms))
-                    || (outcome.is_nested && is_used(OutcomeSpace::NestedResults));
+                    || (outcome.is_nested
+                        && (may_be_freed || is_used(OutcomeSpace::NestedResults)));
                 prop_assert!(
                     is_full,
                     "rejected with room left: {:?}",
@@ -179,7 +193,12 @@ proptest! {
         let mut clock_ms = 0;
         for (index, entry) in (1..).zip(&entries) {
             clock_ms += entry.pause_ms;
-            let replies = model.apply_at(&entry.calls, index, clock_ms);
+            let batch = CommitBatch {
+                commits: entry.calls.clone(),
+                now_ms: clock_ms,
+                log_version: entry.log_version,
+            };
+            let replies = model.apply_batch(&batch, index);
             check_replies(&model, entry, &replies, &mut known)?;
             check_usage(&model)?;
             check_outcomes(&model, &known)?;

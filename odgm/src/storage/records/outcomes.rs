@@ -123,9 +123,12 @@ pub(crate) struct SpaceUsage {
 pub(crate) struct ClassUsageRecord {
     #[prost(message, required, tag = "1")]
     pub(crate) usage: SpaceUsage,
-    /// Results up to this number are dropped.
+    /// Results up to this number are dropped or have expired.
     #[prost(uint64, tag = "2")]
     pub(crate) dropped_through: u64,
+    /// No result can be dropped before this time of the partition's clock. Set from log version 12 on.
+    #[prost(uint64, tag = "3")]
+    pub(crate) kept_until_ms: u64,
 }
 
 /// Parts of stored outcomes that are bounded together.

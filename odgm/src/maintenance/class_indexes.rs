@@ -135,21 +135,22 @@ async fn build_next(partition: &Partition, class: u64) -> Result<bool, Problem> 
         return Ok(false);
     };
     partition.check_class_space(class)?;
-    let state = partition.state();
-    let (found, more) =
-        partition
-            .reader()
-            .objects(class, "", &index.built_through, OBJECTS_PER_ENTRY)?;
-    let found_all = found.len();
-    let objects = first_objects(found, |object| {
-        value_bytes(state, class, object, &index.definition)
-    })?;
-    let is_last = !more && objects.len() == found_all;
-    let build = BuildIndex {
-        index: index.number,
-        objects,
-        is_last,
+    let reader = partition.reader();
+    let index = index.clone();
+    let search = move |state: &GroupState| -> Result<BuildIndex, OdgmError> {
+        let (found, more) = reader.objects(class, "", &index.built_through, OBJECTS_PER_ENTRY)?;
+        let found_all = found.len();
+        let objects = first_objects(found, |object| {
+            value_bytes(state, class, object, &index.definition)
+        })?;
+        let is_last = !more && objects.len() == found_all;
+        Ok(BuildIndex {
+            index: index.number,
+            objects,
+            is_last,
+        })
     };
+    let build = partition.state().run_search(search).await?;
     change(partition, class, IndexOperation::Build(build)).await?;
     Ok(true)
 }

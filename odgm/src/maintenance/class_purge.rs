@@ -209,7 +209,7 @@ async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Res
         let mut parked = Vec::new();
         for object in &held {
             let object = object.clone();
-            let loads = state.search_timers(move |state| state.parked_loads(class, &object));
+            let loads = state.run_search(move |state| state.parked_loads(class, &object));
             parked.extend(loads.await?);
         }
         if !parked.is_empty() && !has_room(partition, class)? {

@@ -55,7 +55,7 @@ impl TimerSearch {
         let start = ReadyKey::first_at(self.from_ms);
         let end = end_ms.map_or(ReadyKey::END, ReadyKey::first_at);
         let first = state
-            .search_timers(move |state| state.first_timer_in(start..end))
+            .run_search(move |state| state.first_timer_in(start..end))
             .await?;
         let next_ms = first.map(|timer| timer.key.at_ms).or(end_ms);
         self.from_ms = next_ms.map_or(clock_ms, |next_ms| next_ms.min(clock_ms));

@@ -67,7 +67,7 @@ impl<'c> HoldEnds<'c> {
             let object = end.commit.object.clone();
             let state = end.partition.state();
             end.timers = state
-                .search_timers(move |state| state.parked_loads(class, &object))
+                .run_search(move |state| state.parked_loads(class, &object))
                 .await?;
         }
         if !self.has_room()? {

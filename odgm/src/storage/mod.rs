@@ -40,6 +40,7 @@ mod large_value_tests;
 mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
+mod long_search;
 mod merged_log;
 #[cfg(test)]
 mod message_backlog_tests;

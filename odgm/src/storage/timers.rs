@@ -1,7 +1,6 @@
 //! The timers of objects in the state database.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use oprc_types::limits::MIB;
 
@@ -16,8 +15,6 @@ use crate::state_machine::messaging::{
 
 /// If a search steps over more bytes of deleted timers, its range is compacted.
 const DELETED_BYTES_MAX: usize = 4 * MIB;
-/// A search that counts more in the read meter leaves the threads of the runtime. This is about a millisecond.
-const SHORT_SEARCH_BYTES_MAX: u64 = 128 * 1024;
 
 /// A message with a name that is not due yet, or that waits because a turn holds its object.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,20 +65,6 @@ struct TimerReceiver {
 }
 
 impl GroupState {
-    /// Runs a search of timers. If it turns out long, it is stopped and repeated on a thread that may block.
-    pub(crate) async fn search_timers<T: Send + 'static>(
-        self: &Arc<Self>,
-        search: impl Fn(&Self) -> Result<T, OdgmError> + Send + 'static,
-    ) -> Result<T, OdgmError> {
-        if let Some(found) = read_within(SHORT_SEARCH_BYTES_MAX, || search(self.as_ref())) {
-            return found;
-        }
-        let state = self.clone();
-        tokio::task::spawn_blocking(move || search(state.as_ref()))
-            .await
-            .map_err(|error| OdgmError::raft("search the timers", self.space().group, error))?
-    }
-
     /// The first timers in a range of keys: up to `items`, and no more after their size has reached `bytes`.
     pub(crate) fn timer_entries(
         &self,

@@ -16,7 +16,7 @@ use oprc_types::limits::{KIB, MIB};
 use oprc_types::manifest::Manifest;
 use oprc_types::triggers::TRIGGERS_MAX;
 use oprc_types::wire::{
-    Answer, FieldWrite, Invoke, Op, PayloadForm, Transaction, WriteMode, WriteObject,
+    Answer, FieldWrite, Invoke, Op, PayloadForm, Transaction, WaitingCaller, WriteMode, WriteObject,
 };
 use tokio::time::{Instant, sleep};
 
@@ -251,9 +251,9 @@ async fn prepared_change_needs_memory_for_its_record_too() {
     host.odgm.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn small_changes_of_locked_objects_count() {
-    let host = start().await;
+/// Makes a call in a transaction that stays open. Returns by how much the counted memory has grown.
+async fn memory_of_call(host: &TestHost, call: Invoke) -> usize {
+    let before = host.runtime.usage().memory_bytes;
     let transaction = Transaction {
         id: "1".into(),
         coordinator: 9_999, // It does not exist, so the branch stays open.
@@ -261,10 +261,36 @@ async fn small_changes_of_locked_objects_count() {
         left_ms: 3_600_000,
         ..Transaction::default()
     };
-    let put = request(&host, "put", "x".repeat(10 * KIB));
-    let called = participant::call(&host.turns, transaction, put, soon());
+    let called = participant::call(&host.turns, transaction, call, soon());
     assert_eq!(Box::pin(called).await.unwrap().problem, None);
-    assert!(host.runtime.usage().memory_bytes > 9 * KIB);
+    host.runtime.usage().memory_bytes - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_objects_count_with_their_callers_and_small_changes() {
+    let host = start().await;
+    let on = |id: &str, method: &str, payload: String| Invoke {
+        object: Some(id.into()),
+        ..request(&host, method, payload)
+    };
+    let caller = WaitingCaller {
+        class: "C".into(),
+        object: Some("x".repeat(256)),
+        ..WaitingCaller::default()
+    };
+    let nested = Invoke {
+        chain: vec![caller; 8],
+        ..on("nested", "echo", String::new())
+    };
+    for (call, bytes_min) in [
+        (on("read", "echo", String::new()), 3 * KIB),
+        (nested, 7 * KIB),
+        (on("value", "put", "x".repeat(10 * KIB)), 13 * KIB),
+        (on("keys", "put-keys", "10000".into()), 10_000 * 150),
+    ] {
+        let bytes = memory_of_call(&host, call).await;
+        assert!(bytes > bytes_min, "{bytes} <= {bytes_min}");
+    }
     host.odgm.shutdown().await;
 }
 

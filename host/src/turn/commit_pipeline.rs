@@ -22,11 +22,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::hold::deadlock_prevention::CallingTurn;
+use super::transaction::buffered_changes::ITEM_MEMORY_BYTES;
 use super::transaction::write_buffer::{Lookup, WriteBuffer};
 
 /// Commits of one object that may be in flight. At this number the next turn waits.
 pub(super) const COMMITS_IN_FLIGHT_MAX: usize = 256;
-/// Bytes of keys and values in them. At this number the next turn waits. A single commit may be larger.
+/// The memory for the keys and values in them. At this number the next turn waits. A single commit may be larger.
 pub(super) const BYTES_IN_FLIGHT_MAX: usize = 4 * 1024 * 1024;
 
 /// The commits of one object that are in flight.
@@ -151,7 +152,7 @@ impl CommitPipeline {
             None => inner.aborted = true,
         }
         let size = |(key, value): &(FieldKey, Option<Bytes>)| {
-            key.as_str().len() + value.as_ref().map_or(0, Bytes::len)
+            key.as_str().len() + value.as_ref().map_or(0, Bytes::len) + ITEM_MEMORY_BYTES
         };
         let bytes = writes.iter().map(size).sum();
         inner.bytes += bytes;

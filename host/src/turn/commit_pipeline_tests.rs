@@ -145,7 +145,7 @@ fn bytes_in_flight_are_limited() {
     let first = pipeline.push(
         3,
         Some(head(2)),
-        set("f", &value(BYTES_IN_FLIGHT_MAX - 2)),
+        set("f", &value(BYTES_IN_FLIGHT_MAX - 2 - 2 * ITEM_MEMORY_BYTES)),
         "",
     );
     assert!(pipeline.ready().now_or_never().is_some());

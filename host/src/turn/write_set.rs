@@ -20,7 +20,7 @@ use super::method_events::event_of;
 use super::receiver_check::ReceiverCheck;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use super::snapshot::TurnSnapshot;
-use super::transaction::buffered_changes::BufferedChanges;
+use super::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
 use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
 use super::trigger_depth::{self, TriggerDepth};
@@ -280,9 +280,21 @@ impl WriteSet {
         writes.chain(events).chain(sends).chain(cancels).sum()
     }
 
+    /// Number of changed fields, events, messages and cancelled timers.
+    pub(super) fn items(&self) -> usize {
+        let messages = self.messages.sends.len() + self.messages.cancels.len();
+        self.change.writes.len() + self.events.len() + messages
+    }
+
     /// The approximate size in memory. Triggers and times of fields can make it far larger than what the run has counted.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes() + size_of_val(&self.change.writes[..]) + size_of_val(&self.messages.sends[..])
+        let writes = self.change.writes.iter();
+        // The pipeline of the object has a copy of each key until the commit is decided.
+        let pipelined: usize = writes
+            .map(|write| write.key.len() + ITEM_MEMORY_BYTES)
+            .sum();
+        let overhead = self.items() * ITEM_MEMORY_BYTES + size_of_val(&self.messages.sends[..]);
+        self.bytes() + overhead + pipelined
     }
 
     /// The write set of a write from outside.

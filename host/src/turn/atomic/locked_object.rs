@@ -3,9 +3,11 @@
 use oprc_odgm::{ObjectWrite, TimerTotals};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
-    ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, TEAM_ATOMIC_WRITE_BYTES_MAX,
+    ATOMIC_WRITE_BYTES_MAX, KIB, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX,
+    TEAM_ATOMIC_WRITE_BYTES_MAX,
 };
 use oprc_types::wire::Invoke;
+use prost::Message as _;
 
 use crate::components::class_registry::LoadedClass;
 use crate::fairness::ReadPool;
@@ -13,10 +15,13 @@ use crate::turn::commit::LinkedTurn;
 use crate::turn::field_events::ReadBudget;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::turn::transaction::buffered_changes::BufferedChanges;
+use crate::turn::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
 use crate::turn::triggers::TriggeringEvent;
 use crate::turn::write_set::WriteSet;
 use crate::wasm::BufferMemory;
+
+/// The memory of a locked object without changes: its snapshot, its mailbox with the pipeline, and its place in the branch.
+const OBJECT_MEMORY_BYTES: usize = 4 * KIB;
 
 /// An object that is locked for a transaction.
 pub(crate) struct LockedObject {
@@ -28,8 +33,8 @@ pub(crate) struct LockedObject {
     pub(super) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
     pub(super) events: Vec<TriggeringEvent>,
-    /// The memory for changes and events. `None` before the first call has run.
-    pub(super) memory: Option<BufferMemory>,
+    /// The memory for all this.
+    pub(super) memory: BufferMemory,
     /// The last call, without its payload.
     pub(super) call: Invoke,
 }
@@ -45,15 +50,20 @@ impl LockedObject {
                 .sum::<usize>()
     }
 
-    /// Counts the memory for them.
+    /// The memory of the object without its changes and events. The chain of callers can be larger than all the rest.
+    fn lock_bytes(&self) -> usize {
+        OBJECT_MEMORY_BYTES + self.call.encoded_len() + self.call.chain.len() * ITEM_MEMORY_BYTES
+    }
+
+    /// Counts the memory for the object, its changes and its events.
     ///
     /// # Errors
     /// Those of [`BufferMemory::reserve`].
     pub(super) fn count_memory(&mut self) -> Result<(), Problem> {
-        let bytes = self.bytes();
-        self.memory
-            .as_mut()
-            .map_or(Ok(()), |memory| memory.reserve_in_transaction(bytes))
+        let events = self.events.iter();
+        let events: usize = events.map(|event| event.bytes() + ITEM_MEMORY_BYTES).sum();
+        let bytes = self.lock_bytes() + self.changes.memory_bytes() + events;
+        self.memory.reserve_in_transaction(bytes)
     }
 
     /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts for the `budget` of its entry,
@@ -67,6 +77,7 @@ impl LockedObject {
         reads_only: bool,
         budget: &mut EntryBudget,
     ) -> Result<LinkedTurn, Problem> {
+        let lock_bytes = self.lock_bytes();
         let Self {
             ticket,
             class,
@@ -84,13 +95,12 @@ impl LockedObject {
                 WriteSet::of_called(reads, &class.class, &snapshot, changes, events, old_values)
                     .await?;
             budget.take(&snapshot, &write_set)?;
-            if let Some(memory) = &mut memory {
-                memory.reserve_in_transaction(write_set.memory_bytes())?;
-            }
-            WriteSet {
-                memory,
-                ..write_set
-            }
+            memory.reserve_in_transaction(lock_bytes + write_set.memory_bytes())?;
+            write_set
+        };
+        let write_set = WriteSet {
+            memory: Some(memory),
+            ..write_set
         };
         Ok(LinkedTurn {
             ticket,

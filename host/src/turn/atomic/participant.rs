@@ -231,25 +231,31 @@ async fn lock(
             ticket.pipeline().abort();
             continue;
         }
-        if let Some(age) = call.invoke.age {
-            // The transaction may wait for others while the object is locked.
-            ticket.pipeline().calling_turn.set(0, age, true);
-        }
+        let holder = call_context(&class, call).shareholder();
+        let runtime = turns.classes.runtime();
+        let memory = runtime.buffer_memory(holder, call.invoke.chain.len());
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
-        return Ok(LockedObject {
+        let mut locked = LockedObject {
             ticket,
             class,
             snapshot,
             changes,
             events: Vec::new(),
-            memory: None,
+            memory,
             call,
-        });
+        };
+        // Before the method runs: then the caller can repeat a call that finds no memory.
+        locked.count_memory()?;
+        if let Some(age) = locked.call.age {
+            // The transaction may wait for others while the object is locked.
+            locked.ticket.pipeline().calling_turn.set(0, age, true);
+        }
+        return Ok(locked);
     }
 }
 
@@ -294,8 +300,8 @@ async fn run(
     events.extend(event_of(&class.class, &call, &result).filter(|_| !reads_only));
     let changes = if result.is_ok() { changes } else { before };
     let has_written = result.is_ok() && !reads_only;
+    let memory = new_memory.filter(|_| result.is_ok()).unwrap_or(memory);
     let result = result.map(|output| reply(&class, output));
-    let memory = new_memory.or(memory);
     let locked = LockedObject {
         ticket,
         class,

@@ -18,6 +18,11 @@ impl EmittedEvents {
         self.bytes
     }
 
+    /// Number of events.
+    pub(super) fn items(&self) -> usize {
+        self.items.len()
+    }
+
     /// Adds an event.
     ///
     /// # Errors

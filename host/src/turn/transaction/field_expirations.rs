@@ -23,6 +23,11 @@ impl FieldExpirations {
         self.bytes
     }
 
+    /// Number of fields.
+    pub(super) fn items(&self) -> usize {
+        self.due_ms.len()
+    }
+
     /// Sets when a field is deleted.
     ///
     /// # Errors

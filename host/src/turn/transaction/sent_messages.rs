@@ -18,6 +18,8 @@ pub(crate) struct SentMessages {
     messages: BTreeMap<u64, GuestMessage>,
     next_number: u64,
     named: BTreeMap<FieldKey, NamedMessage>,
+    /// Number of committed timers that the turn has cancelled.
+    cancelled_timers: usize,
     bytes: usize,
 }
 
@@ -43,6 +45,11 @@ impl SentMessages {
     /// Their size in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Number of messages and cancelled timers.
+    pub(super) fn items(&self) -> usize {
+        self.messages.len() + self.cancelled_timers
     }
 
     /// Adds a message. It replaces the one that this turn sent under the same name.
@@ -115,6 +122,7 @@ impl SentMessages {
             self.named.remove(key);
         }
         if exists {
+            self.cancelled_timers += 1;
             self.bytes += key.as_str().len() + OVERHEAD_BYTES;
             self.check_bytes(limits)?;
         }
@@ -262,6 +270,7 @@ mod tests {
             messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
             "the turn's own"
         );
+        assert_eq!(messages.items(), 2);
         assert_eq!(
             changes(messages),
             (vec!["b".to_owned()], vec!["k".to_owned()])

@@ -378,7 +378,7 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.changes.bytes() + self.durability().map_or(0, TurnDurability::journal_bytes)
+        self.changes.memory_bytes() + self.durability().map_or(0, TurnDurability::journal_bytes)
     }
 
     fn keep_buffers(&mut self, memory: BufferMemory) {

@@ -62,6 +62,11 @@ impl WriteBuffer {
         self.bytes
     }
 
+    /// Number of written and deleted fields.
+    pub(super) fn items(&self) -> usize {
+        self.writes.len()
+    }
+
     /// Writes of earlier commits. They are within their limits.
     pub(crate) fn of(writes: BTreeMap<FieldKey, Option<Bytes>>) -> Self {
         Self {

@@ -19,6 +19,13 @@ impl Guest for Handler {
                 fields::set("value", &payload);
                 Ok(Vec::new())
             }
+            "put-keys" => {
+                let count: u32 = String::from_utf8_lossy(&payload).parse().unwrap();
+                for number in 0..count {
+                    fields::set(&number.to_string(), &[]);
+                }
+                Ok(Vec::new())
+            }
             "clear" => {
                 fields::clear();
                 Ok(Vec::new())

@@ -310,6 +310,8 @@ pub const ATOMIC_OBJECTS_MAX: usize = 256;
 pub const ATOMIC_WRITE_BYTES_MAX: usize = WRITE_KIB.cap as usize * KIB;
 /// The part of this that the classes of teams can use: the fields and the messages of one turn with default limits.
 pub const TEAM_ATOMIC_WRITE_BYTES_MAX: usize = 2 * WRITE_KIB.default as usize * KIB;
+/// Fields, timers, messages and events that an atomic method changes in the classes of teams; one more is `write-limit`.
+pub const TEAM_ATOMIC_ITEMS_MAX: usize = 65_536;
 
 /// How long a turn waits for a nested call, within its own limit; longer is `call-timeout`.
 pub const NESTED_CALL_MS_MAX: u64 = 10_000;
@@ -385,6 +387,9 @@ const _: () = {
     assert!(SLOTS as u32 >= GRID_PARTITIONS_MAX && GRID_PARTITIONS_MAX >= DEFAULT_GRID_PARTITIONS);
     // one field fits into the writes of a turn and into a payload
     assert!(FIELD_VALUE_BYTES_MAX + FIELD_KEY_BYTES_MAX <= WRITE_KIB.default as usize * KIB);
+    // An atomic method can do what one turn can: write fields with expiry, send, fire triggers, cancel all timers, and emit.
+    let turn_items = 2 * WRITE_KEYS.default + 2 * MESSAGES_MAX.default + OBJECT_TIMERS_MAX;
+    assert!(turn_items as usize + EMITTED_EVENTS_MAX <= TEAM_ATOMIC_ITEMS_MAX);
     assert!(FIELD_VALUE_BYTES_MAX <= PAYLOAD_KIB.default as usize * KIB);
     // the gateway reads any payload that a class allows, also in base64
     assert!(REQUEST_BYTES_MAX >= PAYLOAD_KIB.cap as usize * KIB * 4 / 3);

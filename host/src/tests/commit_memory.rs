@@ -10,9 +10,10 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join};
 use oprc_mesh::OperationHandler;
+use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, FieldKey, ObjectId};
-use oprc_types::limits::{KIB, MIB};
+use oprc_types::limits::{CPU_MS, KIB, MIB, TEAM_ATOMIC_ITEMS_MAX, WALL_MS};
 use oprc_types::manifest::Manifest;
 use oprc_types::triggers::TRIGGERS_MAX;
 use oprc_types::wire::{
@@ -21,7 +22,7 @@ use oprc_types::wire::{
 use tokio::time::{Instant, sleep};
 
 use super::held_turns::{deployed, partition_of};
-use super::test_host::{TestHost, deploy_with, soon};
+use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::fairness::{Share, Shareholder};
 use crate::requests::atomic_transactions::run_step;
 use crate::requests::invoke::invoke;
@@ -307,6 +308,31 @@ async fn oversized_transaction_fails_before_all_its_messages_are_built() {
             "{location:?}: {problem}"
         );
     }
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn atomic_method_of_a_team_changes_a_limited_number_of_fields() {
+    let mut host = start_with("").await;
+    let mut settings = Manifest::default().settings;
+    settings.limits.wall_ms = WALL_MS.cap;
+    settings.limits.cpu_ms = CPU_MS.cap;
+    settings.atomic = vec!["call-all".into()];
+    settings.access = ClassSettings::of_team("C*").access;
+    let revision = new_revision("C", Digest::of(&guest("guest_handler")), settings);
+    host.revision = deploy_revision(&host.odgm, revision).await;
+    // Each partition is within the limit.
+    let mut ids = objects(&host, Location::SamePartition, 4);
+    ids.extend(objects(&host, Location::OtherLog, 4));
+    let payload = |keys: usize| format!("put-keys {} {keys}", ids.join(","));
+    let keys = TEAM_ATOMIC_ITEMS_MAX / ids.len();
+    let problem = call(&host, "call-all", payload(keys + 1))
+        .await
+        .unwrap_err();
+    assert!(
+        problem.kind() == Code::WriteLimit && problem.detail.contains("classes of teams"),
+        "{problem}"
+    );
     host.odgm.shutdown().await;
 }
 

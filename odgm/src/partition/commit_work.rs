@@ -23,6 +23,8 @@ const TIMER_OVERHEAD_BYTES: u64 = 512;
 const LOOKED_UP_BYTES_MAX: u64 = 1024 * 1024;
 /// Counted in the share of a team for each message that a commit sends, for the same reason.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
+/// Counted in the share of a team for each field, event and linked commit. Replicas need time for each, however small it is.
+const ITEM_OVERHEAD_BYTES: usize = 64;
 /// Commits up to this size, with their work and messages, do not use the share of their team. The places of hosts and gateways
 /// limit their number.
 const SMALL_COMMIT_BYTES_MAX: usize = 4 * 1024;
@@ -228,9 +230,13 @@ impl CommitWork<'_> {
     }
 }
 
-/// What a commit and its messages use of the share of its team.
+/// What a commit, its items and its messages use of the share of its team.
 fn queued_bytes(commit: &CommitRecord) -> usize {
-    commit.bytes() + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES
+    let items =
+        |commit: &CommitRecord| commit.writes.len() + commit.emitted.len() + commit.linked.len();
+    commit.bytes()
+        + commit.with_linked().map(items).sum::<usize>() * ITEM_OVERHEAD_BYTES
+        + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES
 }
 
 /// A small read costs no more than the others of a commit. It counts as 0, so that its commit needs no share.

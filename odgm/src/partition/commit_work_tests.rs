@@ -14,7 +14,7 @@ use crate::state_machine::messaging::{
 };
 use crate::testing::{TestDataDir, applied, commit, message_entry};
 
-/// A commit of this size.
+/// A commit that uses this much of the share of its team.
 fn sized(class: u64, bytes: usize) -> CommitRecord {
     let mut commit = CommitRecord {
         class,
@@ -23,7 +23,7 @@ fn sized(class: u64, bytes: usize) -> CommitRecord {
     };
     // The lengths in the encoding grow with the value.
     let mut value_bytes = bytes;
-    while commit.bytes() != bytes {
+    while queued_bytes(&commit) != bytes {
         commit.writes[0].value = Some(vec![0; value_bytes].into());
         value_bytes -= 1;
     }
@@ -214,10 +214,19 @@ fn classes_of_a_team_have_one_share_of_the_queue() {
     assert!(admit(&sized(3, SMALL_COMMIT_BYTES_MAX + 1), red).is_none());
     let sending = CommitRecord {
         sends: vec![OutgoingMessage::default(); 8],
-        ..sized(3, 100)
+        ..sized(3, 1_000)
     };
     assert!(admit(&sending, red).is_none());
     assert!(admit(&sending, Some("Blue*")).is_some() && admit(&sending, None).is_some());
+    let with_keys = CommitRecord {
+        writes: vec![FieldWrite::default(); SMALL_COMMIT_BYTES_MAX / ITEM_OVERHEAD_BYTES],
+        ..CommitRecord::default()
+    };
+    let linking = CommitRecord {
+        linked: vec![with_keys],
+        ..CommitRecord::default()
+    };
+    assert!(admit(&linking, red).is_none(), "each key has a cost");
     let small = sized(3, SMALL_COMMIT_BYTES_MAX);
     let team = || ClassSettings::of_team("Red*").team();
     let with_part = work.admit(&small, &[(work, &small)], team).now_or_never();

@@ -224,17 +224,20 @@ impl LocalBranch {
             id: self.id,
             node: node.0,
             objects,
+            team_items: self.sum(LockedObject::team_items) as u32,
         }
     }
 
     /// Size of the changes of all objects on which no call runs.
     pub(super) fn bytes(&self) -> usize {
+        self.sum(LockedObject::bytes)
+    }
+
+    fn sum(&self, count: impl Fn(&LockedObject) -> usize) -> usize {
         match &*self.state.lock() {
-            BranchState::Open { objects, .. } => objects
-                .values()
-                .flatten()
-                .map(|locked| locked.bytes())
-                .sum(),
+            BranchState::Open { objects, .. } => {
+                objects.values().flatten().map(|locked| count(locked)).sum()
+            }
             BranchState::Prepared { .. } | BranchState::Ended => 0,
         }
     }

@@ -9,6 +9,7 @@ use oprc_types::limits::{
 use oprc_types::wire::Invoke;
 use prost::Message as _;
 
+use super::problems::check_team_items;
 use crate::components::class_registry::LoadedClass;
 use crate::fairness::ReadPool;
 use crate::turn::commit::LinkedTurn;
@@ -29,6 +30,7 @@ pub(crate) struct LockedObject {
     pub(super) ticket: MailboxTicket,
     /// The code that all calls of the transaction run.
     pub(super) class: LoadedClass,
+    pub(super) has_team: bool,
     pub(super) snapshot: TurnSnapshot,
     pub(super) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
@@ -48,6 +50,15 @@ impl LockedObject {
                 .iter()
                 .map(TriggeringEvent::bytes)
                 .sum::<usize>()
+    }
+
+    /// Number of the changes and events if the class has a team, otherwise 0.
+    pub(super) fn team_items(&self) -> usize {
+        if self.has_team {
+            self.changes.items() + self.events.len()
+        } else {
+            0
+        }
     }
 
     /// The memory of the object without its changes and events. The chain of callers can be larger than all the rest.
@@ -119,6 +130,8 @@ pub(super) struct EntryBudget {
     indexed: usize,
     /// The part of both that belongs to classes of teams.
     of_teams: usize,
+    /// Unlike the count after each call, this includes the method's own object and the messages of triggers.
+    team_items: usize,
     old_values: ReadBudget,
 }
 
@@ -146,7 +159,9 @@ impl EntryBudget {
         check_indexed_bytes(self.written, self.indexed)?;
         if partition.team_of(snapshot.location.class).is_some() {
             self.of_teams += bytes + index_bytes;
+            self.team_items += write_set.items();
         }
+        check_team_items(self.team_items)?;
         check_team_bytes(self.of_teams)
     }
 }

@@ -240,9 +240,12 @@ async fn lock(
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
+        let location = &snapshot.location;
+        let has_team = location.partition.team_of(location.class).is_some();
         let mut locked = LockedObject {
             ticket,
             class,
+            has_team,
             snapshot,
             changes,
             events: Vec::new(),
@@ -276,6 +279,7 @@ async fn run(
     let LockedObject {
         ticket,
         class,
+        has_team,
         snapshot,
         changes,
         mut events,
@@ -305,6 +309,7 @@ async fn run(
     let locked = LockedObject {
         ticket,
         class,
+        has_team,
         snapshot,
         changes,
         events,

@@ -10,7 +10,7 @@ use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
 use parking_lot::Mutex;
 
-use super::problems::{lost_branch, too_many_objects};
+use super::problems::{check_team_items, lost_branch, too_many_objects};
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
 use crate::turn::foreign_waits::caused_by;
@@ -44,6 +44,7 @@ impl UsedBranches {
                 return Err(lost_branch());
             }
             known.objects = known.objects.max(branch.objects);
+            known.team_items = known.team_items.max(branch.team_items);
         }
         let objects: usize = self
             .by_group
@@ -51,10 +52,10 @@ impl UsedBranches {
             .map(|branch| branch.objects as usize)
             .sum();
         if objects > ATOMIC_OBJECTS_MAX {
-            Err(too_many_objects())
-        } else {
-            Ok(())
+            return Err(too_many_objects());
         }
+        let all = self.by_group.values();
+        check_team_items(all.map(|branch| branch.team_items as usize).sum())
     }
 }
 
@@ -130,7 +131,7 @@ impl TransactionScope {
     /// Adds the branches of a call that has ended.
     ///
     /// # Errors
-    /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too many objects.
+    /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too many objects or changes.
     pub(crate) fn add_call(&self, called: &CalledInTransaction) -> Result<(), Problem> {
         let mut used = self.used.lock();
         used.has_written |= called.has_written;
@@ -201,6 +202,8 @@ impl Drop for TransactionScope {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::limits::TEAM_ATOMIC_ITEMS_MAX;
+
     use super::*;
 
     fn branch(group: u64, id: u64, objects: u32) -> [Branch; 1] {
@@ -229,6 +232,22 @@ mod tests {
             used.add(&branch(1, 9, 1)).unwrap_err().kind(),
             Code::Unavailable
         );
+    }
+
+    #[test]
+    fn items_of_teams_are_limited_over_all_partitions() {
+        let mut used = UsedBranches::default();
+        let mut add = |group, team_items| {
+            let added = used.add(&[Branch {
+                group,
+                team_items,
+                ..Branch::default()
+            }]);
+            added.map_err(|problem| problem.kind())
+        };
+        assert_eq!(add(1, TEAM_ATOMIC_ITEMS_MAX as u32 - 1), Ok(()));
+        assert_eq!(add(2, 1), Ok(()));
+        assert_eq!(add(2, 2), Err(Code::WriteLimit));
     }
 
     #[test]

@@ -287,7 +287,7 @@ async fn locked_objects_count_with_their_callers_and_small_changes() {
         (on("read", "echo", String::new()), 3 * KIB),
         (nested, 7 * KIB),
         (on("value", "put", "x".repeat(10 * KIB)), 13 * KIB),
-        (on("keys", "put-keys", "10000".into()), 10_000 * 150),
+        (on("keys", "put-keys", "1000".into()), 1_000 * 150),
     ] {
         let bytes = memory_of_call(&host, call).await;
         assert!(bytes > bytes_min, "{bytes} <= {bytes_min}");

@@ -10,18 +10,19 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join};
 use oprc_mesh::OperationHandler;
+use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, FieldKey, ObjectId};
-use oprc_types::limits::{KIB, MIB};
+use oprc_types::limits::{CPU_MS, KIB, MIB, TEAM_ATOMIC_ITEMS_MAX, WALL_MS};
 use oprc_types::manifest::Manifest;
 use oprc_types::triggers::TRIGGERS_MAX;
 use oprc_types::wire::{
-    Answer, FieldWrite, Invoke, Op, PayloadForm, Transaction, WriteMode, WriteObject,
+    Answer, FieldWrite, Invoke, Op, PayloadForm, Transaction, WaitingCaller, WriteMode, WriteObject,
 };
 use tokio::time::{Instant, sleep};
 
 use super::held_turns::{deployed, partition_of};
-use super::test_host::{TestHost, deploy_with, soon};
+use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::fairness::{Share, Shareholder};
 use crate::requests::atomic_transactions::run_step;
 use crate::requests::invoke::invoke;
@@ -251,9 +252,9 @@ async fn prepared_change_needs_memory_for_its_record_too() {
     host.odgm.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn small_changes_of_locked_objects_count() {
-    let host = start().await;
+/// Makes a call in a transaction that stays open. Returns by how much the counted memory has grown.
+async fn memory_of_call(host: &TestHost, call: Invoke) -> usize {
+    let before = host.runtime.usage().memory_bytes;
     let transaction = Transaction {
         id: "1".into(),
         coordinator: 9_999, // It does not exist, so the branch stays open.
@@ -261,10 +262,36 @@ async fn small_changes_of_locked_objects_count() {
         left_ms: 3_600_000,
         ..Transaction::default()
     };
-    let put = request(&host, "put", "x".repeat(10 * KIB));
-    let called = participant::call(&host.turns, transaction, put, soon());
+    let called = participant::call(&host.turns, transaction, call, soon());
     assert_eq!(Box::pin(called).await.unwrap().problem, None);
-    assert!(host.runtime.usage().memory_bytes > 9 * KIB);
+    host.runtime.usage().memory_bytes - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_objects_count_with_their_callers_and_small_changes() {
+    let host = start().await;
+    let on = |id: &str, method: &str, payload: String| Invoke {
+        object: Some(id.into()),
+        ..request(&host, method, payload)
+    };
+    let caller = WaitingCaller {
+        class: "C".into(),
+        object: Some("x".repeat(256)),
+        ..WaitingCaller::default()
+    };
+    let nested = Invoke {
+        chain: vec![caller; 8],
+        ..on("nested", "echo", String::new())
+    };
+    for (call, bytes_min) in [
+        (on("read", "echo", String::new()), 3 * KIB),
+        (nested, 7 * KIB),
+        (on("value", "put", "x".repeat(10 * KIB)), 13 * KIB),
+        (on("keys", "put-keys", "1000".into()), 1_000 * 150),
+    ] {
+        let bytes = memory_of_call(&host, call).await;
+        assert!(bytes > bytes_min, "{bytes} <= {bytes_min}");
+    }
     host.odgm.shutdown().await;
 }
 
@@ -281,6 +308,31 @@ async fn oversized_transaction_fails_before_all_its_messages_are_built() {
             "{location:?}: {problem}"
         );
     }
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn atomic_method_of_a_team_changes_a_limited_number_of_fields() {
+    let mut host = start_with("").await;
+    let mut settings = Manifest::default().settings;
+    settings.limits.wall_ms = WALL_MS.cap;
+    settings.limits.cpu_ms = CPU_MS.cap;
+    settings.atomic = vec!["call-all".into()];
+    settings.access = ClassSettings::of_team("C*").access;
+    let revision = new_revision("C", Digest::of(&guest("guest_handler")), settings);
+    host.revision = deploy_revision(&host.odgm, revision).await;
+    // Each partition is within the limit.
+    let mut ids = objects(&host, Location::SamePartition, 4);
+    ids.extend(objects(&host, Location::OtherLog, 4));
+    let payload = |keys: usize| format!("put-keys {} {keys}", ids.join(","));
+    let keys = TEAM_ATOMIC_ITEMS_MAX / ids.len();
+    let problem = call(&host, "call-all", payload(keys + 1))
+        .await
+        .unwrap_err();
+    assert!(
+        problem.kind() == Code::WriteLimit && problem.detail.contains("classes of teams"),
+        "{problem}"
+    );
     host.odgm.shutdown().await;
 }
 

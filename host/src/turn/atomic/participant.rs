@@ -234,25 +234,34 @@ async fn lock(
             ticket.pipeline().abort();
             continue;
         }
-        if let Some(age) = call.invoke.age {
-            // The transaction may wait for others while the object is locked.
-            ticket.pipeline().calling_turn.set(0, age, true);
-        }
+        let holder = call_context(&class, call).shareholder();
+        let runtime = turns.classes.runtime();
+        let memory = runtime.buffer_memory(holder, call.invoke.chain.len());
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
-        return Ok(LockedObject {
+        let location = &snapshot.location;
+        let has_team = location.partition.team_of(location.class).is_some();
+        let mut locked = LockedObject {
             ticket,
             class,
+            has_team,
             snapshot,
             changes,
             events: Vec::new(),
-            memory: None,
+            memory,
             call,
-        });
+        };
+        // Before the method runs: then the caller can repeat a call that finds no memory.
+        locked.count_memory()?;
+        if let Some(age) = locked.call.age {
+            // The transaction may wait for others while the object is locked.
+            locked.ticket.pipeline().calling_turn.set(0, age, true);
+        }
+        return Ok(locked);
     }
 }
 
@@ -273,6 +282,7 @@ async fn run(
     let LockedObject {
         ticket,
         class,
+        has_team,
         snapshot,
         changes,
         mut events,
@@ -297,11 +307,12 @@ async fn run(
     events.extend(event_of(&class.class, &call, &result).filter(|_| !reads_only));
     let changes = if result.is_ok() { changes } else { before };
     let has_written = result.is_ok() && !reads_only;
+    let memory = new_memory.filter(|_| result.is_ok()).unwrap_or(memory);
     let result = result.map(|output| reply(&class, output));
-    let memory = new_memory.or(memory);
     let locked = LockedObject {
         ticket,
         class,
+        has_team,
         snapshot,
         changes,
         events,

@@ -273,6 +273,9 @@ impl GatewayState {
         let view = self.catalog();
         match view.class(class.as_str()) {
             Some(known) => {
+                if let Some(team) = known.settings.team() {
+                    self.admission.set_team(class.as_str(), team);
+                }
                 self.admission
                     .admit_call(caller, class.as_str(), known.settings.limits.rates())
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use oprc_types::access::KEY_CALLER_PREFIX;
+use oprc_types::access::{KEY_CALLER_PREFIX, Team};
 use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
 
@@ -198,6 +198,11 @@ impl Admission {
                 self.rejected.responses.increment();
                 overloaded(full.to_string())
             })
+    }
+
+    /// Records the team of `class` before a call. The classes of a team count as one in the fair shares of other classes.
+    pub(crate) fn set_team(&self, class: &str, team: Team) {
+        self.classes.set_team(class, team, self.latency.now_ms());
     }
 
     /// Admits a call of `class`, and counts its slot for `caller`, which is empty for anonymous callers.

@@ -1,12 +1,12 @@
 //! Limits of the tenants that share a gateway: callers or classes. Each has its own rate and concurrency
-//! limits, and none may use the fair share of another.
+//! limits, and none may use the fair share of another. In the share of a class, each other team counts as one tenant.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
+use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX, Team};
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
 
@@ -34,6 +34,8 @@ pub(super) struct TenantLimits {
 struct Tenant {
     /// The entry is shared by subjects of JWTs. Together they would use up the limits that are meant for one.
     has_many_subjects: bool,
+    /// The number of the team of a class; 0 without one.
+    team: AtomicU64,
     in_progress: AtomicUsize,
     last_request_ms: AtomicU64,
     /// Time of the last rejection plus one; 0 if there was none.
@@ -126,6 +128,13 @@ impl TenantLimits {
             .store(now_ms + 1, Ordering::Relaxed);
     }
 
+    /// Records that the class `name` belongs to `team`.
+    pub(super) fn set_team(&self, name: &str, team: Team, now_ms: u64) {
+        let tenant = self.tenant(name, now_ms);
+        tenant.last_request_ms.store(now_ms, Ordering::Relaxed);
+        tenant.team.store(team.number(), Ordering::Relaxed);
+    }
+
     /// Number of requests of `name` in progress.
     pub(super) fn in_progress(&self, name: &str) -> usize {
         self.tenants
@@ -140,18 +149,29 @@ impl TenantLimits {
         if in_progress < total / tenants.len().max(1) {
             return fair_share::UNLIMITED; // an equal part is always permitted
         }
-        let demand = |tenant: &Arc<Tenant>| {
+        let own_team = requesting.team.load(Ordering::Relaxed);
+        let mut demands = Vec::new();
+        // a team could otherwise shrink the shares of others with further classes
+        let mut other_teams: BTreeMap<u64, usize> = BTreeMap::new();
+        for tenant in tenants.values() {
             let tenant: &Tenant = tenant;
-            if std::ptr::eq(tenant, requesting) || tenant.is_unsatisfied(now_ms) {
-                return fair_share::UNLIMITED;
+            let demand = if std::ptr::eq(tenant, requesting) || tenant.is_unsatisfied(now_ms) {
+                fair_share::UNLIMITED
+            } else {
+                tenant.in_progress.load(Ordering::Relaxed)
+            };
+            if demand == 0 {
+                continue;
             }
-            tenant.in_progress.load(Ordering::Relaxed)
-        };
-        let mut demands: Vec<_> = tenants
-            .values()
-            .map(demand)
-            .filter(|&demand| demand > 0)
-            .collect();
+            let team = tenant.team.load(Ordering::Relaxed);
+            if team == 0 || team == own_team {
+                demands.push(demand);
+            } else {
+                let sum = other_teams.entry(team).or_default();
+                *sum = sum.saturating_add(demand);
+            }
+        }
+        demands.extend(other_teams.into_values());
         fair_share::max_share(total, &mut demands)
     }
 
@@ -248,6 +268,22 @@ mod tests {
         let _a = admit(&limits, "a", 71, 60, later_ms);
         let rejected = limits.admit("a", &UNLIMITED, capacity(100), later_ms).err();
         assert_eq!(rejected, Some(LimitReached::Share(80)));
+    }
+
+    #[test]
+    fn team_with_many_classes_counts_as_one_in_the_share_of_another_class() {
+        let limits = TenantLimits::new();
+        let team = Team::from_number(u64::MAX).unwrap();
+        for number in 0..200 {
+            let class = format!("Many{number}");
+            limits.set_team(&class, team, 0);
+            limits.record_rejection(&class, 0);
+        }
+        let rejection = |class| limits.admit(class, &UNLIMITED, capacity(60), 0).err();
+        let _half = admit(&limits, "Other", 50, 60, 0);
+        assert_eq!(rejection("Other"), Some(LimitReached::Share(50)));
+        let _one = admit(&limits, "Many0", 1, 60, 0);
+        assert_eq!(rejection("Many0"), Some(LimitReached::Share(1)));
     }
 
     #[test]

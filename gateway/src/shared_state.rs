@@ -126,7 +126,7 @@ impl GatewayState {
             body_discarder: BodyDiscarder::new(background_tasks.clone(), KEYLESS_WAITS_MAX),
             descriptions: BlockingQueue::new(1),
             class_documents: BlockingQueue::new(1),
-            encoder: ResponseEncoder::new(),
+            encoder: ResponseEncoder::new(config.response_buffer_bytes_max),
             cors: config.cors_origins.layer(),
             evictions: Notify::new(),
             unauthenticated_connections: UnauthenticatedConnections::new(config.sockets_max()),

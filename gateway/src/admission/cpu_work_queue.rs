@@ -15,7 +15,7 @@ use crate::http::api_error::ApiError;
 
 /// Work that waits for a thread.
 pub(crate) struct BlockingQueue {
-    threads_max: usize,
+    threads_per_caller: usize,
     threads: Arc<Semaphore>,
     /// For each caller with work, limits how much of it runs or competes for `threads`.
     callers: Mutex<HashMap<String, Weak<Semaphore>>>,
@@ -23,8 +23,13 @@ pub(crate) struct BlockingQueue {
 
 impl BlockingQueue {
     pub(crate) fn new(threads_max: usize) -> Self {
+        Self::with_share(threads_max, threads_max)
+    }
+
+    /// A queue in which one caller can use only `threads_per_caller` of the threads.
+    pub(super) fn with_share(threads_max: usize, threads_per_caller: usize) -> Self {
         Self {
-            threads_max,
+            threads_per_caller,
             threads: Arc::new(Semaphore::new(threads_max)),
             callers: Mutex::default(),
         }
@@ -75,7 +80,7 @@ impl BlockingQueue {
             return semaphore;
         }
         callers.retain(|_, semaphore| semaphore.strong_count() > 0);
-        let semaphore = Arc::new(Semaphore::new(self.threads_max));
+        let semaphore = Arc::new(Semaphore::new(self.threads_per_caller));
         callers.insert(caller.to_owned(), Arc::downgrade(&semaphore));
         semaphore
     }

@@ -15,8 +15,10 @@ use crate::http::api_error::ApiError;
 
 /// An answer up to this size is converted at once, which takes less than a millisecond.
 const INLINE_BYTES_MAX: usize = 64 * KIB;
-/// Size of all answers that wait for a thread or use one.
-const WAITING_BYTES_MAX: usize = 256 * MIB;
+/// Answers that wait for a thread or use one can have this multiple of the response buffer, as unsent responses can ...
+const RESPONSE_BUFFER_FACTOR: usize = 2;
+/// ... but at least this size.
+const WAITING_BYTES_MIN: usize = 256 * MIB;
 
 /// Builds responses from the answers of hosts.
 pub(crate) struct ResponseEncoder {
@@ -26,11 +28,16 @@ pub(crate) struct ResponseEncoder {
 }
 
 impl ResponseEncoder {
-    /// An encoder with one thread for each core, so that large reads can still use an idle machine.
-    pub(crate) fn new() -> Self {
+    /// An encoder for a gateway whose response buffer has `response_bytes_max`.
+    ///
+    /// A caller can use one thread for each core, so that large reads can still use an idle machine. As many remain for others.
+    /// Otherwise each of their short conversions would wait for a long one.
+    pub(crate) fn new(response_bytes_max: usize) -> Self {
+        let cores = available_parallelism().map_or(1, NonZeroUsize::get);
+        let waiting_bytes_max = response_bytes_max.saturating_mul(RESPONSE_BUFFER_FACTOR);
         Self {
-            queue: BlockingQueue::new(available_parallelism().map_or(1, NonZeroUsize::get)),
-            memory: CallerPool::new(WAITING_BYTES_MAX / KIB),
+            queue: BlockingQueue::with_share(2 * cores, cores),
+            memory: CallerPool::new(waiting_bytes_max.max(WAITING_BYTES_MIN) / KIB),
         }
     }
 
@@ -62,15 +69,17 @@ impl ResponseEncoder {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::sync::RwLock;
     use std::thread;
 
+    use futures::FutureExt as _;
     use oprc_types::error::Code;
 
     use super::*;
 
     #[tokio::test]
     async fn only_large_answers_leave_the_worker() {
-        let encoder = ResponseEncoder::new();
+        let encoder = ResponseEncoder::new(0);
         let worker = thread::current().id();
         let thread_of = |bytes| encoder.run("a", bytes, || Ok(thread::current().id()));
         assert_eq!(thread_of(INLINE_BYTES_MAX).await.unwrap(), worker);
@@ -79,14 +88,42 @@ mod tests {
 
     #[tokio::test]
     async fn answers_of_one_caller_leave_memory_for_others() {
-        let encoder = ResponseEncoder::new();
+        let encoder = ResponseEncoder::new(0);
         let run = |caller: &'static str, bytes| encoder.run(caller, bytes, || Ok(()));
-        let share_bytes = WAITING_BYTES_MAX / 4 * 3;
+        let share_bytes = WAITING_BYTES_MIN / 4 * 3;
         run("a", share_bytes).await.unwrap();
         let _waiting = encoder.memory.take("a", share_bytes / KIB).unwrap();
         let error = run("a", INLINE_BYTES_MAX + 1).await.unwrap_err();
         assert_eq!(error.problem().kind(), Code::Overloaded);
         run("a", INLINE_BYTES_MAX).await.unwrap();
         run("b", 16 * MIB).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn memory_grows_with_the_response_buffer() {
+        let encoder = ResponseEncoder::new(256 * MIB);
+        let run = |bytes| encoder.run("", bytes, || Ok(()));
+        run(512 * MIB).await.unwrap();
+        run(512 * MIB + 1).await.unwrap_err();
+    }
+
+    #[test]
+    fn long_conversions_of_one_caller_leave_threads_for_others() {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .unwrap();
+        let _context = runtime.enter();
+        let encoder = ResponseEncoder::new(0);
+        let gate = Arc::new(RwLock::new(()));
+        let _closed = gate.write().unwrap();
+        for _ in 0..=2 * available_parallelism().map_or(1, NonZeroUsize::get) {
+            let gate = gate.clone();
+            let long = encoder.run("a", INLINE_BYTES_MAX + 1, move || Ok(gate.read().is_ok()));
+            assert!(long.now_or_never().is_none());
+        }
+        let short = encoder.run("b", INLINE_BYTES_MAX + 1, || Ok(()));
+        let short = tokio::time::timeout(std::time::Duration::from_secs(60), short);
+        runtime.block_on(short).unwrap().unwrap();
     }
 }

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::ClassName;
-use oprc_types::limits::PAGE_BYTES_MAX;
+use oprc_types::json::string_bytes;
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{
     Answer, ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, ListDeadLetters, Op,
 };
@@ -131,7 +132,8 @@ struct SenderDocument {
     object: String,
 }
 
-/// JSON text as it is; other bytes as `{"$text": "..."}` or `{"$base64": "..."}`, like field values.
+/// JSON text as it is; other bytes as `{"$text": "..."}` or `{"$base64": "..."}`, like field values. Text that is
+/// larger than any field value is `$base64` if escapes would more than double it, because an escape can have six bytes.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum PayloadDocument {
@@ -141,11 +143,15 @@ enum PayloadDocument {
 
 impl PayloadDocument {
     fn new(bytes: &Bytes) -> Self {
+        let base64 = || Self::Wrapped(json_value!({ "$base64": STANDARD.encode(bytes) }));
         let Ok(text) = std::str::from_utf8(bytes) else {
-            return Self::Wrapped(json_value!({ "$base64": STANDARD.encode(bytes) }));
+            return base64();
         };
         match RawValue::from_string(text.to_owned()) {
             Ok(json) => Self::Json(json),
+            Err(_) if text.len() > FIELD_VALUE_BYTES_MAX && string_bytes(text) > 2 * text.len() => {
+                base64()
+            }
             Err(_) => Self::Wrapped(json_value!({ "$text": text })),
         }
     }
@@ -369,6 +375,17 @@ mod tests {
         assert_eq!(serialize(b"{\"by\": 5}"), "{\"by\": 5}");
         assert_eq!(serialize(b"plain"), "{\"$text\":\"plain\"}");
         assert_eq!(serialize(&[0xff]), "{\"$base64\":\"/w==\"}");
+    }
+
+    #[test]
+    fn large_payload_of_control_characters_is_not_escaped() {
+        let is_text = |byte: u8, count: usize| {
+            let document = PayloadDocument::new(&Bytes::from(vec![byte; count]));
+            matches!(document, PayloadDocument::Wrapped(value) if value.get("$text").is_some())
+        };
+        assert!(is_text(1, FIELD_VALUE_BYTES_MAX));
+        assert!(!is_text(1, FIELD_VALUE_BYTES_MAX + 1));
+        assert!(is_text(b'a', FIELD_VALUE_BYTES_MAX + 1));
     }
 
     #[test]

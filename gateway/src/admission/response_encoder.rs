@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::thread::available_parallelism;
 
+use oprc_types::error::Execution;
 use oprc_types::limits::{KIB, MIB};
 
 use super::caller_share_pool::CallerPool;
@@ -64,6 +65,32 @@ impl ResponseEncoder {
         // boxed, so that the future of a small response stays small
         Box::pin(self.queue.run(caller, work)).await
     }
+
+    /// Converts `error` with `encode`. That of a function can have megabytes. If too many answers wait, it converts
+    /// an `overloaded` with the id of the call instead.
+    pub(crate) async fn run_for_error<T: Send + 'static>(
+        &self,
+        caller: &str,
+        error: ApiError,
+        encode: impl Fn(ApiError) -> T + Clone + Send + 'static,
+    ) -> T {
+        let error_bytes = error.problem().error.len() + error.problem().detail.len();
+        if error_bytes <= INLINE_BYTES_MAX {
+            return encode(error);
+        }
+        let invocation = error.invocation_id().map(str::to_owned);
+        let on_thread = encode.clone();
+        let work = move || Ok(on_thread(error));
+        let encoded = self.run(caller, error_bytes, work).await;
+        encoded.unwrap_or_else(|rejection| {
+            // the function has run
+            let rejection = rejection.execution(Execution::Unknown).on("send", "error");
+            encode(match invocation {
+                Some(id) => rejection.invocation(&id),
+                None => rejection,
+            })
+        })
+    }
 }
 
 #[cfg(test)]
@@ -97,6 +124,22 @@ mod tests {
         assert_eq!(error.problem().kind(), Code::Overloaded);
         run("a", INLINE_BYTES_MAX).await.unwrap();
         run("b", 16 * MIB).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn large_error_leaves_the_worker_or_keeps_the_id_of_its_call() {
+        let encoder = ResponseEncoder::new(0);
+        let worker = thread::current().id();
+        let run = |bytes: usize| {
+            let error = ApiError::new(Code::FunctionError, "x".repeat(bytes)).invocation("i");
+            encoder.run_for_error("", error, |error| (thread::current().id(), error))
+        };
+        assert_eq!(run(INLINE_BYTES_MAX).await.0, worker);
+        assert_ne!(run(INLINE_BYTES_MAX + 1).await.0, worker);
+        let _waiting = encoder.memory.take("", WAITING_BYTES_MIN / KIB).unwrap();
+        let (_, error) = run(INLINE_BYTES_MAX + 1).await;
+        assert_eq!(error.problem().kind(), Code::Overloaded);
+        assert_eq!(error.invocation_id(), Some("i"));
     }
 
     #[tokio::test]

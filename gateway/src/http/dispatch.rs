@@ -101,30 +101,17 @@ pub(crate) async fn handle_request(
     });
     let mut response = match result {
         Ok(response) => response,
-        Err(error) => Box::pin(error_response(state, caller_name.as_deref(), error)).await,
+        Err(error) => {
+            let caller = caller_name.as_deref().unwrap_or_default();
+            let encoder = &state.encoder;
+            Box::pin(encoder.run_for_error(caller, error, ApiError::into_response)).await
+        }
     };
     if parts.method == Method::HEAD {
         response = without_body(response);
     }
     response.body_mut().count_for(caller_name);
     response
-}
-
-/// The response with an error. That of a function can have megabytes.
-async fn error_response(
-    state: &GatewayState,
-    caller: Option<&str>,
-    error: ApiError,
-) -> ApiResponse {
-    let problem = error.problem();
-    let error_bytes = problem.error.len() + problem.detail.len();
-    let caller = caller.unwrap_or_default();
-    let encode = move || Ok(error.into_response());
-    let response = state.encoder.run(caller, error_bytes, encode).await;
-    response.unwrap_or_else(|error| {
-        let error = error.execution(Execution::Unknown); // the function has run
-        error.on("send", "error").into_response()
-    })
 }
 
 /// Name of the method in error messages. HEAD appears as GET, because both must return the same head.

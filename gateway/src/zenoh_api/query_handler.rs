@@ -56,14 +56,22 @@ impl QueryHandler for ZenohApi {
         Box::pin(async move {
             let start = Instant::now();
             let mut operation = OVERFLOW;
-            let result = handle(&state, &query, &mut operation).await;
+            let mut caller_name = None;
+            let result = handle(&state, &query, &mut operation, &mut caller_name).await;
             let outcome =
                 RequestOutcome::Mesh(result.as_ref().err().map(|error| error.problem().kind()));
             state
                 .metrics
                 .requests
                 .record(operation, outcome, start.elapsed());
-            result.unwrap_or_else(|error| error_reply(error, &query.key))
+            let error = match result {
+                Ok(reply) => return reply,
+                Err(error) => error,
+            };
+            let caller = caller_name.as_deref().unwrap_or_default();
+            let key = query.key.clone();
+            let encode = move |error: ApiError| error_reply(error, &key);
+            state.encoder.run_for_error(caller, error, encode).await
         })
     }
 
@@ -81,11 +89,12 @@ fn error_reply(error: ApiError, key: &str) -> ClientReply {
     ClientReply::Error(error.document())
 }
 
-/// Handles a query. Sets `operation` for the metrics once the resource is known.
+/// Handles a query. Sets `operation` for the metrics and `caller_name` once they are known.
 async fn handle(
     state: &GatewayState,
     query: &ClientQuery,
     operation: &mut &'static str,
+    caller_name: &mut Option<Arc<str>>,
 ) -> Result<ClientReply, ApiError> {
     let resource = key_expressions::parse(&query.key)?;
     let name = key_expressions::operation(&resource).name;
@@ -96,7 +105,7 @@ async fn handle(
     };
     let result = match parse() {
         Ok(attachment) => {
-            let admitted = admit(state, query, &resource, &attachment);
+            let admitted = admit(state, query, &resource, &attachment, caller_name);
             request_spans::trace_query(&attachment.headers, name, admitted).await
         }
         Err(error) => Err(error),
@@ -109,11 +118,13 @@ async fn admit(
     query: &ClientQuery,
     resource: &Resource,
     attachment: &QueryAttachment,
+    caller_name: &mut Option<Arc<str>>,
 ) -> Result<ClientReply, ApiError> {
     let permission = required_permission(resource, key_expressions::operation(resource).verb);
     let caller = state
         .authenticate(&attachment.headers, ClientSource::default())
         .await?;
+    *caller_name = caller.shared_name();
     state.check_permission(&caller, permission)?;
     let _permit =
         state

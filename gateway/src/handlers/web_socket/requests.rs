@@ -70,15 +70,18 @@ impl Client {
         stream.map_err(|error| error.on("watch", &class))
     }
 
-    /// Runs a call, and returns the message with its result.
-    ///
-    /// # Errors
-    /// Those of the same request in REST.
-    pub(super) async fn call(&self, id: &str, request: &CallRequest) -> Result<String, ApiError> {
-        let address = request.call.address();
-        self.run(id, request)
+    /// Runs a call, and returns the message with its result or error. The errors are those of the same request in REST.
+    pub(super) async fn call(&self, id: &str, request: &CallRequest) -> String {
+        let error = match self.run(id, request).await {
+            Ok(message) => return message,
+            Err(error) => error.on("invoke", request.call.address()),
+        };
+        let id = id.to_owned();
+        let encode = move |error: ApiError| server_message::error(Some(&id), &error);
+        let encoder = &self.state.encoder;
+        encoder
+            .run_for_error(self.caller.name(), error, encode)
             .await
-            .map_err(|error| error.on("invoke", address))
     }
 
     async fn run(&self, id: &str, request: &CallRequest) -> Result<String, ApiError> {

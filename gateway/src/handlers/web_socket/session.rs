@@ -145,9 +145,7 @@ impl Session {
                 let client = self.client.clone();
                 let unsent = self.unsent.clone();
                 let call = async move {
-                    let result = client.call(&id, &request).await;
-                    let text =
-                        result.unwrap_or_else(|error| server_message::error(Some(&id), &error));
+                    let text = client.call(&id, &request).await;
                     let caller = client.caller.shared_name();
                     Completed::Reply(Reply::counted(&id, text, &unsent, caller.as_ref()))
                 };

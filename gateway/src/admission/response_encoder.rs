@@ -100,7 +100,7 @@ mod tests {
     use std::thread;
 
     use futures::FutureExt as _;
-    use oprc_types::error::Code;
+    use oprc_types::error::{Code, Problem};
 
     use super::*;
 
@@ -131,7 +131,11 @@ mod tests {
         let encoder = ResponseEncoder::new(0);
         let worker = thread::current().id();
         let run = |bytes: usize| {
-            let error = ApiError::new(Code::FunctionError, "x".repeat(bytes)).invocation("i");
+            let problem = Problem {
+                error: "x".repeat(bytes),
+                ..Problem::new(Code::FunctionError, "")
+            };
+            let error = ApiError::from(problem).invocation("i");
             encoder.run_for_error("", error, |error| (thread::current().id(), error))
         };
         assert_eq!(run(INLINE_BYTES_MAX).await.0, worker);

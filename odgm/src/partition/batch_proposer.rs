@@ -28,7 +28,7 @@ use crate::storage::records::{CommitRecord, SharedEntry, SharedOperation};
 
 /// Commits in the queue. Further callers wait until there is space.
 pub(super) const QUEUED_COMMITS_MAX: usize = 4096;
-/// Size of an entry. A single commit may be larger.
+/// Size of an entry, with the [work](super::commit_work) of its commits. A single commit may be larger.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// How long a small entry waits for more commits while another one is pending. On slow links, entries still overlap.
 const GROWTH_WAIT_MAX: Duration = Duration::from_millis(5);

@@ -21,10 +21,10 @@ use crate::storage::{BlockMeter, GroupState, Reader};
 const TIMER_OVERHEAD_BYTES: u64 = 512;
 /// The leader looks up the named timers of a commit until it has counted this much. Then it counts all timers of the object.
 const LOOKED_UP_BYTES_MAX: u64 = 1024 * 1024;
-/// Counted in the share of a team for each message that a commit sends, for the same reason.
+/// Counted in the share of a team and in the size of an entry for each message that a commit sends, for the same reason.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
-/// Counted in the share of a team for each field, event and linked commit. Replicas need time for each, however small it is.
-const ITEM_OVERHEAD_BYTES: usize = 64;
+/// The same for each field, event and linked commit. Replicas need time for each, however small it is.
+const ITEM_OVERHEAD_BYTES: usize = 256;
 /// Commits up to this size, with their work and messages, do not use the share of their team. The places of hosts and gateways
 /// limit their number.
 const SMALL_COMMIT_BYTES_MAX: usize = 4 * 1024;
@@ -37,8 +37,9 @@ pub(super) struct CommitWork<'p> {
 }
 
 impl CommitWork<'_> {
-    /// Waits until a commit may enter the proposer's queue. Returns its work in bytes, and what it has of the shares. `team`
-    /// returns the team of the commit's class. `others` are its parts in other partitions. Like linked commits, they use the
+    /// Waits until a commit may enter the proposer's queue. Returns what it counts in its entry besides its own size, and
+    /// what it has of the shares. `team` returns the team of the commit's class.
+    /// `others` are its parts in other partitions. Like linked commits, they use the
     /// shares of `commit`: with a permit for each part, two commits could wait for each other.
     pub(super) async fn admit(
         &self,
@@ -55,12 +56,13 @@ impl CommitWork<'_> {
             Ok(bytes)
         };
         let mut bytes = count(&mut work.shares)?;
-        let load = bytes
-            + queued_bytes(commit)
-            + others
-                .iter()
-                .map(|(_, part)| queued_bytes(part))
-                .sum::<usize>();
+        let mut overhead = overhead_bytes(commit);
+        let mut load = bytes + commit.bytes();
+        for (_, part) in others {
+            overhead += overhead_bytes(part);
+            load += part.bytes();
+        }
+        load += overhead;
         if load > SMALL_COMMIT_BYTES_MAX
             && let Some(team) = team()
         {
@@ -73,7 +75,7 @@ impl CommitWork<'_> {
             }
         }
         if bytes == 0 && !self.shares.has_closed() {
-            return Ok((0, work));
+            return Ok((overhead, work));
         }
         let share = self.shares.of(commit.class);
         let mut closings = share.closings();
@@ -86,7 +88,7 @@ impl CommitWork<'_> {
             work.permit = share.acquire(bytes).await;
         }
         work.shares.push(share);
-        Ok((bytes, work))
+        Ok((bytes + overhead, work))
     }
 
     /// The work for a commit and its linked ones. Adds the shares of their classes with indexes to `used`.
@@ -230,12 +232,14 @@ impl CommitWork<'_> {
     }
 }
 
-/// What a commit, its items and its messages use of the share of its team.
-fn queued_bytes(commit: &CommitRecord) -> usize {
-    let items =
-        |commit: &CommitRecord| commit.writes.len() + commit.emitted.len() + commit.linked.len();
-    commit.bytes()
-        + commit.with_linked().map(items).sum::<usize>() * ITEM_OVERHEAD_BYTES
+/// What the items and messages of a commit and its linked ones count besides their size.
+fn overhead_bytes(commit: &CommitRecord) -> usize {
+    let of_items = |commit: &CommitRecord| {
+        let items = commit.writes.len() + commit.emitted.len() + commit.linked.len();
+        // The log has the id of the object once, but the database has it in the key of each field.
+        items * ITEM_OVERHEAD_BYTES + commit.writes.len() * commit.object.len()
+    };
+    commit.with_linked().map(of_items).sum::<usize>()
         + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES
 }
 

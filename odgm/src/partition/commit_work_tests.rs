@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::catalog::ClassSettings;
+use oprc_types::limits::OBJECT_ID_BYTES_MAX;
 use oprc_types::wire::FieldWrite;
 
 use super::*;
@@ -23,7 +24,7 @@ fn sized(class: u64, bytes: usize) -> CommitRecord {
     };
     // The lengths in the encoding grow with the value.
     let mut value_bytes = bytes;
-    while queued_bytes(&commit) != bytes {
+    while commit.bytes() + overhead_bytes(&commit) != bytes {
         commit.writes[0].value = Some(vec![0; value_bytes].into());
         value_bytes -= 1;
     }
@@ -236,6 +237,30 @@ fn classes_of_a_team_have_one_share_of_the_queue() {
         admit(&sized(3, 2 * half + 1), red).is_some(),
         "a single commit may have more"
     );
+}
+
+#[test]
+fn tiny_fields_count_with_the_id_of_their_object_in_entry_and_share() {
+    const FIELD_BYTES: usize = ITEM_OVERHEAD_BYTES + OBJECT_ID_BYTES_MAX;
+    let dir = TestDataDir::new();
+    let work = CommitWork {
+        state: &dir.group(1),
+        shares: &WorkShares::default(),
+    };
+    let id = "x".repeat(OBJECT_ID_BYTES_MAX);
+    let with_fields = |count| CommitRecord {
+        writes: vec![FieldWrite::default(); count],
+        ..commit(&id, Tag::default(), Change::Merge, &[])
+    };
+    let patch = with_fields(380);
+    let part = with_fields(20);
+    let without_team = work.admit(&patch, &[(work, &part)], || None).now_or_never();
+    assert_eq!(without_team.unwrap().unwrap().0, 400 * FIELD_BYTES);
+
+    let team = || ClassSettings::of_team("Red*").team();
+    let admit = || work.admit(&patch, &[], team).now_or_never();
+    let queued: Vec<_> = std::iter::from_fn(admit).take(100).collect();
+    assert_eq!(queued.len(), TEAM_QUEUED_BYTES_MAX / (380 * FIELD_BYTES));
 }
 
 #[test]

@@ -14,6 +14,9 @@ use crate::storage::records::{
     CanaryRecord, CatalogChange, CatalogCommand, CatalogItem, ClassRecord, LastChanges,
 };
 
+/// The log version from which on the catalog checks the API key of a change of a configuration.
+pub(super) const CONFIG_KEY_CHECK_VERSION: u32 = 12;
+
 /// The start of a deployment of `class` that begins now.
 pub(super) fn start(state: &CatalogState, class: &str, at_ms: u64) -> DeploymentStart {
     DeploymentStart {
@@ -23,12 +26,16 @@ pub(super) fn start(state: &CatalogState, class: &str, at_ms: u64) -> Deployment
     }
 }
 
-/// Checks that the API key of a command that changes the code of a class is valid at the time of the log entry.
+/// Checks that the API key of a command that changes the code or configuration of a class is valid at the time of the log entry.
 ///
 /// # Errors
 /// `unauthenticated`.
 pub(super) fn check_key(state: &CatalogState, change: &CatalogChange) -> Result<(), Problem> {
-    let Some(entry) = code_change(change).and(change.audit.as_ref()) else {
+    let is_checked = match &change.command {
+        Some(CatalogCommand::ChangeConfig(_)) => change.log_version >= CONFIG_KEY_CHECK_VERSION,
+        _ => code_change(change).is_some(),
+    };
+    let Some(entry) = change.audit.as_ref().filter(|_| is_checked) else {
         return Ok(());
     };
     check_token(state, entry.initiator().token_id, entry.at_ms)

@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use oprc_types::access::{ApiKey, ChangeKey, KeyChange, Token};
 use oprc_types::error::Code;
-use oprc_types::wire::AuditedOperation;
+use oprc_types::wire::{AuditedOperation, ChangeConfig};
 
-use super::stale_deployments::start;
+use super::stale_deployments::{CONFIG_KEY_CHECK_VERSION, check_key, start};
 use super::test_catalog::TestCatalog;
 use crate::storage::records::{
     CanaryRecord, CatalogChange, CatalogCommand, DeployRecord, PromoteRecord, RemoveRecord,
@@ -158,4 +158,22 @@ fn expired_or_revoked_key_changes_no_class() {
     for command in [slower, rollback()] {
         assert_eq!(run_as(&mut catalog, command, Some(7), 99), rejected);
     }
+}
+
+#[test]
+fn key_of_a_configuration_change_is_checked_if_all_hosts_do_that() {
+    let catalog = with_two_versions();
+    let check = |token_id, log_version| {
+        let mut operation = AuditedOperation::default();
+        operation.initiator.token_id = token_id;
+        let command = CatalogCommand::ChangeConfig(ChangeConfig::default());
+        let mut change = CatalogChange::requested(command, &operation);
+        change.log_version = log_version;
+        check_key(&catalog.state, &change).map_err(|problem| problem.kind())
+    };
+    let revoked = Some(7);
+    let rejected = Err(Code::Unauthenticated);
+    assert_eq!(check(revoked, CONFIG_KEY_CHECK_VERSION), rejected);
+    assert_eq!(check(revoked, CONFIG_KEY_CHECK_VERSION - 1), Ok(()));
+    assert_eq!(check(None, CONFIG_KEY_CHECK_VERSION), Ok(()));
 }

@@ -113,6 +113,7 @@ impl<'a> IdempotencyKey<'a> {
                     revision: 0,
                     invocation,
                     consistency: 0,
+                    class_id: 0, // older builds drop it
                     ..write.clone()
                 };
                 fingerprint(&[b"", &own.encode_to_vec()])

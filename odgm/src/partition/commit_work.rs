@@ -38,9 +38,8 @@ pub(super) struct CommitWork<'p> {
 
 impl CommitWork<'_> {
     /// Waits until a commit may enter the proposer's queue. Returns what it counts in its entry besides its own size, and
-    /// what it has of the shares. `team` returns the team of the commit's class.
-    /// `others` are its parts in other partitions. Like linked commits, they use the
-    /// shares of `commit`: with a permit for each part, two commits could wait for each other.
+    /// what it has of the shares. `team` returns the team of the commit's class. `others` are its parts in other partitions.
+    /// Like linked commits, they use the shares of `commit`: with a permit for each part, two commits could wait for each other.
     pub(super) async fn admit(
         &self,
         commit: &CommitRecord,

@@ -170,7 +170,7 @@ mod tests {
             assert!(long.now_or_never().is_none());
         }
         let short = encoder.run("b", INLINE_BYTES_MAX + 1, || Ok(()));
-        let short = tokio::time::timeout(std::time::Duration::from_secs(60), short);
+        let short = tokio::time::timeout(std::time::Duration::from_mins(1), short);
         runtime.block_on(short).unwrap().unwrap();
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use oprc_telemetry::trace::{KeyValue, Span};
 use oprc_types::access::Team;
-use oprc_types::catalog::ClassAccess;
 use oprc_types::wire::LogStream;
 
 use super::guest_logs::{GuestLogs, now_us};
@@ -26,10 +25,9 @@ impl GuestLogContext {
     pub(crate) fn admit_to_process_log(
         &self,
         class: &str,
-        access: &ClassAccess,
+        team: Option<Team>,
         bytes: usize,
     ) -> bool {
-        let team = access.team_classes().map(Team::of);
         self.logs
             .as_ref()
             .is_none_or(|logs| logs.process_log.admit(class, team, bytes))

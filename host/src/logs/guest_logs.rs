@@ -109,19 +109,16 @@ impl LoggedClasses {
         let last_lines = self.by_name.iter().filter_map(|(class, log)| {
             let ring = log.ring.lock();
             let line = ring.last_line()?;
-            Some((class, line.source.clone(), line.time_us))
+            Some((class, line.source.team, line.time_us))
         });
         let last_lines: Vec<_> = last_lines.collect();
-        let mut class_counts = HashMap::from([(added.owner(), 1_usize)]);
-        for (_, source, _) in &last_lines {
-            *class_counts.entry(source.owner()).or_default() += 1;
+        let mut class_counts = HashMap::from([(added.team, 1_usize)]);
+        for (_, team, _) in &last_lines {
+            *class_counts.entry(*team).or_default() += 1;
         }
-        let replaced = last_lines.iter().max_by_key(|(_, source, time_us)| {
-            (
-                class_counts.get(&source.owner()).copied(),
-                Reverse(*time_us),
-            )
-        });
+        let replaced = last_lines
+            .iter()
+            .max_by_key(|(_, team, time_us)| (class_counts.get(team).copied(), Reverse(*time_us)));
         replaced.map(|(class, ..)| (*class).clone())
     }
 }
@@ -238,38 +235,23 @@ fn stopping() -> Problem {
 mod tests {
     use super::*;
     use futures::FutureExt as _;
-    use oprc_types::access::{ClassPatterns, ClassReach};
-    use oprc_types::catalog::ClassAccess;
+    use oprc_types::access::Team;
+    use oprc_types::catalog::ClassSettings;
     use oprc_types::wire::LogStream;
 
     fn append(logs: &GuestLogs, class: &str, text: &str) {
-        append_with_access(logs, ClassAccess::default(), class, text);
+        append_of_team(logs, None, class, text);
     }
 
     /// Appends a line to a class that was deployed with a key for the classes of `pattern`.
     fn append_of_owner(logs: &GuestLogs, pattern: &str, class: &str) {
-        let deployable = Some(ClassPatterns {
-            patterns: vec![pattern.to_owned()],
-        });
-        let reach = Some(ClassReach {
-            deployable,
-            ..ClassReach::default()
-        });
-        append_with_access(
-            logs,
-            ClassAccess {
-                reach,
-                ..ClassAccess::default()
-            },
-            class,
-            "x",
-        );
+        append_of_team(logs, ClassSettings::of_team(pattern).team(), class, "x");
     }
 
-    fn append_with_access(logs: &GuestLogs, access: ClassAccess, class: &str, text: &str) {
+    fn append_of_team(logs: &GuestLogs, team: Option<Team>, class: &str, text: &str) {
         let source = LogSource {
             class: class.into(),
-            access: access.into(),
+            team,
             ..LogSource::default()
         };
         append_from(logs, source, text);

@@ -2,21 +2,23 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::ClassAccess;
+use oprc_types::access::Team;
 use oprc_types::wire::{LogLine, LogStream};
 
-/// Memory that a line takes besides its text: its record, and its part of the shared [`LogSource`].
+/// Memory that a line takes besides its text and the names that a caller chooses: its record, and the rest of its [`LogSource`].
 pub(super) const OVERHEAD_BYTES: usize = 256;
 
 /// The turn that wrote a line. All lines of a turn share one value.
+///
+/// It outlives the turn and the class, so it must refer to nothing that [`GuestLogLine::bytes`] does not count.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LogSource {
     /// The class.
     pub(crate) class: String,
     /// Its number. A class that is deployed after a purge has the same name and a higher number.
     pub(crate) class_id: u64,
-    /// The access rules of the class, which tell its owner.
-    pub(crate) access: Arc<ClassAccess>,
+    /// The team of the class, if it has one.
+    pub(crate) team: Option<Team>,
     /// The object; empty for a function.
     pub(crate) object: String,
     /// The method or function.
@@ -25,13 +27,6 @@ pub(crate) struct LogSource {
     pub(crate) invocation: String,
     /// The id of the trace; empty if the turn is not traced.
     pub(crate) trace_id: String,
-}
-
-impl LogSource {
-    /// Identifies the owner of the class: the patterns of the classes that its deployer can deploy. `None` if these are all.
-    pub(super) fn owner(&self) -> Option<&[String]> {
-        Some(&self.access.team_classes()?.patterns)
-    }
 }
 
 /// A stored line.
@@ -45,9 +40,11 @@ pub(super) struct GuestLogLine {
 }
 
 impl GuestLogLine {
-    /// Memory that the line takes, in bytes.
+    /// Memory that the line takes, in bytes. Each line counts its source, because it may be the only line of its turn.
     pub(super) fn bytes(&self) -> usize {
-        self.text.len() + OVERHEAD_BYTES
+        let source = &self.source;
+        let names = source.object.len() + source.method.len() + source.invocation.len();
+        self.text.len() + names + OVERHEAD_BYTES
     }
 
     /// Returns whether the line comes from `object`. `None` matches every line.

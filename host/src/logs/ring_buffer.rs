@@ -230,6 +230,27 @@ mod tests {
         );
     }
 
+    #[test]
+    fn names_of_the_turn_count_for_the_bound() {
+        let named = GuestLogLine {
+            source: Arc::new(LogSource {
+                object: "o".repeat(128),
+                method: "m".repeat(64),
+                invocation: "i".repeat(63),
+                ..LogSource::default()
+            }),
+            ..line("", "x")
+        };
+        let fits = LOG_BYTES_MAX / (OVERHEAD_BYTES + 256);
+        let mut ring = LogRing::new(1);
+        for _ in 0..fits {
+            ring.push(named.clone());
+        }
+        assert_eq!((ring.lines.len(), ring.bytes), (fits, LOG_BYTES_MAX));
+        ring.push(named);
+        assert_eq!(ring.lines.len(), fits);
+    }
+
     proptest! {
         /// A reader gets every line once and in order, or a page with a gap.
         #[test]

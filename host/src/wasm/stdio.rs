@@ -35,7 +35,7 @@ pub(super) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
     let source = LogSource {
         class: call.class.to_string(),
         class_id: call.log.class_id,
-        access: call.access.clone(),
+        team: call.team,
         object: access
             .object()
             .map(|(_, id)| id.to_string())
@@ -167,7 +167,7 @@ impl LineWriter {
             tracing::event_enabled!(target: "guest", tracing::Level::INFO)
         };
         let bytes = line.len() + object.len() + invocation.len();
-        if !is_enabled || !context.admit_to_process_log(class, &self.logger.source.access, bytes) {
+        if !is_enabled || !context.admit_to_process_log(class, self.logger.source.team, bytes) {
             return;
         }
         let span = &context.span;
@@ -266,6 +266,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::logs::{GuestLogContext, GuestLogs};
+    use crate::wasm::bench::MapObject;
+    use oprc_types::catalog::ClassSettings;
     use oprc_types::limits::{LOG_PAGE_BYTES_MAX, LOG_TAIL_MAX};
     use oprc_types::wire::ReadLogs;
     use tokio::time::Instant;
@@ -312,6 +314,15 @@ mod tests {
             "{bytes} {}",
             page.items.len()
         );
+    }
+
+    #[test]
+    fn source_of_a_line_does_not_keep_the_access_rules() {
+        let mut call = CallContext::blank("C", "m").unwrap();
+        call.team = ClassSettings::of_team("C*").team();
+        let logger = guest_logger(&call, &MapObject::default());
+        assert_eq!(logger.source.team, call.team);
+        assert_eq!(Arc::strong_count(&call.access), 1);
     }
 
     #[test]

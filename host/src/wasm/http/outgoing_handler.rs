@@ -154,7 +154,7 @@ impl OutgoingRequests {
             let Destination { host, port, .. } = &destination;
             let bytes = host.to_string().len() + invocation.len();
             let log = &self.call.log;
-            if log.admit_to_process_log(class.as_str(), &self.call.access, bytes) {
+            if log.admit_to_process_log(class.as_str(), self.call.team, bytes) {
                 tracing::warn!(%class, %host, port, invocation, "rejected a request to an origin that the manifest does not allow");
             }
             return Err(Error::HttpRequestDenied);

@@ -206,12 +206,21 @@ impl ClassRegistry {
             return Ok(loaded);
         }
         let variants = classes.entry(name.clone()).or_default();
+        // Calls keep their definition. Otherwise each load after an eviction, and each call that waited for it, would add a copy.
+        let known = variants
+            .iter()
+            .find(|other| other.class.is_variant(revision, version));
+        if let Some(known) = known {
+            return Ok(LoadedClass {
+                definition: Arc::clone(known),
+                component: loaded.component,
+            });
+        }
         if variants
             .iter()
             .all(|other| other.class.revision <= revision)
         {
-            variants
-                .retain(|other| other.class.revision == revision && other.class.version != version);
+            variants.retain(|other| other.class.revision == revision);
             variants.push(Arc::clone(&loaded.definition));
         }
         Ok(loaded)

@@ -29,9 +29,12 @@ async fn component_of_an_idle_class_is_evicted_and_loaded_again() {
     let resolve = || host.classes.resolve(&name, CallTarget::Function("call"));
     let loaded = Arc::downgrade(&resolve().await.unwrap().component);
     assert!(loaded.upgrade().is_some());
+    let access = Arc::clone(&resolve().await.unwrap().access);
     load_other(&host).await;
     assert!(loaded.upgrade().is_none());
     assert!(!resolve().await.unwrap().component.is_generic());
+    let access_after = Arc::clone(&resolve().await.unwrap().access);
+    assert!(Arc::ptr_eq(&access, &access_after), "a load adds no copy");
     host.odgm.shutdown().await;
 }
 

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::delivery::{DeliveryOutcome, deliver, may_give_up, retry_decision};
+use super::delivery_backoff::DeliveryBackoff;
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::stalled_messages::StalledMessages;
@@ -37,8 +38,6 @@ const PARTITION_RUNNING_MAX: usize = 128;
 const HOST_RUNNING_MAX: usize = 512;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
-/// The pause after a failure that has nothing to do with the message.
-const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 /// The partition's clock may be corrected: it is read again after this time, however far off the next message is.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -65,6 +64,7 @@ pub(crate) async fn run(
             memory: memory.clone(),
             views: views.clone(),
             stalled: Mutex::default(),
+            backoff: Mutex::default(),
             foreign_wait_max,
         };
         Arc::new(delivery).run(DeliveryTasks::new(tracker.clone()))
@@ -86,6 +86,7 @@ struct DeliveryLoop {
     /// Says which classes are read-only, and their teams.
     views: watch::Receiver<Arc<CatalogView>>,
     stalled: Mutex<StalledMessages>,
+    backoff: Mutex<DeliveryBackoff>,
     foreign_wait_max: Duration,
 }
 
@@ -148,11 +149,15 @@ impl DeliveryLoop {
     async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> DeliveryEnd {
         if let Err(problem) = self.deliver(&entry).await {
             tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
-            sleep(FAILURE_PAUSE).await;
+            let pause = self.backoff.lock().record_failure(entry.key);
+            sleep(pause).await;
         }
         // No search finds the message again, so it counts as settled only if that is certain.
         match self.partition.is_message_ready(entry.key) {
-            Ok(false) => DeliveryEnd::Settled(entry.key),
+            Ok(false) => {
+                self.backoff.lock().remove(entry.key);
+                DeliveryEnd::Settled(entry.key)
+            }
             Ok(true) | Err(_) => DeliveryEnd::Unsettled(entry),
         }
     }

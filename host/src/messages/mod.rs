@@ -5,6 +5,7 @@
 
 pub(crate) mod dead_letters;
 mod delivery;
+mod delivery_backoff;
 pub(crate) mod delivery_loop;
 mod delivery_tasks;
 mod delivery_window;

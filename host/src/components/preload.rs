@@ -1,15 +1,20 @@
 //! Fetches the components of the classes that a change of the catalog deploys, and loads the newest ones. So the first call after a
 //! deployment does not wait for that.
+//!
+//! A compilation can take minutes. So the catalog is followed meanwhile, and each team has a limit on its running preloads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::stream;
+use futures::stream::FuturesUnordered;
 use oprc_odgm::Odgm;
+use oprc_types::access::Team;
 use oprc_types::catalog::{Class, ClassList};
 use oprc_types::id::Digest;
+use tokio::task::yield_now;
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::components::class_registry::ClassRegistry;
 use crate::wasm::Runtime;
@@ -17,7 +22,9 @@ use crate::wasm::Runtime;
 /// Classes of one change or start whose components are compiled, and loaded if there is room. Further ones are only fetched.
 const COMPILED_MAX: usize = 64;
 /// Classes that are preloaded concurrently.
-const CONCURRENT_CLASSES: usize = 4;
+const RUNNING_MAX: usize = 16;
+/// Classes of one team that are preloaded concurrently. All classes without a team count as one team.
+const TEAM_RUNNING_MAX: usize = 4;
 /// When a failed preload is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -27,20 +34,31 @@ struct PreloadState {
     known: ClassList,
     /// How many of these classes and their canaries run each component.
     uses: BTreeMap<Digest, usize>,
-    /// The preloads that have not succeeded yet, newest class first.
+    /// The preloads that wait for their start, newest class first.
     pending: Vec<Preload>,
+    /// The team of each running preload.
+    running: Vec<Option<Team>>,
+    /// The preloads that wait for [`RETRY_INTERVAL`] or the next change of the catalog.
+    failed: Vec<Preload>,
 }
 
 struct Preload {
     class: Arc<Class>,
+    team: Option<Team>,
     compile: bool,
 }
 
 impl Preload {
-    /// Returns the preload if it has failed.
-    async fn attempt(self, classes: &ClassRegistry) -> Option<Self> {
+    /// Returns the preload, and whether it has succeeded.
+    async fn attempt(self, classes: &ClassRegistry) -> (Self, bool) {
         let is_complete = classes.preload(&self.class, self.compile).await;
-        (!is_complete).then_some(self)
+        (self, is_complete)
+    }
+
+    /// Whether its class was neither replaced nor removed.
+    fn is_current(&self, classes: &ClassList) -> bool {
+        let current = classes.get(&self.class.name);
+        current.is_some_and(|current| Arc::ptr_eq(current, &self.class))
     }
 }
 
@@ -56,10 +74,8 @@ impl PreloadState {
             self.uses.entry(digest).and_modify(|uses| *uses -= 1);
         }
         self.uses.retain(|_, uses| *uses > 0);
-        self.pending.retain(|Preload { class, .. }| {
-            let current = classes.get(&class.name);
-            current.is_some_and(|current| Arc::ptr_eq(current, class))
-        });
+        self.retry_failed();
+        self.pending.retain(|preload| preload.is_current(classes));
         changes
             .new
             .sort_unstable_by_key(|class| std::cmp::Reverse(class.revision));
@@ -69,9 +85,38 @@ impl PreloadState {
             .enumerate()
             .map(|(index, class)| Preload {
                 class: class.clone(),
+                team: class.settings.team(),
                 compile: index < COMPILED_MAX,
             });
         self.pending.splice(..0, new);
+    }
+
+    /// Takes the first pending preload that may start now.
+    fn start_next(&mut self) -> Option<Preload> {
+        if self.running.len() >= RUNNING_MAX {
+            return None;
+        }
+        let index = self.pending.iter().position(|preload| {
+            let of_team = self.running.iter().filter(|team| **team == preload.team);
+            of_team.count() < TEAM_RUNNING_MAX
+        })?;
+        let preload = self.pending.remove(index);
+        self.running.push(preload.team);
+        Some(preload)
+    }
+
+    /// Records the end of a preload from [`Self::start_next`].
+    fn finish(&mut self, preload: Preload, is_complete: bool) {
+        if let Some(index) = self.running.iter().position(|team| *team == preload.team) {
+            self.running.swap_remove(index);
+        }
+        if !is_complete && preload.is_current(&self.known) {
+            self.failed.push(preload);
+        }
+    }
+
+    fn retry_failed(&mut self) {
+        self.pending.append(&mut self.failed);
     }
 }
 
@@ -84,23 +129,34 @@ fn digests(classes: &[&Arc<Class>]) -> impl Iterator<Item = Digest> {
 pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: Runtime) {
     let mut views = odgm.catalog().watch();
     let mut state = PreloadState::default();
+    let mut attempts = FuturesUnordered::new();
+    let mut retries = interval(RETRY_INTERVAL);
+    retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    views.mark_changed();
     loop {
-        let view = views.borrow_and_update().clone();
-        state.update(&view.classes);
-        runtime.set_deployed(state.uses.keys().copied().collect());
-        let pending = state.pending.drain(..);
-        let attempts: Vec<_> = pending.map(|preload| preload.attempt(&classes)).collect();
-        let failed = stream::iter(attempts).buffer_unordered(CONCURRENT_CLASSES);
-        state.pending = failed.filter_map(std::future::ready).collect().await;
         tokio::select! {
-            changed = views.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(RETRY_INTERVAL), if !state.pending.is_empty() => {}
+            changed = views.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+                let view = views.borrow_and_update().clone();
+                state.update(&view.classes);
+                runtime.set_deployed(state.uses.keys().copied().collect());
+            }
+            Some((preload, is_complete)) = attempts.next() => state.finish(preload, is_complete),
+            _ = retries.tick(), if !state.failed.is_empty() => state.retry_failed(),
         }
+        while let Some(preload) = state.start_next() {
+            attempts.push(preload.attempt(&classes));
+        }
+        yield_now().await; // thousands of preloads can end without a wait
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::catalog::ClassSettings;
+
     use super::*;
 
     fn class(name: &str, revision: u64, component: &[u8]) -> Arc<Class> {
@@ -132,5 +188,49 @@ mod tests {
         classes.remove("C2");
         state.update(&classes);
         assert!(state.uses.keys().eq([&Digest::of(b"one")]));
+    }
+
+    fn start_all(state: &mut PreloadState) -> Vec<Preload> {
+        std::iter::from_fn(|| state.start_next()).collect()
+    }
+
+    #[test]
+    fn running_preloads_of_a_team_do_not_delay_other_teams() {
+        let mut classes = ClassList::default();
+        let mut state = PreloadState::default();
+        let teams = RUNNING_MAX / TEAM_RUNNING_MAX;
+        for team in 0..=teams {
+            for number in 0..=TEAM_RUNNING_MAX {
+                classes.put(Arc::new(Class {
+                    name: format!("T{team}C{number}"),
+                    settings: ClassSettings::of_team(&format!("T{team}*")),
+                    ..Class::default()
+                }));
+            }
+            state.update(&classes);
+            let expected = if team < teams { TEAM_RUNNING_MAX } else { 0 };
+            assert_eq!(start_all(&mut state).len(), expected, "team {team}");
+        }
+    }
+
+    #[test]
+    fn failed_preload_is_retried_unless_its_class_was_removed() {
+        let mut classes = ClassList::default();
+        classes.put(class("Kept", 1, b"one"));
+        classes.put(class("Removed", 2, b"one"));
+        let mut state = PreloadState::default();
+        state.update(&classes);
+        let started = start_all(&mut state);
+        classes.remove("Removed");
+        state.update(&classes);
+        for preload in started {
+            state.finish(preload, false);
+        }
+        assert!(state.running.is_empty());
+        assert!(state.start_next().is_none());
+        state.retry_failed();
+        let retried = start_all(&mut state);
+        assert_eq!(retried.len(), 1);
+        assert_eq!(retried[0].class.name, "Kept");
     }
 }

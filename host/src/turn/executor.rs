@@ -297,9 +297,7 @@ impl TurnExecutor {
         location: &ObjectLocation,
     ) -> Result<bool, Problem> {
         let partition = &location.partition;
-        let reads = &self.guests.objects.reads;
-        let read = || Ok(partition.held_invocation(location.class, request.object)?);
-        let Some(invocation) = reads.read_for_turn(request.class, read).await? else {
+        let Some(invocation) = partition.held_invocation(location.class, request.object) else {
             return Ok(false);
         };
         let unfinished = self.holds.unfinished.finish(HeldObjectKey {

@@ -101,7 +101,7 @@ impl CommitWork<'_> {
             if let Some(settle) = &commit.settle {
                 bytes += unless_small(self.state.settled_bytes(settle)?);
             }
-            bytes += self.held_turn_bytes(commit)?;
+            bytes += self.held_turn_bytes(commit);
             let write = ObjectWrite {
                 class: commit.class,
                 object: &commit.object,
@@ -209,25 +209,25 @@ impl CommitWork<'_> {
         Ok(bytes)
     }
 
-    /// Size of the held turn of the commit's object, with the arguments of its call. Replicas read it for the fence, and store it
-    /// again when a commit adds inputs. Other turns wait for the hold before they commit, so they need no lookup.
-    fn held_turn_bytes(&self, commit: &CommitRecord) -> Result<usize, OdgmError> {
-        let continues_hold = commit
+    /// Size of the held turn that a commit changes or ends, with the arguments of its call. Replicas read it, and store it again
+    /// when the commit adds inputs. For other commits they need only its header.
+    fn held_turn_bytes(&self, commit: &CommitRecord) -> usize {
+        if commit
             .hold
             .as_ref()
             .and_then(HoldChange::continued)
-            .is_some();
-        if !continues_hold && !commit.ignores_version {
-            return Ok(0);
+            .is_none()
+        {
+            return 0;
         }
-        let held = self.state.held_turn(commit.class, &commit.object)?;
-        let bytes = held.map_or(0, |held| held.turn.len());
+        let held = self.state.hold_header(commit.class, &commit.object);
+        let bytes = held.map_or(0, |held| held.turn_bytes);
         let is_stored_again = matches!(commit.hold, Some(HoldChange::AddInputs(_)));
-        Ok(if is_stored_again {
+        if is_stored_again {
             bytes
         } else {
             unless_small(bytes)
-        })
+        }
     }
 }
 

@@ -188,9 +188,9 @@ fn commit_counts_with_the_held_turn_of_its_object() {
         ignores_version: true,
         ..with_hold(None)
     };
-    for commit in [beside, with_hold(Some(HoldChange::End(1)))] {
-        assert_eq!(work_bytes(&group, &commit), BYTES);
-    }
+    let end = with_hold(Some(HoldChange::End(1)));
+    assert_eq!(work_bytes(&group, &beside), 0);
+    assert_eq!(work_bytes(&group, &end), BYTES);
 }
 
 #[test]

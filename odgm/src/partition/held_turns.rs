@@ -36,17 +36,10 @@ impl Partition {
         self.state().metered_held_turn(class, object.as_str())
     }
 
-    /// The invocation id of the turn that holds an object. Calls that wait for the turn must not keep its record, which can have
-    /// 16 MiB.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn held_invocation(
-        &self,
-        class: u64,
-        object: &ObjectId,
-    ) -> Result<Option<String>, OdgmError> {
-        Ok(self.held_turn(class, object)?.map(|held| held.invocation))
+    /// The invocation id of the turn that holds an object. This does not read the database.
+    pub fn held_invocation(&self, class: u64, object: &ObjectId) -> Option<String> {
+        let held = self.state().hold_header(class, object.as_str());
+        held.map(|held| held.invocation)
     }
 
     /// The stored inputs of a held turn, in order.

@@ -43,7 +43,7 @@ const HEADER_BYTES: usize = 10;
 /// | 9 | kind 17: cross-partition commits; messages with [`crate::Message::restarts`]; catalog commands for which the networks of a scope include no metadata service |
 /// | 10 | messages with [`crate::Message::class_number`]; the state database can have guard records, which older builds cannot read |
 /// | 11 | purges that require a drained grid; commits that mark an asynchronous call as cancelled; digests of answers in journals; the setting `deterministic` of classes; held turns whose HTTP requests have salted keys |
-/// | 12 | commits that drop old results even if that does not make enough room; changes of a configuration that need a valid API key |
+/// | 12 | commits that drop old results even if that does not make enough room; changes of a configuration that need a valid API key; names of large timers with their size |
 pub const LOG_VERSION: u32 = 12;
 /// The log version from which on commits to several partitions can take effect together.
 pub(crate) const CROSS_PARTITION_VERSION: u32 = 9;

@@ -143,7 +143,7 @@ impl PartitionApplier {
             send_parked_timers(&mut messages, purge.class, object)?;
             if purge.settles_messages
                 && let Some(message) = state
-                    .held_turn(purge.class, object)?
+                    .hold_header(purge.class, object)
                     .and_then(|held| held.message)
             {
                 settle_purged(&mut messages, message)?;

@@ -156,7 +156,7 @@ fn check_fences(
             current: entry.term,
         });
     }
-    if let Some(rejection) = check_hold(state, commit, entry.log_version)? {
+    if let Some(rejection) = check_hold(state, commit, entry.log_version) {
         return rejected(rejection);
     }
     if let Some(key) = message_of(commit)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
-use super::holds::{HeldTurn, HeldTurns, HoldTotals, ShareChange};
+use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals, ShareChange};
 use super::messaging::ReadyKey;
 use super::state_write::StateWrite;
 use crate::commit::{CommitOutcome, Head, StoredOutcome};
@@ -161,6 +161,13 @@ impl<S: HeldTurns> HeldTurns for EntryState<'_, '_, S> {
         match self.holds.by_object.get(&(class, object)) {
             Some(held) => Ok(held.clone()),
             None => self.committed.held_turn(class, object),
+        }
+    }
+
+    fn hold_header(&self, class: u64, object: &str) -> Option<HoldHeader> {
+        match self.holds.by_object.get(&(class, object)) {
+            Some(held) => held.as_ref().map(HoldHeader::of),
+            None => self.committed.hold_header(class, object),
         }
     }
 

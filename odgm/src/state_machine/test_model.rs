@@ -10,7 +10,7 @@ use oprc_types::wire::Tag;
 use super::batch_applier::apply_batch;
 use super::committed_state::CommittedState;
 use super::events::StoredEvent;
-use super::holds::{HeldTurn, HeldTurns, HoldTotals, ShareChange};
+use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals, ShareChange};
 use super::messaging::{MessageTransaction, ReadyKey};
 use super::outcome_retention::model::StoredCalls;
 use super::outcome_retention::{Expiry, RetainedOutcomes, SeparateResult};
@@ -43,6 +43,12 @@ pub(super) struct Model {
 impl HeldTurns for Model {
     fn held_turn(&self, class: u64, object: &str) -> Result<Option<HeldTurn>, OdgmError> {
         Ok(self.held.get(&(class, object.to_owned())).cloned())
+    }
+
+    fn hold_header(&self, class: u64, object: &str) -> Option<HoldHeader> {
+        self.held
+            .get(&(class, object.to_owned()))
+            .map(HoldHeader::of)
     }
 
     fn is_message_held(&self, key: ReadyKey) -> bool {

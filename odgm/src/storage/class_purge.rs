@@ -150,9 +150,7 @@ impl GroupState {
         });
         let mut objects = objects.collect::<Result<Vec<_>, _>>()?;
         let count = count_within(&objects, bytes, |object| {
-            let turn_bytes = self
-                .held_turn(class, object)?
-                .map_or(0, |held| held.turn.len());
+            let turn_bytes = self.holds.turn_bytes(class, object);
             let key = message_keys::timer_totals(class, object);
             let timers: Option<TimerTotals> = self.message_record(&key, "the totals of timers")?;
             Ok(turn_bytes + timers.unwrap_or_default().bytes as usize)

@@ -11,7 +11,7 @@ use super::read_meter;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
 use crate::state_machine::StateWrite;
-use crate::state_machine::holds::{HeldTurn, HeldTurns, HoldTotals};
+use crate::state_machine::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals};
 use crate::state_machine::messaging::ReadyKey;
 
 /// An object that a turn holds.
@@ -27,7 +27,8 @@ pub struct HeldObject {
 
 impl HeldTurns for GroupState {
     fn held_turn(&self, class: u64, object: &str) -> Result<Option<HeldTurn>, OdgmError> {
-        if !self.holds.has_any() {
+        // The lookup of an absent key can read the block of another turn.
+        if !self.holds.has_object(class, object) {
             return Ok(None);
         }
         get::<HeldTurn>(
@@ -35,6 +36,10 @@ impl HeldTurns for GroupState {
             &self.space().held_turn(class, object),
             "a held turn",
         )
+    }
+
+    fn hold_header(&self, class: u64, object: &str) -> Option<HoldHeader> {
+        self.holds.header(class, object)
     }
 
     fn is_message_held(&self, key: ReadyKey) -> bool {
@@ -226,10 +231,11 @@ mod tests {
     use oprc_types::wire::Tag;
 
     use super::*;
-    use crate::commit::Change;
+    use crate::commit::{Change, CommitReply, Rejection};
     use crate::state_machine::holds::{BeginHold, HoldChange};
+    use crate::state_machine::messaging::MessageStore as _;
     use crate::storage::records::CommitRecord;
-    use crate::testing::{TestDataDir, applied, commit};
+    use crate::testing::{TestDataDir, applied, apply_at, commit};
 
     #[test]
     fn totals_and_held_objects_are_the_same_after_a_restart() {
@@ -261,6 +267,45 @@ mod tests {
         let ids = [1, 2, 3].map(|class| (class, "a".to_owned()));
         assert_eq!(group.held_ids(None, 9), ids);
         assert_eq!(restarted.held_ids(None, 9), ids);
+    }
+
+    #[test]
+    fn fence_and_timers_do_not_read_the_held_turn() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        let with_hold = |hold| CommitRecord {
+            hold,
+            ..commit("a", Tag::default(), Change::Keep, &[])
+        };
+        let begin = HoldChange::Begin(BeginHold {
+            id: 1,
+            turn: "turn".into(),
+            ..BeginHold::default()
+        });
+        applied(&group, 1, with_hold(Some(begin)));
+        let stored = group.held_turn(1, "a").unwrap().unwrap();
+        for state in [&group, &dir.group(1)] {
+            assert_eq!(state.hold_header(1, "a"), Some(HoldHeader::of(&stored)));
+        }
+        // From now on, each read of the record fails.
+        let mut batch = WriteBatch::default();
+        batch.put(group.space().held_turn(1, "a"), [0xff]);
+        group.db().write(batch).unwrap();
+        assert!(group.held_turn(1, "a").is_err());
+        assert!(group.is_object_held(1, "a").unwrap());
+        assert!(!group.is_object_held(1, "b").unwrap());
+        let commits = [None, Some(HoldChange::End(2))].map(with_hold);
+        let replies = apply_at(&group, 2, &commits);
+        assert!(
+            matches!(
+                replies[..],
+                [
+                    CommitReply::Rejected(Rejection::Held),
+                    CommitReply::Rejected(Rejection::HoldEnded)
+                ]
+            ),
+            "{replies:?}"
+        );
     }
 
     #[test]

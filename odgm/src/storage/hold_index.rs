@@ -1,4 +1,8 @@
 //! What is known of a group's held turns without the database.
+//!
+//! `apply` decides by this index, so it must equal the stored turns before each entry. Entries change these only by
+//! `put_hold`, which stages the change; the applier publishes it before the next entry. Snapshots and restores write a new replica
+//! generation, and the index is loaded whenever a generation comes into use. Splits and merges of logs change no held turn.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
@@ -6,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::state_machine::holds::{HeldTurn, HoldTotals, ShareChange};
+use crate::state_machine::holds::{HeldTurn, HoldHeader, HoldTotals, ShareChange};
 use crate::state_machine::messaging::ReadyKey;
 
 /// Number, size, age, objects and messages of a group's held turns.
@@ -32,9 +36,9 @@ struct HeldRecords {
     totals: HoldTotals,
     /// The same for each team or class that has held turns.
     by_share: HashMap<u64, HoldTotals>,
-    /// The held objects, by class and id, with the size of their turns. The database reads a turn of up to 16 MiB even to
+    /// The held objects, by class and id, with the headers of their turns. The database reads a turn of up to 16 MiB even to
     /// find its key.
-    objects: BTreeMap<(u64, String), usize>,
+    objects: BTreeMap<(u64, String), HoldHeader>,
     /// The messages that held turns were run for.
     messages: HashSet<ReadyKey>,
     /// The same as `objects`, each after the invocation id of its turn. The objects of a transaction all have its id.
@@ -86,7 +90,7 @@ impl HoldIndex {
         held.replace(class, before, after);
         let id = (class, object.to_owned());
         match after {
-            Some(after) => held.objects.insert(id, after.turn.len()),
+            Some(after) => held.objects.insert(id, HoldHeader::of(after)),
             None => held.objects.remove(&id),
         };
         let key = |turn: &HeldTurn| (turn.invocation.clone(), class, object.to_owned());
@@ -99,6 +103,7 @@ impl HoldIndex {
 
     /// Takes over the content of another index.
     pub(super) fn reset(&self, index: Self) {
+        self.staged.lock().clear(); // An entry that has failed leaves its changes.
         let mut held = self.held.write();
         *held = index.held.into_inner();
         self.is_used.store(held.totals.turns > 0, Ordering::Release);
@@ -113,17 +118,24 @@ impl HoldIndex {
     }
 
     pub(super) fn has_object(&self, class: u64, object: &str) -> bool {
+        if !self.has_any() {
+            return false;
+        }
         let key = (class, object.to_owned());
         self.held.read().objects.contains_key(&key)
     }
 
-    /// The size of the turn that holds an object; 0 if there is none.
-    pub(super) fn turn_bytes(&self, class: u64, object: &str) -> usize {
+    pub(super) fn header(&self, class: u64, object: &str) -> Option<HoldHeader> {
         if !self.has_any() {
-            return 0;
+            return None;
         }
         let key = (class, object.to_owned());
-        self.held.read().objects.get(&key).copied().unwrap_or(0)
+        self.held.read().objects.get(&key).cloned()
+    }
+
+    /// The size of the turn that holds an object; 0 if there is none.
+    pub(super) fn turn_bytes(&self, class: u64, object: &str) -> usize {
+        self.header(class, object).map_or(0, |held| held.turn_bytes)
     }
 
     pub(super) fn objects(
@@ -216,6 +228,15 @@ mod tests {
         assert!(index.has_any());
         index.publish();
         assert!(!index.has_any());
+    }
+
+    #[test]
+    fn changes_of_a_failed_entry_do_not_outlast_a_snapshot() {
+        let index = HoldIndex::default();
+        index.stage(1, "o", None, Some(HeldTurn::default()));
+        index.reset(HoldIndex::default());
+        index.publish();
+        assert_eq!(index.header(1, "o"), None);
     }
 
     #[test]

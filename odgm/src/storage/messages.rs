@@ -11,7 +11,6 @@ use super::group_state::{GroupState, decode};
 use super::records::NumberRecord;
 use super::state_db::scan_through;
 use crate::error::OdgmError;
-use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
     DeadLetterKey, DeadLetterRecord, Message, MessageStore, MessageTransaction, OutboxRecord,
     ReadyKey, ReadyRecord, Record, Records, SettleMessage, Wakeups, message_keys, reads_message,
@@ -63,7 +62,7 @@ impl MessageStore for GroupState {
     }
 
     fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
-        Ok(self.held_turn(class, object)?.is_some())
+        Ok(self.has_hold_on(class, object))
     }
 }
 

@@ -10,7 +10,7 @@ use super::read_meter::{self, BlockMeter, bytes_read, read_within, skipped_keys}
 use super::scan::Scan;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{
-    Message, MessageStore as _, ReadyKey, TimerRecord, message_keys,
+    Message, MessageStore as _, ReadyKey, TimerNameRecord, TimerRecord, message_keys,
 };
 
 /// If a search steps over more bytes of deleted timers, its range is compacted.
@@ -197,8 +197,8 @@ impl GroupState {
         read_within(bytes_max, scan).transpose()
     }
 
-    /// The size of the record of an object's timer; 0 if it has none of this name. Parked timers have 0 too: only the end of
-    /// their hold changes them.
+    /// The size of the record of an object's timer; 0 if it has none of this name. Parked timers can have 0 too: only the end
+    /// of their hold changes them.
     pub(crate) fn timer_size(
         &self,
         class: u64,
@@ -206,9 +206,19 @@ impl GroupState {
         name: &str,
     ) -> Result<usize, OdgmError> {
         let key = message_keys::timer_name(class, object, name);
-        let Some(at) = self.message_record(&key, "the name of a timer")? else {
+        let Some(TimerNameRecord {
+            at_ms,
+            index,
+            nth,
+            bytes,
+        }) = self.message_record(&key, "the name of a timer")?
+        else {
             return Ok(0);
         };
+        if bytes > 0 {
+            return Ok(bytes as usize);
+        }
+        let at = ReadyKey { at_ms, index, nth };
         let key = self.space().message_record(&message_keys::timer(at));
         Ok(self.db.get(&key)?.map_or(0, |record| record.len()))
     }
@@ -325,6 +335,32 @@ mod tests {
             (due_ms(EXPIRY_TIMER), due_ms(&field_timer("k"))),
             (Some(7_000), Some(8_000))
         );
+    }
+
+    #[test]
+    fn size_of_a_large_timer_is_known_without_its_record_from_log_version_12_on() {
+        let dir = TestDataDir::new();
+        for (number, log_version) in [(1, 11), (2, 12)] {
+            let group = dir.group(number);
+            let mut timer = outgoing("o", 9_000, Some("k"));
+            timer.message.payload = vec![0; 5_000].into();
+            message_entry(&group, 1, 1_000, |messages| {
+                messages.log_version = log_version;
+                send(messages, 1, &timer).unwrap();
+            });
+            let all = ReadyKey::default()..ReadyKey::END;
+            let stored = group.first_timer_in(all).unwrap().unwrap();
+            let size = || group.timer_size(1, "o", "k").unwrap();
+            assert_eq!(size(), stored.bytes);
+            let mut batch = rocksdb::WriteBatch::default();
+            batch.delete(
+                group
+                    .space()
+                    .message_record(&message_keys::timer(stored.key)),
+            );
+            group.db().write(batch).unwrap();
+            assert_eq!(size() == stored.bytes, log_version == 12);
+        }
     }
 
     #[test]

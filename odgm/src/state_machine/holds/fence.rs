@@ -3,7 +3,6 @@
 use super::held_turns::{HOLD_BYTES_MAX, HOLDS_MAX, HeldTurns};
 use super::records::{HoldChange, share_number};
 use crate::commit::{Change, Rejection};
-use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
 /// The log version from which on each team, and each class without one, has a share of the room.
@@ -19,29 +18,29 @@ pub(in crate::state_machine) fn check_hold(
     state: &impl HeldTurns,
     commit: &CommitRecord,
     log_version: u32,
-) -> Result<Option<Rejection>, OdgmError> {
-    let held = state.held_turn(commit.class, &commit.object)?;
+) -> Option<Rejection> {
+    let held = state.hold_header(commit.class, &commit.object);
     let continued = commit.hold.as_ref().and_then(HoldChange::continued);
     if let Some(id) = continued {
-        return Ok(held
+        return held
             .is_none_or(|held| held.id != id)
-            .then_some(Rejection::HoldEnded));
+            .then_some(Rejection::HoldEnded);
     }
     if held.is_some_and(|held| {
         !leaves_object(commit, log_version) || held.invocation == commit.invocation
     }) {
-        return Ok(Some(Rejection::Held));
+        return Some(Rejection::Held);
     }
     if commit
         .settle
         .as_ref()
         .is_some_and(|settle| state.is_message_held(settle.key))
     {
-        return Ok(Some(Rejection::Held));
+        return Some(Rejection::Held);
     }
     let begins = matches!(commit.hold, Some(HoldChange::Begin(_)));
     let share = share_number(commit.class, commit.team);
-    Ok((begins && !has_room(state, share, log_version)).then_some(Rejection::TooManyHolds))
+    (begins && !has_room(state, share, log_version)).then_some(Rejection::TooManyHolds)
 }
 
 /// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was

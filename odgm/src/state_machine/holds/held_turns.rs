@@ -11,8 +11,11 @@ pub(crate) const HOLD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The held turns of a partition.
 pub(crate) trait HeldTurns {
-    /// The turn that holds an object.
+    /// The turn that holds an object. It can have 16 MiB, so only a commit that changes the hold should read it.
     fn held_turn(&self, class: u64, object: &str) -> Result<Option<HeldTurn>, OdgmError>;
+
+    /// The header of this turn. This does not read the database.
+    fn hold_header(&self, class: u64, object: &str) -> Option<HoldHeader>;
 
     /// Whether a held turn was run for this message.
     fn is_message_held(&self, key: ReadyKey) -> bool;
@@ -22,6 +25,27 @@ pub(crate) trait HeldTurns {
 
     /// Number and size of the held turns with one [`share_number`].
     fn share_hold_totals(&self, share: u64) -> HoldTotals;
+}
+
+/// A [`HeldTurn`] without its call.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct HoldHeader {
+    pub(crate) id: u64,
+    pub(crate) invocation: String,
+    pub(crate) message: Option<ReadyKey>,
+    /// Size of [`HeldTurn::turn`].
+    pub(crate) turn_bytes: usize,
+}
+
+impl HoldHeader {
+    pub(crate) fn of(held: &HeldTurn) -> Self {
+        Self {
+            id: held.id,
+            invocation: held.invocation.clone(),
+            message: held.message,
+            turn_bytes: held.turn.len(),
+        }
+    }
 }
 
 /// What the change of a held turn does to the totals of one share.

@@ -59,7 +59,7 @@ pub use self::message::{
 pub use self::object_expiry::EXPIRY_TIMER;
 pub use self::records::{DeadLetterKey, DeadLetterRecord, InvocationFailure, TimerTotals};
 pub(crate) use self::records::{
-    InvocationRecord, OutboxRecord, QueueRecord, ReadyRecord, TimerRecord,
+    InvocationRecord, OutboxRecord, QueueRecord, ReadyRecord, TimerNameRecord, TimerRecord,
 };
 pub(crate) use self::schedules::purge as purge_schedules;
 pub(crate) use self::send::send;

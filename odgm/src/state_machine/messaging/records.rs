@@ -19,6 +19,20 @@ pub(crate) struct TimerRecord {
     pub(crate) class: u64,
 }
 
+/// The record under the name of a timer: the fields of its [`ReadyKey`], and its size. Most readers decode only the key.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct TimerNameRecord {
+    #[prost(uint64, tag = "1")]
+    pub(crate) at_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) index: u64,
+    #[prost(uint32, tag = "3")]
+    pub(crate) nth: u32,
+    /// Size of the [`TimerRecord`]. 0 if it is small, or was set before log version 12.
+    #[prost(uint64, tag = "15")]
+    pub(crate) bytes: u64,
+}
+
 /// Number and size of the messages of one object that are not due yet, or wait because a turn holds the object.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TimerTotals {

@@ -5,7 +5,7 @@ use prost::Message as _;
 
 use super::commands::FireTimers;
 use super::message::{Message, OutgoingMessage, ReadyKey};
-use super::records::{TimerRecord, TimerTotals};
+use super::records::{TimerNameRecord, TimerRecord, TimerTotals};
 use super::transaction::MessageTransaction;
 use super::{message_keys, outbox};
 use crate::error::OdgmError;
@@ -14,6 +14,10 @@ use crate::error::OdgmError;
 const FIRED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The log version from which on a deleted object loses its timers, and the timers of each object are counted.
 const OBJECT_TIMERS_VERSION: u32 = 8;
+/// The log version from which on the name of a large timer has its size. So the leader need not read the timer to count a commit.
+const TIMER_SIZE_VERSION: u32 = 12;
+/// A timer up to this size costs no more to read than its name.
+const SMALL_TIMER_BYTES_MAX: usize = 4 * 1024;
 
 /// Whether the sender has a timer of this name.
 pub(crate) fn has_timer(
@@ -46,10 +50,19 @@ pub(super) fn set(
     at: ReadyKey,
     outgoing: OutgoingMessage,
 ) -> Result<(), OdgmError> {
+    let timer = TimerRecord { outgoing, class };
+    let outgoing = &timer.outgoing;
     if let Some(name) = &outgoing.key {
+        let bytes = timer.encoded_len();
+        let has_size = messages.log_version >= TIMER_SIZE_VERSION && bytes > SMALL_TIMER_BYTES_MAX;
         messages.put(
             message_keys::timer_name(class, &outgoing.message.from_object, name),
-            &at,
+            &TimerNameRecord {
+                at_ms: at.at_ms,
+                index: at.index,
+                nth: at.nth,
+                bytes: if has_size { bytes as u64 } else { 0 },
+            },
         );
     }
     let queue_timers = message_keys::queue_timers(&message_keys::queue_of(&outgoing.message));
@@ -66,7 +79,7 @@ pub(super) fn set(
             },
         );
     }
-    messages.put(message_keys::timer(at), &TimerRecord { outgoing, class });
+    messages.put(message_keys::timer(at), &timer);
     messages.wakeups.timers = true;
     Ok(())
 }

@@ -19,7 +19,8 @@ const ATTEMPTS_MAX: usize = 16;
 
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
-    /// for the object. `is_from_team` says whether the caller's key belongs to a team.
+    /// for the object. `is_from_team` says whether the caller's key belongs to a team. A large call first waits for the
+    /// [share](super::work_shares) of its class's team.
     ///
     /// # Errors
     /// `disk-full`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
@@ -34,12 +35,18 @@ impl Partition {
         self.check_quotas(|quotas| {
             quotas.check_receiver(&message.class, is_from_team, Growth::Data)
         })?;
+        let permit = self
+            .wait_for_team_share(&message.class, message.bytes())
+            .await?;
         let call = EnqueueInvocation {
             message,
             calls_max,
             bytes_max,
         };
-        match self.run_operation(MessageOperation::Enqueue(call)).await? {
+        match self
+            .run_operation(MessageOperation::Enqueue(call), permit)
+            .await?
+        {
             MessageReply::Enqueued(result) => Ok(result),
             MessageReply::StaleTerm | MessageReply::Accepted { .. } | MessageReply::Done(_) => {
                 Err(not_leader(None))

@@ -27,7 +27,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = 512;
 const ITEM_OVERHEAD_BYTES: usize = 256;
 /// Commits up to this size, with their work and messages, do not use the share of their team. The places of hosts and gateways
 /// limit their number.
-const SMALL_COMMIT_BYTES_MAX: usize = 4 * 1024;
+pub(super) const SMALL_COMMIT_BYTES_MAX: usize = 4 * 1024;
 
 /// Counts the work of commits to one partition.
 #[derive(Clone, Copy)]

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::error::Problem;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::problems::{no_quorum, proposal_failed, stopped_while_pending, unconfirmed};
+use super::work_shares::{PendingCommand, TeamPermit};
 use crate::raft::{Command, Group, ProposalError, Reply};
 
 /// Time for a command to be committed. After that, its outcome is unknown.
@@ -18,18 +20,33 @@ const COMMAND_MAX: Duration = Duration::from_secs(8);
 /// # Errors
 /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
 pub(crate) async fn run_command(group: &Arc<Group>, command: Command) -> Result<Reply, Problem> {
+    run_in_share(group, command, None).await
+}
+
+/// Like [`run_command`]. The entry keeps `permit` even if the future is dropped: a client could otherwise free the share of its
+/// team by disconnecting.
+pub(super) async fn run_in_share(
+    group: &Arc<Group>,
+    command: Command,
+    permit: Option<TeamPermit>,
+) -> Result<Reply, Problem> {
     if group.has_lost_quorum() {
         return Err(no_quorum());
     }
     let (sender, receiver) = oneshot::channel::<Result<Reply, ProposalError>>();
+    let share = Arc::new(Mutex::new(permit.map(PendingCommand::new)));
+    let entry_share = share.clone();
     let done = move |result| {
+        *entry_share.lock() = None;
         let _ = sender.send(result); // The caller may have timed out.
     };
     group
         .propose(command, done)
         .await
         .map_err(|error| proposal_failed(error, group.poison()))?;
-    match timeout(COMMAND_MAX, receiver).await {
+    let result = timeout(COMMAND_MAX, receiver).await;
+    *share.lock() = None; // Without a majority, the next entries of the team must fail too instead of waiting.
+    match result {
         Ok(Ok(Ok(reply))) => Ok(reply),
         Ok(Ok(Err(error))) => Err(proposal_failed(error, group.poison())),
         Ok(Err(_)) => Err(stopped_while_pending(group.poison())),

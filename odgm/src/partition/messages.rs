@@ -6,10 +6,12 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{MIB, PAGE_BYTES_MAX};
 
-use super::group_command::run_command;
+use super::commit_work::SMALL_COMMIT_BYTES_MAX;
+use super::group_command::run_in_share;
 use super::handle::Partition;
 use super::held_turns::ATTEMPTS_MAX;
-use super::problems::not_leader;
+use super::problems::{no_quorum, not_leader};
+use super::work_shares::TeamPermit;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::raft::{Command, Reply};
@@ -235,7 +237,7 @@ impl Partition {
         let state = self.state();
         let mut total = 0;
         while !change.letters.is_empty() {
-            let count = state.dead_letters_within(
+            let (count, bytes) = state.dead_letters_within(
                 &change.class,
                 &change.letters,
                 DEAD_LETTER_BYTES_PER_ENTRY,
@@ -245,7 +247,10 @@ impl Partition {
                 letters: change.letters.drain(..count).collect(),
                 action: change.action,
             });
-            let changed = self.change_messages(operation).await?;
+            let permit = self.wait_for_team_share(&change.class, bytes).await?;
+            let MessageReply::Done(changed) = self.run_operation(operation, permit).await? else {
+                return Err(not_leader(None));
+            };
             if changed > 0 {
                 state.db().teams.count_deletion();
             }
@@ -258,7 +263,10 @@ impl Partition {
     /// high-water mark.
     pub(crate) async fn accept_messages(&self, batch: AcceptMessages) -> Result<u64, Problem> {
         self.check_space()?;
-        match self.run_operation(MessageOperation::Accept(batch)).await? {
+        match self
+            .run_operation(MessageOperation::Accept(batch), None)
+            .await?
+        {
             MessageReply::Accepted { high_water_mark } => Ok(high_water_mark),
             MessageReply::StaleTerm | MessageReply::Done(_) | MessageReply::Enqueued(_) => {
                 Err(not_leader(None))
@@ -271,7 +279,7 @@ impl Partition {
         &self,
         operation: MessageOperation,
     ) -> Result<u64, Problem> {
-        match self.run_operation(operation).await? {
+        match self.run_operation(operation, None).await? {
             MessageReply::Done(count) => Ok(count),
             MessageReply::StaleTerm | MessageReply::Accepted { .. } | MessageReply::Enqueued(_) => {
                 Err(not_leader(None))
@@ -279,17 +287,38 @@ impl Partition {
         }
     }
 
-    /// Proposes an operation as an entry of its own, and waits until it is applied.
+    /// Waits until the team of a class may propose an entry for which replicas read or write `bytes`. As with commits, a small
+    /// entry and a class without a team need no permit.
+    pub(super) async fn wait_for_team_share(
+        &self,
+        class: &str,
+        bytes: usize,
+    ) -> Result<Option<TeamPermit>, Problem> {
+        if bytes <= SMALL_COMMIT_BYTES_MAX {
+            return Ok(None);
+        }
+        let Some(team) = self.log.catalog.teams().of_name(class) else {
+            return Ok(None);
+        };
+        if self.raft().has_lost_quorum() {
+            return Err(no_quorum());
+        }
+        Ok(self.log.shares.of_team(team).acquire(bytes).await)
+    }
+
+    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps `permit` until then.
     pub(super) async fn run_operation(
         &self,
         operation: MessageOperation,
+        permit: Option<TeamPermit>,
     ) -> Result<MessageReply, Problem> {
         let command = MessageCommand {
             term: self.leader_term()?,
             now_ms: self.now_ms(),
             operation: Some(operation),
         };
-        if let Reply::Messages(reply) = self.run_command(Command::Messages(command.into())).await? {
+        let command = self.entry_for(Command::Messages(command.into()));
+        if let Reply::Messages(reply) = run_in_share(self.raft(), command, permit).await? {
             return Ok(reply);
         }
         let unexpected = Problem::new(
@@ -304,12 +333,16 @@ impl Partition {
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub(crate) async fn run_command(&self, command: Command) -> Result<Reply, Problem> {
-        let command = if self.raft().is_shared() {
+        run_in_share(self.raft(), self.entry_for(command), None).await
+    }
+
+    /// The entry for a command to this partition.
+    fn entry_for(&self, command: Command) -> Command {
+        if self.raft().is_shared() {
             to_partition(self.group(), command)
         } else {
             command
-        };
-        run_command(self.raft(), command).await
+        }
     }
 }
 

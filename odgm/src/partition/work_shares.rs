@@ -6,6 +6,7 @@
 //!
 //! A team has a share too, which its commits need before that of their class. It also counts their size and their messages,
 //! because no gateway limits the turns of messages. A commit that exceeds this share is a [`LargeCommit`].
+//! Asynchronous calls and changes of dead letters use the same share, as a [`PendingCommand`].
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -60,6 +61,13 @@ pub(super) struct TeamPermit {
 pub(super) struct LargeCommit {
     permit: TeamPermit,
     proposed: Instant,
+}
+
+/// What an entry of its own has of the share of its team. It does not wait in the proposer's queue, which limits the pending
+/// entries. So it keeps its part until it is applied, even if it is not large.
+pub(super) struct PendingCommand {
+    _small: Option<TeamPermit>,
+    _large: Option<LargeCommit>,
 }
 
 /// What a queued commit has of the shares.
@@ -184,6 +192,23 @@ impl TeamPermit {
     }
 }
 
+impl PendingCommand {
+    /// Call this when the entry is proposed.
+    pub(super) fn new(permit: TeamPermit) -> Self {
+        if permit.is_large {
+            Self {
+                _small: None,
+                _large: permit.proposed(),
+            }
+        } else {
+            Self {
+                _small: Some(permit),
+                _large: None,
+            }
+        }
+    }
+}
+
 impl Drop for LargeCommit {
     fn drop(&mut self) {
         let pause = self.proposed.elapsed().min(TEAM_PAUSE_MAX);
@@ -245,6 +270,23 @@ mod tests {
             let pause = *share.paused_until.lock() - start;
             let expected = took.min(TEAM_PAUSE_MAX);
             assert!((expected..=expected + 2 * start.elapsed()).contains(&pause));
+        }
+    }
+
+    #[test]
+    fn command_keeps_its_part_of_the_share_and_pauses_it_if_it_is_large() {
+        for (bytes, pauses) in [
+            (TEAM_QUEUED_BYTES_MAX, false),
+            (TEAM_QUEUED_BYTES_MAX + 1, true),
+        ] {
+            let share = team_share(&WorkShares::default(), "Red*");
+            let acquire = |bytes| share.clone().acquire(bytes).now_or_never().flatten();
+            let command = PendingCommand::new(acquire(bytes).unwrap());
+            assert!(acquire(1).is_none());
+            let before = Instant::now() - Duration::from_secs(1);
+            *share.paused_until.lock() = before;
+            drop(command);
+            assert_eq!(*share.paused_until.lock() > before, pauses);
         }
     }
 

@@ -39,7 +39,7 @@ pub struct ListedOutcome {
 pub(super) fn count_within<T>(
     items: &[T],
     bytes_max: usize,
-    size: impl Fn(&T) -> Result<usize, OdgmError>,
+    mut size: impl FnMut(&T) -> Result<usize, OdgmError>,
 ) -> Result<usize, OdgmError> {
     let mut bytes = 0;
     for (count, item) in items.iter().enumerate() {

@@ -307,19 +307,24 @@ impl GroupState {
         Ok((letters, page.more))
     }
 
-    /// How many of these dead letters, from the first one, have up to `bytes` together. At least one, if there is any.
+    /// How many of these dead letters, from the first one, have up to `bytes` together. At least one, if there is any. Also
+    /// returns their size.
     pub(crate) fn dead_letters_within(
         &self,
         class: &str,
         letters: &[DeadLetterKey],
         bytes: usize,
-    ) -> Result<usize, OdgmError> {
-        count_within(letters, bytes, |letter| {
+    ) -> Result<(usize, usize), OdgmError> {
+        let mut sizes = Vec::new();
+        let count = count_within(letters, bytes, |letter| {
             let key = self
                 .space()
                 .message_record(&message_keys::dead_letter(class, *letter));
-            Ok(self.db.get(&key)?.map_or(0, |record| record.len()))
-        })
+            let size = self.db.get(&key)?.map_or(0, |record| record.len());
+            sizes.push(size);
+            Ok(size)
+        })?;
+        Ok((count, sizes.iter().take(count).sum()))
     }
 
     /// Reads and decodes a record of the messaging state machine.

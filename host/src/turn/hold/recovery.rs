@@ -313,7 +313,7 @@ async fn run_again(
     };
     let ended = run_turn(turns, partition, key, &mut ticket, run).await;
     // The failure of the method is an outcome too.
-    if partition.held_turn(key.class, &key.object)?.is_none() {
+    if !partition.has_hold_on(key.class, &key.object) {
         Ok(RunEnd::Finished)
     } else {
         ended

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::error::Problem;
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -34,19 +33,16 @@ pub(super) async fn run_in_share(
         return Err(no_quorum());
     }
     let (sender, receiver) = oneshot::channel::<Result<Reply, ProposalError>>();
-    let share = Arc::new(Mutex::new(permit.map(PendingCommand::new)));
-    let entry_share = share.clone();
+    let share = permit.map(|permit| PendingCommand::new(permit).keep_at_most(COMMAND_MAX));
     let done = move |result| {
-        *entry_share.lock() = None;
+        drop(share);
         let _ = sender.send(result); // The caller may have timed out.
     };
     group
         .propose(command, done)
         .await
         .map_err(|error| proposal_failed(error, group.poison()))?;
-    let result = timeout(COMMAND_MAX, receiver).await;
-    *share.lock() = None; // Without a majority, the next entries of the team must fail too instead of waiting.
-    match result {
+    match timeout(COMMAND_MAX, receiver).await {
         Ok(Ok(Ok(reply))) => Ok(reply),
         Ok(Ok(Err(error))) => Err(proposal_failed(error, group.poison())),
         Ok(Err(_)) => Err(stopped_while_pending(group.poison())),

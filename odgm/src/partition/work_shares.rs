@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use oprc_types::access::Team;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Bytes that replicas read for the queued commits of one class, besides the commits. A single commit may cause more.
 const CLASS_WORK_BYTES_MAX: usize = 1024 * 1024;
@@ -207,6 +207,17 @@ impl PendingCommand {
             }
         }
     }
+
+    /// Keeps the share until the result is dropped, but no longer than `limit`, whatever becomes of the caller. Without a majority,
+    /// the next entries of the team must fail too instead of waiting.
+    pub(super) fn keep_at_most(self, limit: Duration) -> oneshot::Sender<()> {
+        let (end, ended) = oneshot::channel();
+        tokio::spawn(async move {
+            let _ = timeout(limit, ended).await;
+            drop(self);
+        });
+        end
+    }
 }
 
 impl Drop for LargeCommit {
@@ -288,6 +299,20 @@ mod tests {
             drop(command);
             assert_eq!(*share.paused_until.lock() > before, pauses);
         }
+    }
+
+    #[tokio::test]
+    async fn command_frees_the_share_at_its_end_or_at_the_limit() {
+        let share = team_share(&WorkShares::default(), "Red*");
+        let acquire = || share.clone().acquire(TEAM_QUEUED_BYTES_MAX);
+        let command = PendingCommand::new(acquire().await.unwrap());
+        let entry = command.keep_at_most(Duration::from_secs(1_000));
+        tokio::task::yield_now().await;
+        assert!(acquire().now_or_never().is_none());
+        drop(entry);
+        let command = PendingCommand::new(acquire().await.unwrap());
+        let _pending_entry = command.keep_at_most(Duration::ZERO);
+        assert!(acquire().await.is_some());
     }
 
     #[tokio::test]

@@ -134,7 +134,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: R
     retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
     views.mark_changed();
     loop {
-        tokio::select! {
+        let starts_max = tokio::select! {
             changed = views.changed() => {
                 if changed.is_err() {
                     return;
@@ -142,11 +142,18 @@ pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: R
                 let view = views.borrow_and_update().clone();
                 state.update(&view.classes);
                 runtime.set_deployed(state.uses.keys().copied().collect());
+                RUNNING_MAX
             }
-            Some((preload, is_complete)) = attempts.next() => state.finish(preload, is_complete),
-            _ = retries.tick(), if !state.failed.is_empty() => state.retry_failed(),
-        }
-        while let Some(preload) = state.start_next() {
+            Some((preload, is_complete)) = attempts.next() => {
+                state.finish(preload, is_complete);
+                1 // It has freed one place. The search for a second one would pass over all pending preloads.
+            }
+            _ = retries.tick(), if !state.failed.is_empty() => {
+                state.retry_failed();
+                RUNNING_MAX
+            }
+        };
+        for preload in std::iter::from_fn(|| state.start_next()).take(starts_max) {
             attempts.push(preload.attempt(&classes));
         }
         yield_now().await; // thousands of preloads can end without a wait

@@ -153,10 +153,7 @@ impl GatewayState {
         source: ClientSource,
     ) -> Result<Caller, ApiError> {
         let view = self.catalog();
-        let caller = self
-            .authenticator
-            .authenticate(headers, source, &view)
-            .await;
+        let caller = self.authenticator.authenticate(headers, source, view).await;
         caller.inspect_err(|error| {
             self.rejections
                 .unauthenticated(headers, source.address, error.problem());

@@ -2,6 +2,7 @@
 //! validity.
 
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -120,12 +121,13 @@ impl Authenticator {
         &self,
         headers: &HeaderMap,
         source: ClientSource,
-        view: &CatalogView,
+        view: impl Deref<Target = CatalogView>,
     ) -> Result<Caller, ApiError> {
         let text = self.bearer_token(headers)?;
         let (Some(jwt), Some(text)) = (&self.jwt, text.filter(|text| is_jwt(text))) else {
-            return self.authenticate_token(text, view);
+            return self.authenticate_token(text, &view);
         };
+        drop(view); // a new JWT can wait for seconds
         let token = match jwt.known_result(text, now_ms()) {
             Some(result) => result.map_err(jwt_rejected)?,
             // boxed, because it is rare and would enlarge the future of every connection

@@ -65,9 +65,12 @@ pub(crate) async fn subscribe(
             )
         }
     };
+    let class_id = deployed.id;
+    drop(view);
+    drop(deployed);
     partition_reader::start_readers(state, caller.name(), &lease, &groups, deadline).await?;
 
-    let start = request.since.cursor(deployed.id, &groups);
+    let start = request.since.cursor(class_id, &groups);
     let queue = state.hubs.queue(caller.name(), start.is_some());
     let filter = SubscriptionFilter {
         scope,

@@ -6,6 +6,7 @@ use oprc_types::access::Action;
 use oprc_types::catalog::{
     CatalogView, Class, ClassAccess, ClassLimits, Colocation, InstancePolicy, Method, Param,
 };
+use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::wire::{Answer, ClassAddress, Op, RemoveClass};
@@ -257,10 +258,11 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 /// `GET /classes`: ordered by name. Lists the classes for which the caller has any permission.
 pub(crate) async fn list(context: &RequestContext<'_>) -> Result<ApiResponse, ApiError> {
     let page = Page::parse(context.query(), ListingKind::Class)?;
-    let view = context.state.load_catalog(context.deadline.at).await?;
+    context.state.load_catalog(context.deadline.at).await?;
+    let state = context.state.clone();
     let caller = context.caller.clone();
     context
-        .describe(move || list_visible(&view, &caller, page))
+        .describe(move || list_visible(&state.catalog(), &caller, page))
         .await
 }
 
@@ -295,11 +297,26 @@ pub(crate) async fn describe(
     name: &ClassName,
 ) -> Result<ApiResponse, ApiError> {
     Query::parse(context.query(), &[])?;
-    let (view, class) = context.state.find_class(name, context.deadline.at).await?;
-    let indexes = describe_indexes(context, name, &view, &class).await?;
-    context
-        .describe(move || description(&view, &class, indexes))
-        .await
+    let indexes = describe_indexes(context, name).await?;
+    let state = context.state.clone();
+    let name = name.clone();
+    let build = move || {
+        let view = state.catalog();
+        description(&view, deployed_class(&view, &name)?, indexes)
+    };
+    context.describe(build).await
+}
+
+/// Finds a class again after its request has waited for a thread. A queue would otherwise keep many old revisions.
+///
+/// # Errors
+/// `not-found` if the class was removed meanwhile.
+pub(super) fn deployed_class<'v>(
+    view: &'v CatalogView,
+    name: &ClassName,
+) -> Result<&'v Class, ApiError> {
+    let class = view.class(name.as_str());
+    class.ok_or_else(|| ApiError::new(Code::NotFound, format!("class {name} was removed")))
 }
 
 fn description(

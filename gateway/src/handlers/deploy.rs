@@ -87,9 +87,8 @@ pub(crate) async fn deploy(
         _ => return Err(ApiError::unexpected_answer()),
     };
     if is_dry_run {
-        let view = context.state.catalog();
-        let class = class.clone();
-        let preview = move || deployment_preview::respond(view.class(class.as_str()), &deployed);
+        let current = context.state.catalog().classes.get(class.as_str()).cloned();
+        let preview = move || deployment_preview::respond(current.as_deref(), &deployed);
         return context.describe(preview).await;
     }
     let deadline = context.deadline.with_default_ms(DEADLINE_MS_MAX);

@@ -108,6 +108,7 @@ pub(crate) async fn read(
     let is_removed = catalog
         .node(id.host)
         .is_none_or(|host| host.state() == NodeState::Removed);
+    drop(catalog);
     let read = |_| {
         Op::ReadDeployment(ReadDeployment {
             class: class.as_str().to_owned(),

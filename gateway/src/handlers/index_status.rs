@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream;
 use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, partition_sets, read_partitions};
-use oprc_types::catalog::{CatalogView, Class, Grid, Index};
+use oprc_types::catalog::{Grid, Index};
 use oprc_types::id::ClassName;
 use oprc_types::wire::QueryObjects;
 use schemars::JsonSchema;
@@ -50,13 +50,15 @@ enum IndexState {
 pub(crate) async fn describe_indexes(
     context: &RequestContext<'_>,
     name: &ClassName,
-    view: &CatalogView,
-    class: &Class,
 ) -> Result<Vec<IndexDocument>, ApiError> {
-    let grid = grid_of(view, class)?;
+    let (view, class) = context.state.find_class(name, context.deadline.at).await?;
+    let grid = &grid_of(&view, &class)?.clone();
+    let indexes = class.settings.indexes.clone();
+    drop(view);
+    drop(class);
     let deadline = context.deadline.at.min(Instant::now() + TIMEOUT);
-    let mut documents = Vec::with_capacity(class.settings.indexes.len());
-    for index in &class.settings.indexes {
+    let mut documents = Vec::with_capacity(indexes.len());
+    for index in &indexes {
         let state = read_state(
             context.state,
             context.caller.name(),

@@ -115,6 +115,8 @@ pub(crate) async fn fetch_page(
     };
     let partitions = &grid_of(&view, &deployed)?.partitions;
     let sets = partitions.iter().map(|info| vec![info.group]).collect();
+    drop(view);
+    drop(deployed);
     merge_pages(sets, &page.after, page.limit, fetch).await
 }
 

@@ -9,6 +9,7 @@ use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::wit_types::WitType;
 
+use crate::handlers::classes::deployed_class;
 use crate::http::api_error::ApiError;
 use crate::http::request::query_params::Query;
 use crate::http::request_context::RequestContext;
@@ -33,10 +34,14 @@ pub(crate) async fn read_class_document(
     name: &ClassName,
 ) -> Result<ApiResponse, ApiError> {
     Query::parse(context.query(), &[])?;
-    let (_, class) = context.state.find_class(name, context.deadline.at).await?;
+    context.state.find_class(name, context.deadline.at).await?;
+    let state = context.state.clone();
+    let name = name.clone();
     let build = move || {
-        check_size(&class)?;
-        Ok(json(StatusCode::OK, &class_document(&class))?)
+        let view = state.catalog();
+        let class = deployed_class(&view, &name)?;
+        check_size(class)?;
+        Ok(json(StatusCode::OK, &class_document(class))?)
     };
     let queue = &context.state.class_documents;
     queue.run(context.caller.name(), build).await

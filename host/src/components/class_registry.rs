@@ -36,6 +36,14 @@ pub(crate) struct LoadedClass {
     pub(crate) component: Arc<LoadedComponent>,
 }
 
+impl LoadedClass {
+    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again, and no share counts the
+    /// definitions of old revisions.
+    pub(crate) fn into_component(self) -> Arc<LoadedComponent> {
+        self.component
+    }
+}
+
 impl Deref for LoadedClass {
     type Target = ClassDefinition;
 
@@ -48,7 +56,7 @@ impl Deref for LoadedClass {
 pub(crate) struct ClassDefinition {
     /// The name.
     pub(crate) name: ClassName,
-    /// The entry in the catalog, without the canary.
+    /// The entry in the catalog, without the methods and the canary.
     pub(crate) class: Class,
     /// The team that has deployed it, if any.
     pub(crate) team: Option<Team>,
@@ -122,29 +130,30 @@ impl ClassRegistry {
         target: CallTarget<'_>,
     ) -> Result<LoadedClass, Problem> {
         let view = self.odgm.catalog().view();
-        self.get_or_load(name, find_class(&view, name)?.serving(target))
-            .await
+        let class = find_class(&view, name)?.serving(target);
+        if let Some(loaded) = self.get(name, class) {
+            return Ok(loaded);
+        }
+        let class = Box::new(class.without_methods());
+        drop(view); // a load can take minutes
+        Box::pin(self.load(name, &class)).await
     }
 
     async fn get_or_load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
-        let matches =
-            |loaded: &&Arc<ClassDefinition>| loaded.class.is_variant(class.revision, class.version);
-        let loaded = self
-            .loaded
-            .read()
-            .get(name)
-            .and_then(|variants| variants.iter().find(matches))
-            .cloned();
-        let loaded = loaded.and_then(|definition| {
-            Some(LoadedClass {
-                component: self.runtime.loaded(&definition.digest)?,
-                definition,
-            })
-        });
-        match loaded {
+        match self.get(name, class) {
             Some(loaded) => Ok(loaded),
             None => Box::pin(self.load(name, class)).await,
         }
+    }
+
+    fn get(&self, name: &ClassName, class: &Class) -> Option<LoadedClass> {
+        let matches =
+            |loaded: &&Arc<ClassDefinition>| loaded.class.is_variant(class.revision, class.version);
+        let definition = self.loaded.read().get(name)?.iter().find(matches)?.clone();
+        Some(LoadedClass {
+            component: self.runtime.loaded(&definition.digest)?,
+            definition,
+        })
     }
 
     /// Returns the class of a held turn exactly as given. It may be older than the deployed one.
@@ -163,13 +172,14 @@ impl ClassRegistry {
         begun_ms: u64,
     ) -> Result<LoadedClass, Problem> {
         let catalog = self.odgm.catalog();
-        let view = catalog.view();
         let is_same = |other: &&Class| other.is_variant(class.revision, class.version);
-        let deployed = view
+        let deployed = catalog
+            .view()
             .class(name.as_str())
-            .and_then(|deployed| deployed.variants().find(is_same));
+            .and_then(|deployed| deployed.variants().find(is_same))
+            .map(Class::without_methods);
         if let Some(deployed) = deployed {
-            return self.get_or_load(name, deployed).await;
+            return self.get_or_load(name, &deployed).await;
         }
         let is_earlier = |secret: &ConfigEntry| match secret_ids {
             Some(ids) => secret_id(secret).is_some_and(|id| ids.contains(&id)),
@@ -256,14 +266,9 @@ impl ClassRegistry {
                 version: class.version,
             })
         });
-        // Only now: many calls can wait for the component, and each would have a copy meanwhile.
-        let class = Class {
-            canary: None,
-            ..class.clone()
-        };
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
-            class,
+            class: class.without_methods(),
             team,
             digest,
             egress,
@@ -403,7 +408,8 @@ fn replaced() -> Problem {
     .with_execution(Execution::NotRun)
 }
 
-fn not_found(name: &ClassName) -> Problem {
+/// The problem of a class that is not deployed.
+pub(crate) fn not_found(name: &ClassName) -> Problem {
     Problem::new(Code::NotFound, format!("class {name} is not deployed"))
         .hint("`oprc classes` lists the deployed classes")
 }

@@ -250,6 +250,7 @@ pub(crate) async fn roll_back(
     let class = ClassName::parse(&request.class)?;
     let catalog = host.odgm.catalog();
     let target = catalog.rollback_target(&class, request.version);
+    let target = target.map(|target| target.without_methods());
     let mut version = request.version;
     let is_limited = !request.scopes.is_empty();
     let scopes = is_limited.then(|| Scopes::from_words(request.scopes.iter().map(String::as_str)));
@@ -296,12 +297,13 @@ pub(crate) async fn promote(
 ) -> Result<Deployed, Problem> {
     let class = ClassName::parse(&request.class)?;
     let catalog = host.odgm.catalog();
-    if let Some(canary) = catalog
+    let canary = catalog
         .view()
         .class(class.as_str())
         .and_then(|class| class.canary.as_ref())
-    {
-        load_and_replicate(host, &class, &canary.class, deadline)
+        .map(|canary| canary.class.without_methods());
+    if let Some(canary) = canary {
+        load_and_replicate(host, &class, &canary, deadline)
             .await
             .map_err(|problem| problem.on("promote", &class))?;
     }

@@ -51,6 +51,7 @@ pub(super) async fn cancel(
         result: Some(StoredResult::Failed(cancelled())),
         is_nested: false,
     };
+    drop(catalog);
     partition
         .cancel_invocation(*class, object, invocation, outcome)
         .await?;

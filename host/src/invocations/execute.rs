@@ -77,10 +77,11 @@ pub(crate) async fn execute(
     if let Some(other) = owner.map(|info| info.group).filter(|owner| *owner != group) {
         return Ok(ExecutionResult::Moved(other));
     }
-    let limits = &loaded.class.settings.limits;
+    drop(catalog);
+    let limits = loaded.class.settings.limits;
     let method = MethodName::parse(&message.method)?;
     let invoke = invoke(message, invocation);
-    let deadline = attempt_deadline(limits);
+    let deadline = attempt_deadline(&limits);
     let source = TurnSource::of_message(ready);
     let call = MethodCall {
         method: &method,
@@ -89,11 +90,11 @@ pub(crate) async fn execute(
         deadline,
     };
     // Without room for its outcome, a function would run again and again.
-    partition.check_outcome_room(invocation.class, client_retention_ms(limits))?;
+    partition.check_outcome_room(invocation.class, client_retention_ms(&limits))?;
     let result = run(
         turns,
         running,
-        &loaded,
+        loaded,
         object.as_ref(),
         call,
         &partition,
@@ -119,7 +120,7 @@ pub(crate) async fn execute(
     let key = IdempotencyKey::of_call(&invoke, deadline)
         .ok_or_else(|| Problem::new(Code::Internal, "an asynchronous invocation has no id"))?;
     Ok(ExecutionResult::Decided(Box::new(
-        key.outcome(result, limits),
+        key.outcome(result, &limits),
     )))
 }
 
@@ -157,7 +158,7 @@ async fn until_decided(
 async fn run(
     turns: &TurnExecutor,
     running: &RunningInvocations,
-    class: &LoadedClass,
+    class: LoadedClass,
     object: Option<&ObjectId>,
     call: MethodCall<'_>,
     partition: &Partition,
@@ -170,15 +171,17 @@ async fn run(
             tokio::select! {
                 biased;
                 decided = until_decided(partition, &key, &running) => decided.and(Err(cancelled())),
-                result = run_function(&turns.guests, class, &call) => result,
+                result = run_function(&turns.guests, &class, &call) => result,
             }
         }
         Some(object) if class.is_readonly(call.method) => {
             let _running = running.run(key);
-            run_read_only(turns, class, object, &call).await
+            run_read_only(turns, &class, object, &call).await
         }
         Some(object) => {
-            let request = TurnRequest::method(&class.name, object, call);
+            let name = class.name.clone();
+            let _component = class.into_component();
+            let request = TurnRequest::method(&name, object, call);
             let queued = turns.queue(&request).await?;
             let _running = running.run(key);
             turns.run(&request, queued).await?.into_invoked()

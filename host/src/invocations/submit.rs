@@ -104,12 +104,7 @@ async fn earlier(
 /// Rejects an invocation that could only fail later.
 fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(), Problem> {
     let class = &loaded.class;
-    if !class.generic
-        && !class
-            .methods
-            .iter()
-            .any(|known| known.name == method.as_str())
-    {
+    if !loaded.component.has_method(method.as_str()) {
         let detail = format!("class {} has no method `{method}`", loaded.name);
         return Err(Problem::new(Code::NotFound, detail).with_execution(Execution::NotRun));
     }

@@ -201,6 +201,7 @@ async fn run(
         run_read_only(turns, &class, &object, &call).await?;
         return Ok(DeliveryOutcome::Ran);
     }
+    let _component = class.into_component();
     turns
         .execute(&TurnRequest::method(&name, &object, call))
         .await?;
@@ -249,6 +250,7 @@ async fn delete_expired_field(
         return Ok(DeliveryOutcome::Moved(other));
     }
     let deadline = attempt_deadline(&class.serving(CallTarget::Object(&object)).settings.limits);
+    drop(catalog);
     let expiry = FieldExpiry {
         key,
         source: TurnSource::of_message(ready),

@@ -37,7 +37,9 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     {
         return Ok(());
     }
-    let Some(class) = location.catalog.class(name.as_str()) else {
+    let catalog = location.catalog();
+    let deployed = catalog.class(name.as_str());
+    let Some(class) = deployed.filter(|class| class.id == location.class) else {
         return Err(class_is_removed());
     };
     let settings = &class.serving(CallTarget::Object(&object)).settings;
@@ -61,6 +63,7 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
         ..WriteObject::default()
     };
     let deadline = attempt_deadline(&settings.limits);
+    drop(catalog);
     match turns
         .execute(&TurnRequest::write(&name, &object, &write, deadline))
         .await

@@ -111,7 +111,7 @@ pub(crate) async fn cancel(
         .wait_for_class(&class, request.revision, deadline)
         .await?;
     let location = turns.locator.locate(&class, &object)?;
-    location.catalog.check_writable(&class)?;
+    location.catalog().check_writable(&class)?;
     if location
         .partition
         .cancel_timer(location.class, &object, name.as_str())

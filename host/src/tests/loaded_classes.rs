@@ -1,14 +1,22 @@
-//! The classes of a host keep no component in memory between calls.
+//! The classes of a host keep no component in memory between calls, and waiting calls keep no old revision.
 
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use oprc_types::canary::CallTarget;
-use oprc_types::id::{ClassName, Digest};
+use oprc_types::catalog::Method;
+use oprc_types::id::{ClassName, Digest, ObjectId};
+use oprc_types::manifest::Manifest;
+use oprc_types::wire::{Invoke, WriteObject};
+use tokio::time::{sleep, timeout_at};
 
-use super::test_host::{COMPONENT, TestHost};
+use super::test_host::{COMPONENT, TestHost, deploy_revision, new_revision, soon};
 use crate::fairness::Shareholder;
+use crate::requests::invoke::invoke;
+use crate::turn::request::TurnRequest;
 use crate::wasm::LoadPurpose;
 use crate::wasm::bench::upload;
 
@@ -63,4 +71,45 @@ async fn preload_only_compiles_if_half_of_the_memory_is_used() {
     let loads = small.runtime.usage().loads;
     assert_eq!(loads, [("memory", 0), ("disk", 1), ("compiled", 1)]);
     small.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_call_keeps_no_old_view_or_class() {
+    let host = TestHost::new().await;
+    let name = ClassName::parse("C").unwrap();
+    let object = ObjectId::parse("o").unwrap();
+    let resolve = || host.classes.resolve(&name, CallTarget::Object(&object));
+    let call = Invoke {
+        class: "C".into(),
+        object: Some("o".into()),
+        method: "other".into(),
+        ..Invoke::default()
+    };
+    invoke(&host.turns, call.clone(), soon()).await.unwrap();
+    let view = Arc::downgrade(&host.odgm.catalog().view());
+    let access = Arc::downgrade(&resolve().await.unwrap().access);
+    let write = WriteObject::default();
+    let request = TurnRequest::write(&name, &object, &write, soon());
+    let first = host.turns.queue(&request).await.unwrap();
+    let mut waiting = Box::pin(invoke(&host.turns, call, soon()));
+    assert!(waiting.as_mut().now_or_never().is_none());
+
+    let digest = Digest::of(&wat::parse_str(COMPONENT).unwrap());
+    let mut revision = new_revision("C", digest, Manifest::default().settings);
+    revision.methods = vec![Method {
+        name: "other".into(),
+        ..Method::default()
+    }];
+    revision.force = true;
+    deploy_revision(&host.odgm, revision).await;
+    assert!(resolve().await.unwrap().class.methods.is_empty());
+    let freed = async {
+        while view.strong_count() > 0 || access.strong_count() > 0 {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout_at(soon(), freed).await.unwrap();
+    drop(first);
+    waiting.await.unwrap();
+    host.odgm.shutdown().await;
 }

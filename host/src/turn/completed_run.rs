@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::StuckTurnPolicy;
+use oprc_types::catalog::{Class, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{FieldWrite, WriteObject, Written};
@@ -29,7 +29,7 @@ use super::transaction::external_effects::ExternalEffects;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
-use crate::components::class_registry::{LoadedClass, find_class};
+use crate::components::class_registry::LoadedClass;
 use crate::fairness::{ReadPool, Shareholder};
 use crate::wasm::{BufferMemory, CallOutput, InstanceLease, Runtime};
 
@@ -170,11 +170,12 @@ impl CompletedRun {
     pub(super) async fn of_write(
         reads: &ReadPool,
         runtime: &Runtime,
+        class: &Class,
         write: &WriteObject,
         key: Option<&IdempotencyKey<'_>>,
         snapshot: TurnSnapshot,
     ) -> Self {
-        let plan = || write_set_of(write, &snapshot);
+        let plan = || write_set_of(class, write, &snapshot);
         let write_set = reads.read_for_turn(&snapshot.class, plan).await;
         let created = snapshot.head.is_none()
             && matches!(&write_set, Ok(Some(write_set)) if write_set.change.change != Change::Delete);
@@ -197,11 +198,12 @@ impl CompletedRun {
 
     /// The deletion of a field whose time is over.
     pub(super) fn of_field_expiry(
+        class: &Class,
         expiry: FieldExpiry<'_>,
         snapshot: TurnSnapshot,
         runtime: &Runtime,
     ) -> Self {
-        let (reply, write_set) = match write_set_of_expiry(expiry, &snapshot) {
+        let (reply, write_set) = match write_set_of_expiry(class, expiry, &snapshot) {
             Ok(write_set) => (Ok(TurnReply::Written(Written::default())), Some(write_set)),
             Err(problem) => (Err(problem), None),
         };
@@ -227,7 +229,7 @@ impl CompletedRun {
             reply_memory: None,
         };
         if !BufferMemory::is_uncounted(bytes) {
-            let holder = Shareholder::find(&run.snapshot.location.catalog, &run.snapshot.class);
+            let holder = Shareholder::find(&run.snapshot.location.catalog(), &run.snapshot.class);
             run.count_in(runtime.buffer_memory(holder, 0));
         }
         run
@@ -312,17 +314,21 @@ fn took_too_long(problem: &Problem) -> bool {
     problem.kind() == Code::WallLimit
 }
 
-fn write_set_of(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<WriteSet>, Problem> {
+fn write_set_of(
+    class: &Class,
+    write: &WriteObject,
+    snapshot: &TurnSnapshot,
+) -> Result<Option<WriteSet>, Problem> {
     let Some(change) = external_write::plan(write, snapshot)? else {
         return Ok(None);
     };
-    let class = find_class(&snapshot.location.catalog, &snapshot.class)?;
     let class = class.serving(CallTarget::Object(&snapshot.object));
     WriteSet::of_write(class, snapshot, change).map(Some)
 }
 
 /// Settles the message of the field's timer. Deletes the field, unless it has a new timer by now.
 fn write_set_of_expiry(
+    class: &Class,
     expiry: FieldExpiry<'_>,
     snapshot: &TurnSnapshot,
 ) -> Result<WriteSet, Problem> {
@@ -340,7 +346,6 @@ fn write_set_of_expiry(
             writes: vec![deletion],
         }
     };
-    let class = find_class(&snapshot.location.catalog, &snapshot.class)?;
     let class = class.serving(CallTarget::Object(&snapshot.object));
     let mut write_set = WriteSet::of_write(class, snapshot, change)?;
     write_set.messages.settle = source

@@ -12,6 +12,7 @@ use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, Rejection, failpoint};
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
+use oprc_types::catalog::Class;
 use oprc_types::error::{Execution, Problem};
 use oprc_types::wire::{TurnAge, WriteObject};
 use tokio::time::{Instant, timeout_at};
@@ -82,8 +83,8 @@ enum LoadedBody<'a> {
         class: LoadedClass,
         call: MethodCall<'a>,
     },
-    Write(&'a WriteObject),
-    FieldExpiry(FieldExpiry<'a>),
+    Write(Arc<Class>, &'a WriteObject),
+    FieldExpiry(Arc<Class>, FieldExpiry<'a>),
 }
 
 /// What a turn's attempt runs, and where.
@@ -215,7 +216,7 @@ impl TurnExecutor {
             let reads = &self.guests.objects.reads;
             match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
-                DuplicateCheck::New => request.check_suspended(&snapshot.location.catalog)?,
+                DuplicateCheck::New => request.check_suspended(&snapshot.location.catalog())?,
                 DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
                 DuplicateCheck::Again => continue,
             }
@@ -357,24 +358,18 @@ impl TurnExecutor {
                 let location =
                     self.locator
                         .locate_for(&class.class, request.class, request.object)?;
-                Ok(LoadedTurn {
-                    body: LoadedBody::Method { class, call },
-                    location,
-                })
+                let body = LoadedBody::Method { class, call };
+                Ok(LoadedTurn { body, location })
             }
             TurnBody::Write { write, .. } => {
-                let location = self.locator.locate(request.class, request.object)?;
-                Ok(LoadedTurn {
-                    body: LoadedBody::Write(write),
-                    location,
-                })
+                let (class, location) = self.locator.find(request.class, request.object)?;
+                let body = LoadedBody::Write(class, write);
+                Ok(LoadedTurn { body, location })
             }
             TurnBody::FieldExpiry(expiry) => {
-                let location = self.locator.locate(request.class, request.object)?;
-                Ok(LoadedTurn {
-                    body: LoadedBody::FieldExpiry(expiry),
-                    location,
-                })
+                let (class, location) = self.locator.find(request.class, request.object)?;
+                let body = LoadedBody::FieldExpiry(class, expiry);
+                Ok(LoadedTurn { body, location })
             }
         }
     }
@@ -401,11 +396,14 @@ impl TurnExecutor {
                 self.run_method(&class, &call, request.key.as_ref(), transaction)
                     .await
             }
-            LoadedBody::Write(write) => {
+            LoadedBody::Write(class, write) => {
                 let reads = &self.guests.objects.reads;
-                CompletedRun::of_write(reads, runtime, write, request.key.as_ref(), snapshot).await
+                let key = request.key.as_ref();
+                CompletedRun::of_write(reads, runtime, &class, write, key, snapshot).await
             }
-            LoadedBody::FieldExpiry(due) => CompletedRun::of_field_expiry(due, snapshot, runtime),
+            LoadedBody::FieldExpiry(class, due) => {
+                CompletedRun::of_field_expiry(&class, due, snapshot, runtime)
+            }
         }
     }
 

@@ -2,7 +2,6 @@
 //! it, and for a field if the guest has called `fields.expire`.
 
 use oprc_odgm::{Change, EXPIRY_TIMER, MessageEffects, OutgoingMessage, field_timer};
-use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Problem};
 
 use super::snapshot::TurnSnapshot;
@@ -20,11 +19,7 @@ pub(super) fn expiry_timer(
     if !renews_timer(change.change, snapshot.head.is_some(), sets_value) {
         return None;
     }
-    let class = snapshot.location.catalog.class(snapshot.class.as_str())?;
-    let hours = class
-        .serving(CallTarget::Object(&snapshot.object))
-        .settings
-        .expire_after_hours;
+    let hours = snapshot.location.expire_after_hours;
     if hours == 0 {
         return None;
     }

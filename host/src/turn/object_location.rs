@@ -9,9 +9,10 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassLimits};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, ObjectId};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::components::class_registry::find_class;
+use crate::components::class_registry::{find_class, not_found};
 
 /// While something waits for a commit, this often the host checks that it can still decide one.
 const SERVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -22,9 +23,10 @@ pub(crate) struct ObjectLocation {
     pub(crate) class: u64,
     pub(crate) revision: u64,
     pub(crate) limits: ClassLimits,
+    /// That of the class that was deployed at the lookup; 0 if it was removed.
+    pub(crate) expire_after_hours: u32,
     pub(crate) partition: Arc<Partition>,
-    /// The catalog that the partition was looked up in.
-    pub(crate) catalog: Arc<CatalogView>,
+    views: watch::Receiver<Arc<CatalogView>>,
 }
 
 /// Finds partitions of this host.
@@ -34,6 +36,11 @@ pub(crate) struct ObjectLocator {
 }
 
 impl ObjectLocation {
+    /// The newest catalog that this host knows. Turns keep their location while they wait, so it has no view of its own.
+    pub(crate) fn catalog(&self) -> Arc<CatalogView> {
+        self.views.borrow().clone()
+    }
+
     /// Waits for the result of commits in flight, as long as this host can decide any.
     ///
     /// # Errors
@@ -92,6 +99,23 @@ impl ObjectLocator {
         self.locate_in(&catalog, class, name, object)
     }
 
+    /// Like [`Self::locate`], and also returns the class at the revision of the location.
+    ///
+    /// # Errors
+    /// Those of [`Self::locate`].
+    pub(super) fn find(
+        &self,
+        name: &ClassName,
+        object: &ObjectId,
+    ) -> Result<(Arc<Class>, ObjectLocation), Problem> {
+        let catalog = self.catalog();
+        let class = catalog.classes.get(name.as_str());
+        let class = class.ok_or_else(|| not_found(name))?;
+        let serving = class.serving(CallTarget::Object(object));
+        let location = self.locate_in(&catalog, serving, name, object)?;
+        Ok((class.clone(), location))
+    }
+
     /// Like [`Self::locate`], also for an object whose class was removed.
     ///
     /// # Errors
@@ -130,20 +154,34 @@ impl ObjectLocator {
 
     fn locate_in(
         &self,
-        catalog: &Arc<CatalogView>,
+        catalog: &CatalogView,
         class: &Class,
         name: &ClassName,
         object: &ObjectId,
     ) -> Result<ObjectLocation, Problem> {
         let group = catalog.locate(class, name, object).map(|info| info.group);
         let partition = self.partition(group.ok_or_else(|| no_replica(None))?)?;
-        Ok(ObjectLocation {
+        Ok(self.location(catalog, class, object, partition))
+    }
+
+    /// The location of an object that lives in `partition`. It has the revision of `class`.
+    pub(super) fn location(
+        &self,
+        catalog: &CatalogView,
+        class: &Class,
+        object: &ObjectId,
+        partition: Arc<Partition>,
+    ) -> ObjectLocation {
+        let deployed = catalog.class(&class.name);
+        let deployed = deployed.map(|class| class.serving(CallTarget::Object(object)));
+        ObjectLocation {
             class: class.id,
             revision: class.revision,
             limits: class.settings.limits,
+            expire_after_hours: deployed.map_or(0, |class| class.settings.expire_after_hours),
             partition,
-            catalog: catalog.clone(),
-        })
+            views: self.odgm.catalog().watch(),
+        }
     }
 
     /// The partition of a Raft group.

@@ -8,6 +8,7 @@ use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 
+use super::problems::purged;
 use super::snapshot::TurnSnapshot;
 use crate::wasm::GuestMessage;
 
@@ -33,7 +34,7 @@ impl ReceiverCheck {
     /// Returns the messages that an object of `class` sends. After effects, those that another team refuses are left out.
     ///
     /// # Errors
-    /// `denied` for any other message that the class may not send.
+    /// `denied` for any other message that the class may not send; `conflict` if its name has the next class by now.
     pub(super) fn accepted(
         &mut self,
         class: &Class,
@@ -42,9 +43,14 @@ impl ReceiverCheck {
     ) -> Result<Vec<GuestMessage>, Problem> {
         let unlimited = ClassAccess::default();
         let access = class.settings.access.as_ref().unwrap_or(&unlimited);
-        let catalog = &snapshot.location.catalog;
+        let catalog = snapshot.location.catalog();
         let mut accepted = Vec::with_capacity(messages.len());
         for sent in messages {
+            // Access rules go by names, so the turn would pass for the next owner of its name.
+            let named = catalog.class(snapshot.class.as_str());
+            if sent.class != snapshot.class && named.is_some_and(|named| named.id != class.id) {
+                return Err(purged());
+            }
             let checked = catalog.check_use(&snapshot.class, access, &sent.class, ClassUse::Call);
             let Err(denied) = checked else {
                 accepted.push(sent);

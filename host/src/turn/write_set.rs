@@ -17,6 +17,7 @@ use super::idempotency::IdempotencyKey;
 use super::message_address::MessageSender;
 use super::message_retry::{decide_retry, settle};
 use super::method_events::event_of;
+use super::object_location::check_class;
 use super::receiver_check::ReceiverCheck;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use super::snapshot::TurnSnapshot;
@@ -209,7 +210,9 @@ impl WriteSet {
         let TurnBody::Method(call) = &request.body else {
             return Ok(None);
         };
-        let class = find_class(&snapshot.location.catalog, request.class)?;
+        let catalog = snapshot.location.catalog();
+        let class = find_class(&catalog, request.class)?;
+        check_class(snapshot.location.class, class.id)?;
         let class = class.serving(CallTarget::Object(request.object));
         let receivers = &mut ReceiverCheck::default();
         let mut write_set = Self::without_changes(class, snapshot, call, problem, receivers);
@@ -432,7 +435,7 @@ fn addressed(
         object: &snapshot.object,
         group,
     };
-    let catalog = &snapshot.location.catalog;
+    let catalog = &snapshot.location.catalog();
     let depth = trigger_depth::on_arrival(depth, class, &message.class, catalog);
     let mut outgoing = sender.address(catalog, message, depth, triggered);
     let partition = &snapshot.location.partition;

@@ -188,6 +188,14 @@ impl LoadedComponent {
         matches!(self.interface, ComponentInterface::Generic(_))
     }
 
+    /// Returns whether the component exports this method, or accepts any.
+    pub(crate) fn has_method(&self, name: &str) -> bool {
+        let ComponentInterface::Typed(methods) = &self.interface else {
+            return self.is_generic();
+        };
+        methods.contains_key(name)
+    }
+
     /// Returns whether the component exports a handler of `wasi:http`.
     pub(crate) fn serves_http(&self) -> bool {
         self.http_handler.is_some()

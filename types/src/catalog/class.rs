@@ -89,6 +89,23 @@ pub struct Param {
 }
 
 impl Class {
+    /// Copies all but the methods and the canary, for a request that keeps the class while it waits.
+    ///
+    /// The methods can take a megabyte, and each waiting request could keep those of another revision.
+    #[must_use]
+    pub fn without_methods(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            grid: self.grid.clone(),
+            digest: self.digest.clone(),
+            settings: self.settings.clone(),
+            schedule_starts_ms: self.schedule_starts_ms.clone(),
+            methods: Vec::new(),
+            canary: None,
+            ..*self
+        }
+    }
+
     /// The slot of one of the class's objects. `name` is the parsed name of the class.
     pub(super) fn slot(&self, name: &ClassName, object: &ObjectId) -> u16 {
         let shared = match self.settings.colocate() {

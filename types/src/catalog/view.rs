@@ -13,6 +13,8 @@ pub const AUDIT_LOG_VERSION: u32 = 6;
 pub const CATALOG_GROUP: u64 = 0;
 
 /// One revision of the catalog. `view_encoding.rs` has the tags of its fields.
+///
+/// A request must not keep a view while it waits. The view keeps all classes that were replaced since, and no share counts them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CatalogView {
     /// The index in the catalog's log after which it had this content; increases with each change.

@@ -73,6 +73,7 @@ pub(crate) async fn open_object(
             ApiError::new(Code::NotFound, detail).hint("add [class.socket] to the manifest")
         );
     }
+    drop(deployed);
     // before the first call, so that the client gets what this call emits
     let request = SubscriptionRequest::new(String::new(), String::new(), "")?;
     let events = subscribe(state, caller, deadline.at, class, Some(object), request).await?;

@@ -102,7 +102,8 @@ impl Coordinator {
         snapshot: &TurnSnapshot,
         age: TurnAge,
     ) -> Arc<TransactionScope> {
-        let classes = &snapshot.location.catalog.classes;
+        let catalog = snapshot.location.catalog();
+        let classes = &catalog.classes;
         let transaction = Transaction {
             id: Uuid::new_v4().simple().to_string(),
             coordinator: snapshot.location.partition.group(),

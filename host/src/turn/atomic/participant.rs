@@ -159,6 +159,7 @@ async fn check_suspended(
     let Err(suspended) = catalog.check_writable(class) else {
         return Ok(());
     };
+    drop(catalog);
     let loaded = turns
         .classes
         .resolve(class, CallTarget::Object(object))

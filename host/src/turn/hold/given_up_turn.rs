@@ -16,7 +16,6 @@ use super::unfinished_turns::HeldObjectKey;
 use crate::turn::commit::{CommitResult, commit};
 use crate::turn::executor::{TurnExecutor, take_snapshot};
 use crate::turn::mailbox::MailboxTicket;
-use crate::turn::object_location::ObjectLocation;
 use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::write_set::WriteSet;
@@ -36,13 +35,9 @@ pub(super) fn request_and_snapshot<'a>(
     call: MethodCall<'a>,
 ) -> Result<(TurnRequest<'a>, TurnSnapshot), Problem> {
     let request = TurnRequest::method(&key.name, &key.object, call);
-    let location = ObjectLocation {
-        class: key.class,
-        revision: class.revision,
-        limits: class.settings.limits,
-        partition: partition.clone(),
-        catalog: turns.locator.catalog(),
-    };
+    let locator = &turns.locator;
+    let mut location = locator.location(&locator.catalog(), class, &key.object, partition.clone());
+    location.class = key.class;
     let snapshot = take_snapshot(&request, location, None)?;
     Ok((request, snapshot))
 }

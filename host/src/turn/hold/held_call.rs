@@ -148,7 +148,7 @@ impl HeldCall {
         let seed = Bytes::copy_from_slice(seed);
         Self {
             invoke,
-            class: stored_class(class),
+            class: class.without_methods(),
             seed,
             delivery: HeldDelivery::of(source),
             transaction: None,
@@ -272,20 +272,6 @@ impl HeldCall {
                 trigger_depth: TriggerDepth { triggers, restarts },
             },
         }
-    }
-}
-
-/// The part of a class that running it needs. It does not clone the whole class, which can have thousands of parameters.
-pub(super) fn stored_class(class: &Class) -> Class {
-    Class {
-        name: class.name.clone(),
-        grid: class.grid.clone(),
-        digest: class.digest.clone(),
-        settings: class.settings.clone(),
-        schedule_starts_ms: class.schedule_starts_ms.clone(),
-        methods: Vec::new(),
-        canary: None,
-        ..*class
     }
 }
 

@@ -14,7 +14,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::given_up_turn::{give_up, request_and_snapshot};
-use super::held_call::{HeldCall, HeldSecrets, TransactionRecord, stored_class};
+use super::held_call::{HeldCall, HeldSecrets, TransactionRecord};
 use super::recovery::is_too_old;
 use super::unfinished_turns::HeldObjectKey;
 use crate::components::class_registry::LoadedClass;
@@ -235,7 +235,7 @@ fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem
         return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
     }
     Ok(HeldCall {
-        class: stored_class(&class.class),
+        class: class.class.without_methods(),
         secrets: Some(HeldSecrets::of(&class.config)),
         ..call
     })

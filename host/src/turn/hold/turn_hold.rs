@@ -91,7 +91,7 @@ impl TurnHold {
     ) -> Self {
         let seed = journal.seed();
         let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &seed)
-            .for_version(snapshot.location.catalog.log_version());
+            .for_version(snapshot.location.catalog().log_version());
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();
         let mut new = Self::with(
@@ -169,7 +169,7 @@ impl TurnHold {
             turn,
             outcome: None,
             journal,
-            log_version: location.catalog.log_version(),
+            log_version: location.catalog().log_version(),
             seeds_calls: false,
             key_salt: Bytes::new(),
             has_team_limits: true,

@@ -12,7 +12,7 @@ use oprc_types::wire::{Answer, Consistency, Op, QueryObjects, QueryPage};
 use tokio::time::Instant;
 
 use super::answer_memory::AnswerShare;
-use super::remote_objects::{ObjectClient, ReadTarget, no_class, no_partition, unexpected_answer};
+use super::remote_objects::{ObjectClient, ReadTarget, no_partition, unexpected_answer};
 
 impl ObjectClient {
     /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
@@ -28,10 +28,8 @@ impl ObjectClient {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
+        let known = &self.deployed(class)?;
         let catalog = self.catalog();
-        let known = catalog
-            .class(class.as_str())
-            .ok_or_else(|| no_class(class))?;
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
@@ -53,7 +51,9 @@ impl ObjectClient {
                 _ => Err(unexpected_answer()),
             }
         };
-        let page = find_page(plan, partition_sets(grid, plan), &plan.after, limit, send).await?;
+        let sets = partition_sets(grid, plan);
+        drop(catalog);
+        let page = find_page(plan, sets, &plan.after, limit, send).await?;
         Ok(QueryPage {
             items: page.items,
             more: page.more,

@@ -72,6 +72,15 @@ impl ObjectClient {
         self.odgm.catalog().view()
     }
 
+    /// A deployed class without its methods, which a read can keep while it waits. Fails with `not-found`.
+    pub(super) fn deployed(&self, name: &ClassName) -> Result<Class, Problem> {
+        let class = self
+            .catalog()
+            .class(name.as_str())
+            .map(Class::without_methods);
+        class.ok_or_else(|| no_class(name))
+    }
+
     /// Checks that the class of a run was not purged. Access rules go by names, so the run would pass for the next owner of its name.
     ///
     /// Call it after the lookup of the run's target: this host knows a purge before its catalog shows the next class.
@@ -235,15 +244,14 @@ impl ObjectClient {
         key: &FieldKey,
         until: Instant,
     ) -> Result<Option<Bytes>, Problem> {
-        let catalog = self.catalog();
-        let known = catalog
-            .class(class.as_str())
-            .ok_or_else(|| no_class(class))?;
-        let info = catalog
+        let known = &self.deployed(class)?;
+        let group = self
+            .catalog()
             .locate(known, class, object)
-            .ok_or_else(|| no_partition(class))?;
+            .map(|info| info.group);
+        let group = group.ok_or_else(|| no_partition(class))?;
         if let Some(reader) = self
-            .local_reader(info.group, Some((known, object)), until)
+            .local_reader(group, Some((known, object)), until)
             .await?
         {
             return match reader.head(known.id, object)? {
@@ -282,10 +290,8 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
         let limit = limit.min(PAGE_ITEMS_MAX);
+        let known = &self.deployed(class)?;
         let catalog = self.catalog();
-        let known = catalog
-            .class(class.as_str())
-            .ok_or_else(|| no_class(class))?;
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
@@ -318,6 +324,7 @@ impl ObjectClient {
             .iter()
             .map(|info| vec![info.group])
             .collect();
+        drop(catalog);
         let page = merge_pages(sets, &after.to_owned(), limit, fetch).await?;
         Ok((page.items, page.more))
     }

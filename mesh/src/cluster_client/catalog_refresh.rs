@@ -49,7 +49,7 @@ impl CatalogRefresher {
             let Some(&node) = alive.iter().nth((first + offset) % alive.len()) else {
                 continue;
             };
-            if self.refresh_from(node, deadline).await {
+            if self.read_from(node, deadline).await {
                 *last_start = Some(start);
                 return true;
             }
@@ -57,8 +57,22 @@ impl CatalogRefresher {
         false
     }
 
+    /// Reads the catalog from `node`, which has `revision`, unless an earlier caller's read returns that revision.
+    pub(super) async fn refresh_from(&self, node: NodeId, revision: u64, deadline: Instant) {
+        let Ok(mut last_start) = timeout_at(deadline, self.last_start.lock()).await else {
+            return;
+        };
+        if self.mesh.directory().catalog().revision >= revision {
+            return;
+        }
+        let start = Instant::now();
+        if self.read_from(node, deadline).await {
+            *last_start = Some(start);
+        }
+    }
+
     /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer.
-    pub(super) async fn refresh_from(&self, node: NodeId, deadline: Instant) -> bool {
+    async fn read_from(&self, node: NodeId, deadline: Instant) -> bool {
         let deadline = deadline.min(Instant::now() + Duration::from_millis(RESPONSE_MS_MAX));
         self.mesh.read_catalog_from(node, deadline).await
     }

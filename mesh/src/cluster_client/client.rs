@@ -226,15 +226,25 @@ impl<S: RequestSender> ClusterClient<S> {
         node: Option<NodeId>,
         deadline: Instant,
     ) -> bool {
-        if self.directory().catalog().revision < revision {
-            match node {
-                Some(node) => self.catalog.refresh_from(node, deadline).await,
-                None => self.catalog.refresh(deadline).await,
-            };
+        let mut views = self.directory().watch_catalog();
+        let mut is_known = pin!(async {
+            let known = views.wait_for(|view| view.revision >= revision);
+            matches!(timeout_at(deadline, known).await, Ok(Ok(_)))
+        });
+        let refresh = async {
+            if let Some(node) = node {
+                self.catalog.refresh_from(node, revision, deadline).await;
+            } else {
+                self.catalog.refresh(deadline).await;
+            }
+        };
+        // The revision may arrive from another host, while the refresh waits for one that hangs.
+        tokio::select! {
+            biased;
+            result = &mut is_known => return result,
+            () = refresh => {}
         }
-        let mut view = self.directory().watch_catalog();
-        let known = view.wait_for(|view| view.revision >= revision);
-        matches!(timeout_at(deadline, known).await, Ok(Ok(_)))
+        is_known.await
     }
 
     /// Sends the operation to one host. The directory learns from the result whether the host leads `group`.

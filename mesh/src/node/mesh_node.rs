@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::node::pending_calls::PendingCalls;
+use crate::node::pending_calls::{PendingCalls, decode_reply};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, Priority};
 use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
@@ -92,9 +92,8 @@ impl MeshNode {
         let node = Arc::downgrade(self);
         let receive = move |_, message| {
             let Some(node) = node.upgrade() else { return };
-            match Reply::decode(message) {
-                Ok(reply) => node.pending_calls.complete(reply),
-                Err(error) => tracing::warn!(%error, "dropped a malformed reply"),
+            if let Err(error) = node.pending_calls.complete(message) {
+                tracing::warn!(%error, "dropped a malformed reply");
             }
         };
         session.subscribe(key, receive).await
@@ -159,9 +158,13 @@ impl MeshNode {
                     break;
                 }
             };
-            let Some(catalog) = read.whole_catalog(&known) else {
+            let Some(mut catalog) = read.whole_catalog(&known) else {
                 continue;
             };
+            // not `known`: a concurrent read may have stored some of the changed classes
+            catalog
+                .classes
+                .share_with(&self.directory.catalog().classes);
             if !self.directory.update_catalog(Arc::new(catalog)) {
                 return CatalogSource::OtherCluster;
             }
@@ -237,7 +240,7 @@ impl MeshNode {
     /// Sends a request by one route, and waits for the reply. Without an operation it is a ping.
     ///
     /// # Errors
-    /// There was no reply.
+    /// There was no reply, or it is malformed.
     async fn round_trip(
         &self,
         peer_route: PeerRoute,
@@ -274,13 +277,12 @@ impl MeshNode {
             owner,
             correlation: call.correlation,
         };
-        match timeout_at(deadline, &mut call.reply).await {
-            Ok(reply) => {
-                cancel.route = None;
-                reply.unwrap_or_else(|_| Err(connection_lost(node)))
-            }
-            Err(_) => Err(deadline_passed()),
-        }
+        let Ok(reply) = timeout_at(deadline, &mut call.reply).await else {
+            return Err(deadline_passed());
+        };
+        cancel.route = None;
+        let message = reply.unwrap_or_else(|_| Err(connection_lost(node)))?;
+        decode_reply(message).await
     }
 }
 

@@ -4,14 +4,48 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::{DecodeError, Message as _};
 use tokio::sync::oneshot;
 
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::Reply;
 
-type CallResult = Result<Reply, Problem>;
+/// A larger reply is decoded on a thread that serves no calls. Classes with many methods take milliseconds each.
+const INLINE_DECODE_BYTES_MAX: usize = 64 * 1024;
+
+/// The encoded [`Reply`]; see [`decode_reply`].
+type CallResult = Result<Bytes, Problem>;
+
+/// The part of a [`Reply`] that identifies its call. Decoding it skips the answer.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+struct ReplyHeader {
+    #[prost(uint64, tag = "2")]
+    correlation: u64,
+}
+
+/// Decodes the reply that a call has received.
+///
+/// # Errors
+/// `internal` if it is malformed.
+pub(crate) async fn decode_reply(message: Bytes) -> Result<Reply, Problem> {
+    if message.len() <= INLINE_DECODE_BYTES_MAX {
+        return Reply::decode(message).map_err(|error| not_decoded(&error));
+    }
+    let decoded = tokio::task::spawn_blocking(move || Reply::decode(message)).await;
+    let decoded = decoded.map_err(|error| not_decoded(&error))?;
+    decoded.map_err(|error| not_decoded(&error))
+}
+
+fn not_decoded(error: &dyn std::error::Error) -> Problem {
+    Problem::new(
+        Code::Internal,
+        format!("cannot decode the response: {error}"),
+    )
+    .with_execution(Execution::Unknown)
+}
 
 /// The calls of this process that wait for a reply.
 #[derive(Default)]
@@ -46,11 +80,17 @@ impl PendingCalls {
     }
 
     /// Passes a reply to its call. A reply without a waiting call is dropped.
-    pub(crate) fn complete(&self, reply: Reply) {
-        let call = self.calls.lock().remove(&reply.correlation);
+    /// The call decodes it, because later messages wait while Zenoh's callback runs.
+    ///
+    /// # Errors
+    /// The envelope is malformed.
+    pub(crate) fn complete(&self, reply: Bytes) -> Result<(), DecodeError> {
+        let header = ReplyHeader::decode(&*reply)?;
+        let call = self.calls.lock().remove(&header.correlation);
         if let Some((_, sender)) = call {
             let _ = sender.send(Ok(reply)); // the caller may have been dropped
         }
+        Ok(())
     }
 
     /// The correlation ids of the calls that wait for `node`.
@@ -83,7 +123,6 @@ impl Drop for PendingCall<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oprc_types::error::Code;
 
     #[tokio::test]
     async fn lost_node_fails_only_its_calls() {
@@ -106,9 +145,41 @@ mod tests {
         let pending = PendingCalls::default();
         let correlation = pending.register(NodeId(1)).correlation;
         assert!(pending.calls.lock().is_empty());
-        pending.complete(Reply {
+        let reply = Reply {
             correlation,
             ..Reply::default()
-        });
+        };
+        pending.complete(reply.encode_to_vec().into()).unwrap();
+    }
+
+    #[tokio::test]
+    async fn small_and_large_replies_reach_their_calls() {
+        let pending = PendingCalls::default();
+        for detail_bytes in [0, INLINE_DECODE_BYTES_MAX] {
+            let mut call = pending.register(NodeId(1));
+            let mut problem = Problem::new(Code::NotFound, "");
+            problem.detail = "x".repeat(detail_bytes);
+            let reply = Reply {
+                correlation: call.correlation,
+                problem: Some(problem),
+                ..Reply::default()
+            };
+            pending.complete(reply.encode_to_vec().into()).unwrap();
+            let message = (&mut call.reply).await.unwrap().unwrap();
+            assert_eq!(decode_reply(message).await.unwrap(), reply);
+        }
+    }
+
+    #[tokio::test]
+    async fn answer_is_decoded_by_its_call_and_not_on_receipt() {
+        let pending = PendingCalls::default();
+        let mut call = pending.register(NodeId(1));
+        let correlation = call.correlation;
+        let mut message = ReplyHeader { correlation }.encode_to_vec();
+        message.extend([0x1a, 1, 0xff]); // field 3 with one malformed byte
+        pending.complete(message.into()).unwrap();
+        let message = (&mut call.reply).await.unwrap().unwrap();
+        let problem = decode_reply(message).await.unwrap_err();
+        assert_eq!(problem.execution(), Execution::Unknown);
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
+use oprc_mesh::cluster_client::ClusterClient;
 use oprc_mesh::{Mesh, MeshConfig, OperationHandler};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
@@ -27,11 +28,16 @@ const LEADERSHIP: Leadership = Leadership {
 struct Host {
     /// Number of operations without an answer.
     unanswered: AtomicUsize,
+    catalog_reads: AtomicUsize,
 }
 
 impl OperationHandler for Host {
     fn handle(&self, op: Op, _deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         Box::pin(async move {
+            if matches!(op, Op::ReadCatalog(_)) {
+                self.catalog_reads.fetch_add(1, Ordering::SeqCst);
+                tokio::task::yield_now().await; // so that reads can overlap
+            }
             match op {
                 Op::ReadStatus(_) => Ok(Answer::Status(NodeStatus {
                     poisoned_by: "fine".into(),
@@ -46,7 +52,7 @@ impl OperationHandler for Host {
                         ..Default::default()
                     },
                     leaderships: vec![LEADERSHIP],
-                    classes_checksum: None,
+                    ..CatalogRead::default()
                 })),
                 _ => {
                     self.unanswered.fetch_add(1, Ordering::SeqCst);
@@ -197,6 +203,17 @@ async fn gateway_learns_catalog_and_leaders() {
         .await
         .expect("the announcement");
     gateway.close().await;
+    host.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_waits_for_a_revision_share_one_read() {
+    let handler = Arc::new(Host::default());
+    let host = host_with(&free_endpoint(), handler.clone()).await;
+    let client = ClusterClient::new(host.clone(), host.clone());
+    let waits = (0..20).map(|_| client.wait_for_revision(9, Some(NODE), soon(60_000)));
+    assert_eq!(join_all(waits).await, [true; 20]);
+    assert_eq!(handler.catalog_reads.load(Ordering::SeqCst), 1);
     host.close().await;
 }
 

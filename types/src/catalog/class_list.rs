@@ -137,6 +137,16 @@ impl ClassList {
         }
     }
 
+    /// Replaces each class by that of `known` if they are equal, so that both lists keep one copy.
+    pub fn share_with(&mut self, known: &Self) {
+        let copies = self.clone();
+        for class in copies.changes_since(known).new {
+            if let Some(equal) = known.get(&class.name).filter(|other| *other == class) {
+                self.put(Arc::clone(equal));
+            }
+        }
+    }
+
     /// The position of the first chunk whose last name is not less than `name`.
     fn chunk_of(&self, name: &str) -> usize {
         let is_before = |last: &Entry| last.class.name.as_str() < name;
@@ -281,5 +291,22 @@ mod tests {
                 prop_assert!(old.eq(changes.old) && new.eq(changes.new));
             }
         }
+    }
+
+    #[test]
+    fn equal_copies_are_shared_with_the_known_list() {
+        let named = |name: &str, version| Class {
+            name: name.to_owned(),
+            version,
+            ..Class::default()
+        };
+        let known = ClassList::from([named("A", 1), named("B", 1), named("C", 1)]);
+        let read = ClassList::from([named("B", 1), named("C", 2), named("D", 1)]);
+        let mut shared = read.clone();
+        shared.share_with(&known);
+        assert_eq!(shared, read);
+        let copies = shared.changes_since(&known).new;
+        let names: Vec<&str> = copies.iter().map(|class| class.name.as_str()).collect();
+        assert_eq!(names, ["C", "D"]);
     }
 }

@@ -54,8 +54,10 @@ impl Message for CatalogView {
             NODES => message::merge_repeated(wire_type, &mut self.nodes, buf, context),
             GRIDS => message::merge_repeated(wire_type, &mut self.grids, buf, context),
             CLASSES => {
-                let mut class = Class::default();
-                message::merge(wire_type, &mut class, buf, context)?;
+                // From a copy: otherwise its `Bytes` fields keep the whole message for as long as the class is deployed.
+                let mut encoded = Vec::<u8>::new();
+                prost::encoding::bytes::merge(wire_type, &mut encoded, buf, context)?;
+                let class = Class::decode(encoded.as_slice())?;
                 self.classes.put(Arc::new(class));
                 Ok(())
             }
@@ -148,5 +150,21 @@ mod tests {
             assert_eq!(view.encoded_len(), bytes.len());
             assert_eq!(view.encode_to_vec(), bytes);
         }
+    }
+
+    #[test]
+    fn decoded_class_does_not_keep_the_message() {
+        let class = Class {
+            digest: vec![7; 32].into(),
+            ..Class::default()
+        };
+        let view = CatalogView {
+            classes: [class].into(),
+            ..CatalogView::default()
+        };
+        let encoded = bytes::Bytes::from(view.encode_to_vec());
+        let decoded = CatalogView::decode(encoded.clone()).unwrap();
+        assert!(encoded.is_unique());
+        assert_eq!(decoded, view);
     }
 }

@@ -33,6 +33,7 @@ impl ReadCatalog {
                 .filter(|class| class.revision > self.known_revision);
             read.catalog.classes = changed.cloned().collect();
             read.classes_checksum = Some(checksum(&view.classes));
+            read.class_ids = view.classes.iter().map(|class| class.id).collect();
         }
         read
     }
@@ -50,11 +51,15 @@ pub struct CatalogRead {
     /// Present if the catalog has only the changed classes: the checksum of the names and revisions of all classes.
     #[prost(fixed64, optional, tag = "3")]
     pub classes_checksum: Option<u64>,
+    /// With the checksum: the ids of all classes, in the order of their names. The reader removes its other classes.
+    /// Older hosts send none, and older readers ignore them.
+    #[prost(uint64, repeated, tag = "4")]
+    pub class_ids: Vec<u64>,
 }
 
 impl CatalogRead {
     /// The catalog with all classes. `known` is the catalog whose revision the request named. Returns `None` if the reader must
-    /// read all classes, for example because one was removed.
+    /// read all classes, for example because an older host cannot report a removal.
     pub fn whole_catalog(&self, known: &CatalogView) -> Option<CatalogView> {
         let mut catalog = self.catalog.clone();
         let Some(expected) = self.classes_checksum else {
@@ -62,6 +67,16 @@ impl CatalogRead {
         };
         catalog.classes = known.classes.clone();
         catalog.classes.extend(self.catalog.classes.iter().cloned());
+        if checksum(&catalog.classes) == expected {
+            return Some(catalog);
+        }
+        let merged = catalog.classes.clone();
+        let mut ids = self.class_ids.iter().peekable();
+        for class in merged.iter() {
+            if ids.next_if(|id| **id == class.id).is_none() {
+                catalog.classes.remove(&class.name);
+            }
+        }
         (checksum(&catalog.classes) == expected).then_some(catalog)
     }
 }
@@ -274,9 +289,10 @@ mod tests {
     }
 
     #[test]
-    fn only_changed_classes_are_sent_and_a_removal_is_noticed() {
+    fn only_changed_classes_are_sent_also_after_a_removal() {
         let view = |revision, classes: &[(&str, u64)]| {
             let class = |&(name, revision): &(&str, u64)| Class {
+                id: u64::MAX - u64::from(name.as_bytes()[0]),
                 name: name.to_owned(),
                 revision,
                 ..Class::default()
@@ -295,9 +311,19 @@ mod tests {
         let deployed = view(7, &[("A", 6), ("B", 5), ("C", 7), ("D", 3)]);
         let answer = read.select(&deployed);
         assert_eq!(answer.catalog, view(7, &[("A", 6), ("C", 7)]));
-        assert_eq!(answer.whole_catalog(&known), Some(deployed));
+        assert_eq!(answer.whole_catalog(&known).as_ref(), Some(&deployed));
         let removed = view(7, &[("A", 4), ("B", 5), ("C", 7)]);
-        assert_eq!(read.select(&removed).whole_catalog(&known), None);
+        for later in [&removed, &view(7, &[("B", 6), ("D", 3)]), &view(7, &[])] {
+            let whole = read.select(later).whole_catalog(&known);
+            assert_eq!(whole.as_ref(), Some(later));
+        }
+        let from_older_host = |later: &CatalogView| {
+            let mut answer = read.select(later);
+            answer.class_ids.clear();
+            answer.whole_catalog(&known)
+        };
+        assert_eq!(from_older_host(&deployed).as_ref(), Some(&deployed));
+        assert_eq!(from_older_host(&removed), None);
         let other_history = view(7, &[("A", 2), ("B", 5), ("D", 3)]);
         assert_eq!(read.select(&other_history).whole_catalog(&known), None);
     }

@@ -298,6 +298,7 @@ impl Authenticator {
         loop {
             let view = views.borrow_and_update().clone();
             let caller = self.revalidate(caller, &view);
+            drop(view); // the client of a stream decides when this future is polled again
             if let Err(error) =
                 caller.and_then(|caller| caller.check(Permission::InClass(action, class)))
             {

@@ -185,3 +185,19 @@ fn missing_scope_is_named() {
     }
     assert_eq!(caller.name(), "key:ci");
 }
+
+#[tokio::test]
+async fn waiting_stream_keeps_no_catalog() {
+    let authenticator = with_root_key();
+    let ci = key("ci", &["read:Counter"], vec![token(3).hash()], 0);
+    let catalog = Arc::new(view(1, vec![ci]));
+    let caller = authenticator.find_key(&token(3), &catalog, 0).unwrap();
+    let directory = Directory::default();
+    directory.update_catalog(catalog.clone());
+    let class = ClassName::parse("Counter").unwrap();
+    let lost = authenticator.permission_lost(&caller, Action::Read, &class, &directory);
+    let mut lost = std::pin::pin!(lost);
+    assert!(lost.as_mut().now_or_never().is_none());
+    directory.update_catalog(Arc::new(view(2, Vec::new())));
+    assert_eq!(Arc::strong_count(&catalog), 1);
+}

@@ -22,7 +22,12 @@ pub(super) async fn is_supported(context: &RequestContext<'_>) -> Result<bool, A
         return Ok(true);
     }
     // Before log version 8, the upgrade of a host is no new revision of the catalog, so this gateway may not know of it.
-    let read = |_| Op::ReadCatalog(ReadCatalog::default());
+    // Naming the revision before the known one returns all hosts, but only the latest classes.
+    let changes = ReadCatalog {
+        known_revision: context.state.catalog().revision.saturating_sub(1),
+        accepts_changes: true,
+    };
+    let read = |_| Op::ReadCatalog(changes);
     match context
         .state
         .call_admitted(Target::Catalog, deadline, Idempotency::Natural, read)

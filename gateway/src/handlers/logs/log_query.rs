@@ -93,6 +93,7 @@ pub(super) async fn read_host(
     // the host may not know yet that an earlier class of this name was purged
     let catalog = state.mesh.directory().catalog();
     read.class_id = catalog.class(&read.class).map_or(0, |class| class.id);
+    drop(catalog);
     match state.mesh.call(node, Op::ReadLogs(read), deadline).await {
         Ok(Answer::Logs(page)) => Some(page),
         Ok(_) => None,

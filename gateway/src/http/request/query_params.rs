@@ -2,6 +2,7 @@
 //! Otherwise a typo would silently select a default.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use oprc_types::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use oprc_types::wire::Consistency;
@@ -15,6 +16,8 @@ use crate::http::request::path_params::decode;
 const PARAMETERS_MAX: usize = 2_048;
 
 /// The parameters of a query, decoded as `application/x-www-form-urlencoded`.
+///
+/// They are sorted by name. A method can have a thousand parameters, and a scan for each would take milliseconds.
 #[derive(Debug)]
 pub(crate) struct Query<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
@@ -25,14 +28,14 @@ impl<'a> Query<'a> {
     /// `invalid` for a parameter that is not in `known`, and for malformed percent-encoding.
     pub(crate) fn parse(query: Option<&'a str>, known: &[&str]) -> Result<Self, ApiError> {
         let mut parameters = Vec::new();
-        for pair in query
-            .unwrap_or_default()
-            .split('&')
-            .filter(|pair| !pair.is_empty())
-        {
+        let Some(query) = query else {
+            return Ok(Self(parameters));
+        };
+        let known_names: BTreeSet<&str> = known.iter().copied().collect();
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode_form(name)?;
-            if !known.contains(&&*name) {
+            if !known_names.contains(&*name) {
                 let supported = if known.is_empty() {
                     "none".to_owned()
                 } else {
@@ -51,14 +54,16 @@ impl<'a> Query<'a> {
             }
             parameters.push((name, decode_form(value)?));
         }
+        parameters.sort_by(|(one, _), (other, _)| one.cmp(other)); // stable: the items of a list keep their order
         Ok(Self(parameters))
     }
 
     /// All values of a parameter, in order.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.0
+        let first = self.0.partition_point(|(parameter, _)| **parameter < *name);
+        self.0[first..]
             .iter()
-            .filter(move |(parameter, _)| parameter == name)
+            .take_while(move |(parameter, _)| parameter == name)
             .map(|(_, value)| &**value)
     }
 
@@ -232,6 +237,22 @@ mod tests {
             (Some(""), None)
         );
         assert!(query.one("a").is_err());
+    }
+
+    #[test]
+    fn interleaved_lists_keep_their_order_up_to_the_limit() {
+        let names = ["c", "a", "b"];
+        let pairs = |count: usize| {
+            let pairs = (0..count).rev().map(|n| format!("{}={n}", names[n % 3]));
+            pairs.collect::<Vec<_>>().join("&")
+        };
+        let text = pairs(PARAMETERS_MAX);
+        let query = Query::parse(Some(&text), &names).unwrap();
+        for (first, name) in names.into_iter().enumerate() {
+            let values = query.all(name).map(|value| value.parse::<usize>().unwrap());
+            assert!(values.eq((first..PARAMETERS_MAX).step_by(3).rev()));
+        }
+        assert!(Query::parse(Some(&pairs(PARAMETERS_MAX + 1)), &names).is_err());
     }
 
     #[test]

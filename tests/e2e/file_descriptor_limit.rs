@@ -1,13 +1,13 @@
 //! A server that can open few files keeps some for its databases. With too few, it does not start.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use futures::future::join_all;
-use oprc_tests::{Class, Kind, PATIENCE, Server, eventually, guests, run};
+use oprc_tests::{Class, Kind, PATIENCE, Resources, Server, eventually, guests, run};
 use serde_json::json;
-use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 /// The minimum for a server.
@@ -81,19 +81,24 @@ fn burst_of_connections_to_the_mesh_leaves_files() {
         let _logs_on_panic = server.show_logs_on_panic();
         server.launch().await;
         let address = server.mesh_endpoint().replace("tcp/", "");
-        for _ in 0..5 {
-            // The kernel completes the connections of a stopped process, so the host gets them all at once.
-            server.signal_host("STOP");
-            let connect = || timeout(Duration::from_millis(200), TcpStream::connect(&address));
-            let burst = join_all((0..3 * FILES).map(|_| connect())).await;
-            server.signal_host("CONT");
-            let mut last = TcpStream::connect(&address).await.expect("it listens");
-            last.shutdown().await.expect("it is connected");
-            let closed = timeout(PATIENCE, last.peek(&mut [0])).await;
-            assert_eq!(closed.expect("it is closed").unwrap_or(0), 0);
-            drop(burst);
+        let host = server.pids()[0];
+        let files = || Resources::of(host).expect("it runs").files;
+        // The handshakes, the connections that wait for one, and some files of the databases.
+        let files_max = files() + FILES / 16 + 16 + 32;
+
+        // The kernel completes the connections of a stopped process, so the host gets them all at once.
+        server.signal_host("STOP");
+        let connect = || timeout(Duration::from_secs(1), TcpStream::connect(&address));
+        let burst = join_all((0..2 * FILES).map(|_| connect())).await;
+        let burst: Vec<_> = burst.into_iter().flatten().flatten().collect();
+        server.signal_host("CONT");
+        let began = Instant::now();
+        let last = burst.last().expect("it listens");
+        while last.peek(&mut [0]).now_or_never().is_none() {
+            assert!(files() <= files_max);
+            assert!(began.elapsed() < PATIENCE, "the last connection is closed");
+            yield_now().await;
         }
-        assert!(!server.host_log().contains("Too many open files"));
     });
 }
 

@@ -165,6 +165,7 @@ impl Document {
                 "content-length",
                 "date",
                 "x-accel-buffering",
+                "x-content-type-options",
                 "connection",
             ];
             let known = of_http.contains(&name) || documented.contains_key(name);

@@ -12,7 +12,7 @@ use oprc_types::wire::{Answer, Consistency, Op, QueryObjects, QueryPage};
 use tokio::time::Instant;
 
 use super::answer_memory::AnswerShare;
-use super::remote_objects::{ObjectClient, ReadTarget, no_partition, unexpected_answer};
+use super::remote_objects::{ObjectClient, ReadTarget, deployed, no_partition, unexpected_answer};
 
 impl ObjectClient {
     /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
@@ -28,14 +28,14 @@ impl ObjectClient {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
-        let known = &self.deployed(class)?;
         let catalog = self.catalog();
+        let known = deployed(&catalog, class)?;
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
         let plan = query
             .plan(known)
-            .map_err(|problem| cannot_find(known, problem))?;
+            .map_err(|problem| cannot_find(class, problem))?;
         let plan = &QueryObjects {
             consistency: Consistency::Lease as i32,
             revision: known.revision,
@@ -47,7 +47,7 @@ impl ObjectClient {
             let read = self.remote_read(share, target, Op::QueryObjects(query), until);
             match read.await? {
                 Answer::Matches(page) if page.is_built => Ok(page),
-                Answer::Matches(_) => Err(index_not_ready(known, plan)),
+                Answer::Matches(_) => Err(index_not_ready(class, plan)),
                 _ => Err(unexpected_answer()),
             }
         };
@@ -74,25 +74,22 @@ pub(super) fn check_query(class: &ClassName, query: &ObjectQuery) -> Result<(), 
     };
     let plan = query.clone().plan(&without_indexes);
     plan.map(drop)
-        .map_err(|problem| cannot_find(&without_indexes, problem))
+        .map_err(|problem| cannot_find(class, problem))
 }
 
 /// The error of a query that needs an index which a partition does not have.
-fn index_not_ready(class: &Class, query: &QueryObjects) -> Problem {
+fn index_not_ready(class: &ClassName, query: &QueryObjects) -> Problem {
     if query.is_scan {
         return cannot_find(class, query.scan_too_large());
     }
-    let detail = format!(
-        "the index {} of {} is being built",
-        query.index.name, class.name
-    );
+    let detail = format!("the index {} of {class} is being built", query.index.name);
     Problem::new(Code::CallTimeout, detail).hint("call the method again later")
 }
 
-fn cannot_find(class: &Class, problem: Problem) -> Problem {
+fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
     let detail = format!(
-        "the function cannot find objects of {}: {}",
-        class.name, problem.detail
+        "the function cannot find objects of {class}: {}",
+        problem.detail
     );
     Problem { detail, ..problem }
 }

@@ -72,15 +72,6 @@ impl ObjectClient {
         self.odgm.catalog().view()
     }
 
-    /// A deployed class without its methods, which a read can keep while it waits. Fails with `not-found`.
-    pub(super) fn deployed(&self, name: &ClassName) -> Result<Class, Problem> {
-        let class = self
-            .catalog()
-            .class(name.as_str())
-            .map(Class::without_methods);
-        class.ok_or_else(|| no_class(name))
-    }
-
     /// Checks that the class of a run was not purged. Access rules go by names, so the run would pass for the next owner of its name.
     ///
     /// Call it after the lookup of the run's target: this host knows a purge before its catalog shows the next class.
@@ -193,22 +184,22 @@ impl ObjectClient {
     }
 
     /// A reader of the partition if this host leads it. The reader is taken after leadership was confirmed, so it sees
-    /// everything that was acknowledged before. `object` is the one to be read, with its class.
+    /// everything that was acknowledged before. `object` is the one to be read, after the name and number of its class.
     async fn local_reader(
         &self,
         group: u64,
-        object: Option<(&Class, &ObjectId)>,
+        object: Option<(&ClassName, u64, &ObjectId)>,
         until: Instant,
     ) -> Result<Option<Reader>, Problem> {
         let Some(partition) = self.odgm.partition(group) else {
             return Ok(None);
         };
         let confirmed = match object {
-            Some((class, object)) => {
+            Some((name, class, object)) => {
                 let stored = StoredObject {
                     partition: &partition,
-                    class: class.id,
-                    class_name: &class.name,
+                    class,
+                    class_name: name.as_str(),
                     id: object,
                 };
                 confirm_object_read(&self.reads, stored, Consistency::Lease, until)
@@ -222,7 +213,7 @@ impl ObjectClient {
         };
         match confirmed {
             Ok(()) => match object {
-                Some((class, object)) => Ok(Some(partition.object_snapshot(class.id, object)?)),
+                Some((_, class, object)) => Ok(Some(partition.object_snapshot(class, object)?)),
                 None => Ok(Some(partition.snapshot())),
             },
             Err(problem) if matches!(problem.kind(), Code::NotLeader | Code::NoQuorum) => Ok(None),
@@ -244,18 +235,17 @@ impl ObjectClient {
         key: &FieldKey,
         until: Instant,
     ) -> Result<Option<Bytes>, Problem> {
-        let known = &self.deployed(class)?;
-        let group = self
-            .catalog()
-            .locate(known, class, object)
-            .map(|info| info.group);
+        let catalog = self.catalog();
+        let known = deployed(&catalog, class)?;
+        let class_id = known.id;
+        let revision = known.revision;
+        let group = catalog.locate(known, class, object).map(|info| info.group);
         let group = group.ok_or_else(|| no_partition(class))?;
-        if let Some(reader) = self
-            .local_reader(group, Some((known, object)), until)
-            .await?
-        {
-            return match reader.head(known.id, object)? {
-                Some(head) => Ok(reader.field(known.id, object, &head, key)?),
+        drop(catalog);
+        let local = self.local_reader(group, Some((class, class_id, object)), until);
+        if let Some(reader) = local.await? {
+            return match reader.head(class_id, object)? {
+                Some(head) => Ok(reader.field(class_id, object, &head, key)?),
                 None => Ok(None),
             };
         }
@@ -264,8 +254,8 @@ impl ObjectClient {
             object: object.as_str().to_owned(),
             key: key.as_str().to_owned(),
             consistency: Consistency::Lease as i32,
-            revision: known.revision,
-            class_id: known.id,
+            revision,
+            class_id,
         });
         let target = ReadTarget::Object(class.clone(), object.clone());
         match self.remote_read(share, target, read, until).await {
@@ -290,23 +280,25 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
         let limit = limit.min(PAGE_ITEMS_MAX);
-        let known = &self.deployed(class)?;
         let catalog = self.catalog();
+        let known = deployed(&catalog, class)?;
+        let class_id = known.id;
+        let revision = known.revision;
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
         let fetch = |groups: Vec<u64>, after: String, limit: u32| async move {
             let list = ListObjects {
-                class: known.name.clone(),
+                class: class.as_str().to_owned(),
                 group: groups[0],
                 prefix: prefix.to_owned(),
                 after,
                 limit,
                 consistency: Consistency::Lease as i32,
-                revision: known.revision,
-                class_id: known.id,
+                revision,
+                class_id,
             };
-            let page = self.list_partition(share, known, list, until);
+            let page = self.list_partition(share, list, until);
             let ObjectPage {
                 items,
                 more,
@@ -332,15 +324,21 @@ impl ObjectClient {
     async fn list_partition(
         self: &Arc<Self>,
         share: &AnswerShare,
-        class: &Class,
         list: ListObjects,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
         if let Some(reader) = self.local_reader(list.group, None, until).await? {
-            let page = || reader.objects(class.id, &list.prefix, &list.after, list.limit as usize);
+            let page = || {
+                reader.objects(
+                    list.class_id,
+                    &list.prefix,
+                    &list.after,
+                    list.limit as usize,
+                )
+            };
             let (items, more) = self
                 .reads
-                .read(&class.name, until, page)
+                .read(&list.class, until, page)
                 .await
                 .map_err(read_failure)?;
             return Ok(ObjectPage {
@@ -443,6 +441,17 @@ fn read_failure(problem: Problem) -> Problem {
         }
         _ => problem,
     }
+}
+
+/// The class that a read names. A read keeps neither the class nor a copy while it waits, because no share counts them.
+///
+/// # Errors
+/// `not-found`
+pub(super) fn deployed<'v>(
+    catalog: &'v CatalogView,
+    name: &ClassName,
+) -> Result<&'v Class, Problem> {
+    catalog.class(name.as_str()).ok_or_else(|| no_class(name))
 }
 
 pub(super) fn no_class(class: &ClassName) -> Problem {

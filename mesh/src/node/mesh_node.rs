@@ -256,6 +256,7 @@ impl MeshNode {
         if op.is_some() && !self.directory.is_alive(node) {
             return Err(unreachable(node));
         }
+        let is_catalog = matches!(op, Some(Op::ReadCatalog(_)));
         let owner = Owner::of(op.as_ref(), &self.directory.catalog());
         let request = Request {
             version: VERSION,
@@ -282,7 +283,7 @@ impl MeshNode {
         };
         cancel.route = None;
         let message = reply.unwrap_or_else(|_| Err(connection_lost(node)))?;
-        decode_reply(message).await
+        decode_reply(message, is_catalog).await
     }
 }
 

@@ -13,7 +13,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::Reply;
 
-/// A larger reply is decoded on a thread that serves no calls. Classes with many methods take milliseconds each.
+/// A larger catalog is decoded on a thread that serves no calls. Classes with many methods take milliseconds each.
 const INLINE_DECODE_BYTES_MAX: usize = 64 * 1024;
 
 /// The encoded [`Reply`]; see [`decode_reply`].
@@ -26,12 +26,12 @@ struct ReplyHeader {
     correlation: u64,
 }
 
-/// Decodes the reply that a call has received.
+/// Decodes the reply that a call has received. Other large replies than catalogs are mostly payloads, which are not copied.
 ///
 /// # Errors
 /// `internal` if it is malformed.
-pub(crate) async fn decode_reply(message: Bytes) -> Result<Reply, Problem> {
-    if message.len() <= INLINE_DECODE_BYTES_MAX {
+pub(crate) async fn decode_reply(message: Bytes, is_catalog: bool) -> Result<Reply, Problem> {
+    if !is_catalog || message.len() <= INLINE_DECODE_BYTES_MAX {
         return Reply::decode(message).map_err(|error| not_decoded(&error));
     }
     let decoded = tokio::task::spawn_blocking(move || Reply::decode(message)).await;
@@ -122,6 +122,8 @@ impl Drop for PendingCall<'_> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     #[tokio::test]
@@ -166,8 +168,21 @@ mod tests {
             };
             pending.complete(reply.encode_to_vec().into()).unwrap();
             let message = (&mut call.reply).await.unwrap().unwrap();
-            assert_eq!(decode_reply(message).await.unwrap(), reply);
+            assert_eq!(decode_reply(message, true).await.unwrap(), reply);
         }
+    }
+
+    /// Without a runtime, there is no other thread.
+    #[test]
+    fn large_reply_without_a_catalog_needs_no_other_thread() {
+        let mut problem = Problem::new(Code::NotFound, "");
+        problem.detail = "x".repeat(INLINE_DECODE_BYTES_MAX);
+        let reply = Reply {
+            problem: Some(problem),
+            ..Reply::default()
+        };
+        let decoded = decode_reply(reply.encode_to_vec().into(), false);
+        assert_eq!(decoded.now_or_never().unwrap().unwrap(), reply);
     }
 
     #[tokio::test]
@@ -179,7 +194,7 @@ mod tests {
         message.extend([0x1a, 1, 0xff]); // field 3 with one malformed byte
         pending.complete(message.into()).unwrap();
         let message = (&mut call.reply).await.unwrap().unwrap();
-        let problem = decode_reply(message).await.unwrap_err();
+        let problem = decode_reply(message, false).await.unwrap_err();
         assert_eq!(problem.execution(), Execution::Unknown);
     }
 }

@@ -400,10 +400,11 @@ pub(crate) fn component_missing(problem: Problem) -> Problem {
         .hint("deploy the class again")
 }
 
-fn replaced() -> Problem {
+/// The problem of a request whose revision is gone. Its caller retries.
+pub(crate) fn replaced() -> Problem {
     Problem::new(
         Code::StaleClass,
-        "the class was replaced before its code was loaded",
+        "the class was replaced before the request could run",
     )
     .with_execution(Execution::NotRun)
 }

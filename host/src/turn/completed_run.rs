@@ -2,7 +2,7 @@
 //!
 //! The write set counts for the memory of its class until its commit ends. It can wait long for the log, and has no place then.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
@@ -29,7 +29,7 @@ use super::transaction::external_effects::ExternalEffects;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
-use crate::components::class_registry::LoadedClass;
+use crate::components::class_registry::{LoadedClass, replaced};
 use crate::fairness::{ReadPool, Shareholder};
 use crate::wasm::{BufferMemory, CallOutput, InstanceLease, Runtime};
 
@@ -166,16 +166,19 @@ impl CompletedRun {
         run
     }
 
-    /// A write from outside.
+    /// A write from outside. It fails with `stale-class` if its class was replaced while it waited.
     pub(super) async fn of_write(
         reads: &ReadPool,
         runtime: &Runtime,
-        class: &Class,
+        class: &Weak<Class>,
         write: &WriteObject,
         key: Option<&IdempotencyKey<'_>>,
         snapshot: TurnSnapshot,
     ) -> Self {
-        let plan = || write_set_of(class, write, &snapshot);
+        let plan = || {
+            let class = class.upgrade().ok_or_else(replaced)?;
+            write_set_of(&class, write, &snapshot)
+        };
         let write_set = reads.read_for_turn(&snapshot.class, plan).await;
         let created = snapshot.head.is_none()
             && matches!(&write_set, Ok(Some(write_set)) if write_set.change.change != Change::Delete);

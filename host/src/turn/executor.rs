@@ -4,8 +4,8 @@
 //! had to give way to another one, or an earlier commit of the same call had to be waited for.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use oprc_mesh::Mesh;
@@ -83,7 +83,8 @@ enum LoadedBody<'a> {
         class: LoadedClass,
         call: MethodCall<'a>,
     },
-    Write(Arc<Class>, &'a WriteObject),
+    /// A write can wait for a thread, and no share would count a class that was replaced meanwhile.
+    Write(Weak<Class>, &'a WriteObject),
     FieldExpiry(Arc<Class>, FieldExpiry<'a>),
 }
 
@@ -361,7 +362,7 @@ impl TurnExecutor {
             }
             TurnBody::Write { write, .. } => {
                 let (class, location) = self.locator.find(request.class, request.object)?;
-                let body = LoadedBody::Write(class, write);
+                let body = LoadedBody::Write(Arc::downgrade(&class), write);
                 Ok(LoadedTurn { body, location })
             }
             TurnBody::FieldExpiry(expiry) => {

@@ -21,6 +21,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::fetch::ComponentFetcher;
+use crate::components::replaced_definitions::{ReplacedDefinitions, definition_bytes};
 use crate::configuration::{ClassConfig, SecretKeys, secret_id};
 use crate::fairness::Shareholder;
 use crate::wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
@@ -37,8 +38,8 @@ pub(crate) struct LoadedClass {
 }
 
 impl LoadedClass {
-    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again, and no share counts the
-    /// definitions of old revisions.
+    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again, and a team has little
+    /// room for the definitions of old revisions.
     pub(crate) fn into_component(self) -> Arc<LoadedComponent> {
         self.component
     }
@@ -81,6 +82,14 @@ impl ClassDefinition {
             .binary_search_by(|name| name.as_str().cmp(method.as_str()))
             .is_ok()
     }
+
+    fn holder(&self) -> Shareholder {
+        Shareholder::new(&self.name, self.team)
+    }
+
+    fn bytes(&self) -> usize {
+        definition_bytes(&self.class, &self.config.entries)
+    }
 }
 
 /// The loaded classes of this host: for each called class its newest revision, and its canary if that was called. Loading a
@@ -93,6 +102,8 @@ pub(crate) struct ClassRegistry {
     loaded: RwLock<HashMap<ClassName, Vec<Arc<ClassDefinition>>>>,
     /// The deployed classes at the last load. They include all of `loaded`.
     deployed: Mutex<ClassList>,
+    /// Locked after `loaded`.
+    replaced: Mutex<ReplacedDefinitions<ClassDefinition>>,
 }
 
 impl ClassRegistry {
@@ -110,6 +121,7 @@ impl ClassRegistry {
             secret_keys,
             loaded: RwLock::default(),
             deployed: Mutex::default(),
+            replaced: Mutex::new(ReplacedDefinitions::new()),
         }
     }
 
@@ -134,9 +146,42 @@ impl ClassRegistry {
         if let Some(loaded) = self.get(name, class) {
             return Ok(loaded);
         }
-        let class = Box::new(class.without_methods());
-        drop(view); // a load can take minutes
-        Box::pin(self.load(name, &class)).await
+        let id = class.id;
+        drop(view);
+        Box::pin(self.load_newest(name, target, id)).await
+    }
+
+    /// Loads the class with the number `id`. That can take minutes, and many calls can wait. So they keep nothing of the class
+    /// meanwhile, and look it up again afterwards.
+    async fn load_newest(
+        &self,
+        name: &ClassName,
+        target: CallTarget<'_>,
+        id: u64,
+    ) -> Result<LoadedClass, Problem> {
+        let mut ready: Option<(Digest, Shareholder, Arc<LoadedComponent>)> = None;
+        loop {
+            let view = self.odgm.catalog().view();
+            let class = find_class(&view, name)?.serving(target);
+            if class.id != id {
+                return Err(not_found(name));
+            }
+            if let Some(loaded) = self.get(name, class) {
+                return Ok(loaded);
+            }
+            let digest = Digest::from_bytes(&class.digest)?;
+            let holder = Shareholder::new(name, class.settings.team());
+            if let Some((ready_digest, ready_holder, component)) = ready.take()
+                && ready_digest == digest
+                && ready_holder == holder
+            {
+                let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
+                return self.store(self.define(name, class, &set_config, component)?);
+            }
+            drop(view);
+            let component = self.component(&digest, &holder).await?;
+            ready = Some((digest, holder, component));
+        }
     }
 
     async fn get_or_load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
@@ -198,18 +243,27 @@ impl ClassRegistry {
     }
 
     async fn load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
-        let revision = class.revision;
-        let version = class.version;
         // Before the component: it can take minutes to load, and be replaced meanwhile. The configuration is not older than this
         // revision of the class, because a change of it is a new one.
         let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
-        let loaded = self.load_component(name, class, set_config).await?;
+        self.store(self.load_component(name, class, set_config).await?)
+    }
+
+    /// Keeps a definition for later calls, and drops those that it replaces. Fails like [`ReplacedDefinitions::check_room`].
+    fn store(&self, loaded: LoadedClass) -> Result<LoadedClass, Problem> {
+        let name = &loaded.name.clone();
+        let revision = loaded.class.revision;
+        let version = loaded.class.version;
         let mut classes = self.loaded.write();
+        let mut in_use = self.replaced.lock();
         let view = self.odgm.catalog().view();
         let before = std::mem::replace(&mut *self.deployed.lock(), view.classes.clone());
         for old in view.classes.changes_since(&before).old {
             if view.class(&old.name).is_none() {
-                classes.remove(&ClassName::parse(&old.name)?);
+                let removed = classes.remove(&ClassName::parse(&old.name)?);
+                for definition in removed.iter().flatten() {
+                    in_use.add(definition, definition.holder(), definition.bytes());
+                }
             }
         }
         if view.class(name.as_str()).is_none() {
@@ -226,11 +280,14 @@ impl ClassRegistry {
                 component: loaded.component,
             });
         }
+        in_use.check_room(&loaded.holder())?;
         if variants
             .iter()
             .all(|other| other.class.revision <= revision)
         {
-            variants.retain(|other| other.class.revision == revision);
+            for old in variants.extract_if(.., |other| other.class.revision != revision) {
+                in_use.add(&old, old.holder(), old.bytes());
+            }
             variants.push(Arc::clone(&loaded.definition));
         }
         Ok(loaded)
@@ -243,21 +300,38 @@ impl ClassRegistry {
         set_config: Vec<ConfigEntry>,
     ) -> Result<LoadedClass, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
+        let holder = Shareholder::new(name, class.settings.team());
+        let component = self.component(&digest, &holder).await?;
+        self.define(name, class, &set_config, component)
+    }
+
+    async fn component(
+        &self,
+        digest: &Digest,
+        holder: &Shareholder,
+    ) -> Result<Arc<LoadedComponent>, Problem> {
         let purpose = LoadPurpose::Calls;
-        let team = class.settings.team();
-        let component = load_component(
+        let load = load_component(
             &self.odgm,
             &self.runtime,
             &self.fetcher,
-            &digest,
-            &Shareholder::new(name, team),
+            digest,
+            holder,
             purpose,
-        )
-        .await;
-        let component = component.map_err(component_missing)?;
+        );
+        load.await.map_err(component_missing)
+    }
+
+    fn define(
+        &self,
+        name: &ClassName,
+        class: &Class,
+        set_config: &[ConfigEntry],
+        component: Arc<LoadedComponent>,
+    ) -> Result<LoadedClass, Problem> {
         let egress = Arc::new(egress_policy(&class.settings)?);
         let access = Arc::new(class.settings.access.clone().unwrap_or_default());
-        let config = merge_config(&class.settings.config, &set_config);
+        let config = merge_config(&class.settings.config, set_config);
         let config = Arc::new(ClassConfig::new(config, self.secret_keys.clone()));
         let reuse = (class.settings.instances() == InstancePolicy::Reused).then(|| {
             Arc::new(ClassRevision {
@@ -269,8 +343,8 @@ impl ClassRegistry {
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
             class: class.without_methods(),
-            team,
-            digest,
+            team: class.settings.team(),
+            digest: Digest::from_bytes(&class.digest)?,
             egress,
             access,
             config,

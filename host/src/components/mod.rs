@@ -7,3 +7,4 @@ pub(crate) mod fetch;
 pub(crate) mod gc;
 pub(crate) mod instance_expiry;
 pub(crate) mod preload;
+mod replaced_definitions;

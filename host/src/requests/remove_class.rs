@@ -85,17 +85,19 @@ async fn remove_and_drain(
     let Some((id, grid)) = last.and_then(|last| Some((last.id, view.grid(&last.grid)?))) else {
         return Ok(0);
     };
+    let revision = view.revision;
     let partitions = grid.partitions.iter().map(|info| DrainPartition {
         group: info.group,
         class: id,
-        revision: view.revision,
+        revision,
     });
     let partitions = partitions.collect();
+    drop(view);
     let until = (deadline - RESPONSE_MARGIN).min(Instant::now() + DRAIN_MAX);
     drain_grid(turns, partitions, until)
         .await
         .map_err(|problem| not_drained(class, &problem.to_string()))?;
-    Ok(view.revision)
+    Ok(revision)
 }
 
 fn not_drained(class: &ClassName, cause: &str) -> Problem {

@@ -306,7 +306,7 @@ mod tests {
         shared.share_with(&known);
         assert_eq!(shared, read);
         let copies = shared.changes_since(&known).new;
-        let names: Vec<&str> = copies.iter().map(|class| class.name.as_str()).collect();
-        assert_eq!(names, ["C", "D"]);
+        let listed: Vec<&str> = copies.iter().map(|class| class.name.as_str()).collect();
+        assert_eq!(listed, ["C", "D"]);
     }
 }

@@ -313,10 +313,10 @@ async fn run_again(
     };
     let ended = run_turn(turns, partition, key, &mut ticket, run).await;
     // The failure of the method is an outcome too.
-    if !partition.has_hold_on(key.class, &key.object) {
-        Ok(RunEnd::Finished)
-    } else {
+    if partition.has_hold_on(key.class, &key.object) {
         ended
+    } else {
+        Ok(RunEnd::Finished)
     }
 }
 

@@ -357,6 +357,26 @@ async fn incomplete_message_of_a_socket_needs_memory() {
 }
 
 #[tokio::test]
+async fn message_of_a_socket_has_at_most_128_kib_with_its_frames() {
+    const FRAMED_BYTES_MAX: usize = 128 * 1024;
+    let server = start().await;
+    let mut socket = EventStream::open_socket(&server, "/ws").await;
+    for (bytes, expected) in [
+        (FRAMED_BYTES_MAX, r#""code":"invalid""#),
+        (FRAMED_BYTES_MAX + 1, "too many frames"),
+    ] {
+        // each frame has a header of 6 bytes, and only the last one has text
+        let text_bytes = bytes % 6;
+        let mut frames = [0_u8, 0x80, 0, 0, 0, 0].repeat(bytes / 6 - 1);
+        frames[0] = 0x01;
+        frames.extend([0x80, 0x80 | u8::try_from(text_bytes).unwrap(), 0, 0, 0, 0]);
+        frames.resize(bytes, b'a');
+        socket.send(&frames).await;
+        socket.expect(expected).await;
+    }
+}
+
+#[tokio::test]
 async fn connection_with_an_open_stream_is_not_idle() {
     let server = start_with(GatewayConfig {
         idle_ms: 300,

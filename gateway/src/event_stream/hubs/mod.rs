@@ -8,6 +8,7 @@ mod filter;
 #[cfg(test)]
 mod filter_tests;
 mod hub;
+mod message_pacer;
 mod pacer;
 #[cfg(test)]
 mod pacer_tests;
@@ -24,6 +25,7 @@ mod tests;
 
 pub(crate) use self::filter::{ChangedKeys, ObjectScope, SubscriptionFilter};
 pub(crate) use self::hub::{EventContent, Hub, HubKey};
+pub(crate) use self::message_pacer::MessagePacer;
 pub(crate) use self::registry::{HubLease, HubRegistry};
 pub(crate) use self::shared_text::BlockList;
 #[cfg(test)]

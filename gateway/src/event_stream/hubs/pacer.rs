@@ -99,7 +99,7 @@ pub(super) async fn run_in_rotation<T>(
 
 /// A task that wakes itself goes to the end of the run queue, behind the tasks that its batch has woken. After
 /// `yield_now`, it could run again before they have.
-async fn move_to_end_of_run_queue() {
+pub(super) async fn move_to_end_of_run_queue() {
     let mut has_moved = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_moved, true) {

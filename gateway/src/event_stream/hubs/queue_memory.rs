@@ -21,6 +21,8 @@ use super::replay_pacer::ReplayPacer;
 pub(super) const CALLER_PAGE_READS_MAX: usize = 32;
 /// The same for all callers together.
 pub(super) const PAGE_READS_MAX: usize = 256;
+/// Small messages that the WebSockets of one caller handle before other tasks run.
+pub(super) const MESSAGE_PERMITS_MAX: u32 = 64;
 /// Each caller may hold this much for live events, however little is free.
 pub(super) const SHARE_BYTES_MIN: usize = 16 * 1024;
 /// Pages leave 1/8 of the memory to live events, which cannot wait.
@@ -43,6 +45,8 @@ pub(super) struct CallerAccount {
     memory: Arc<QueueMemory>,
     held_bytes: AtomicUsize,
     page_reads: Semaphore,
+    /// The permits for the messages that the caller's WebSockets receive.
+    pub(super) messages: Semaphore,
     pub(super) pacer: Arc<Pacer>,
     pub(super) replay_pacer: ReplayPacer,
 }
@@ -86,6 +90,7 @@ impl QueueMemory {
             memory: self.clone(),
             held_bytes: AtomicUsize::new(0),
             page_reads: Semaphore::new(CALLER_PAGE_READS_MAX),
+            messages: Semaphore::new(MESSAGE_PERMITS_MAX as usize),
             pacer: Arc::default(),
             replay_pacer: ReplayPacer::new(),
         });

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
 use super::hub::{Hub, HubKey};
+use super::message_pacer::MessagePacer;
 use super::queue_memory::QueueMemory;
 use super::subscriber_queue::SubscriberQueue;
 use crate::admission::{CallerPool, CallerShare, NoUnits};
@@ -74,6 +75,12 @@ impl HubRegistry {
             queue.pace(&self.tasks);
         }
         queue
+    }
+
+    /// The pacer for the messages that a WebSocket of `caller` receives. As in [`Self::queue`], those of an anonymous
+    /// caller pass at once.
+    pub(crate) fn message_pacer(&self, caller: &str) -> MessagePacer {
+        MessagePacer::new((!caller.is_empty()).then(|| self.memory.account(caller)))
     }
 
     /// Leases the hub of a class with objects in the partitions `groups`, and returns whether the hub is new.

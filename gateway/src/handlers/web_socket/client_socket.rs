@@ -14,9 +14,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::requests::Client;
 use crate::admission::StreamBuffer;
+use crate::event_stream::hubs::MessagePacer;
 use crate::http::counted_io::ByteCounts;
 use crate::http::upgraded_sessions::UpgradedSession;
 
+/// Size of a client's message; a larger one ends the connection. Requests up to this size need no share of the memory for
+/// request bodies, in REST either.
+pub(super) const MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// The same with the headers of its frames. The library accepts any number of empty frames in a message.
+const FRAMED_MESSAGE_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 /// The gateway disconnects a client that does not read a message for this time.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the gateway waits until the client has read why the socket is closed.
@@ -34,6 +40,8 @@ pub(super) enum Received {
     Message(Message),
     /// The caller has no memory for the message that is arriving, or the connection has lost its place.
     Overloaded,
+    /// The message that is arriving exceeds [`FRAMED_MESSAGE_BYTES_MAX`].
+    TooManyFrames,
     /// The connection has ended or failed.
     End,
 }
@@ -47,6 +55,9 @@ pub(super) struct ClientSocket {
     place_lost: CancellationToken,
     /// The bytes read from the connection that belong to complete messages. The others are in the receive buffer.
     consumed_bytes: u64,
+    pacer: MessagePacer,
+    /// The bytes read from the connection for which the socket has waited at the pacer.
+    paced_bytes: u64,
     /// The client has sent something since the last ping.
     is_alive: bool,
     /// The pings and pongs of the client since the last ping.
@@ -61,6 +72,8 @@ impl ClientSocket {
             send_buffer: buffer(),
             receive_buffer: buffer(),
             consumed_bytes: session.byte_counts.read(),
+            pacer: client.state.hubs.message_pacer(client.caller.name()),
+            paced_bytes: session.byte_counts.read(),
             byte_counts: session.byte_counts.clone(),
             place_lost: session.place_lost.clone(),
             is_alive: true,
@@ -84,6 +97,9 @@ impl ClientSocket {
         let polled = self.socket.poll_next_unpin(cx);
         let read_bytes = self.byte_counts.read();
         let buffered_bytes = read_bytes.saturating_sub(self.consumed_bytes) as usize;
+        if buffered_bytes > FRAMED_MESSAGE_BYTES_MAX {
+            return Poll::Ready(Received::TooManyFrames);
+        }
         if self.receive_buffer.reserve(buffered_bytes).is_err() {
             return Poll::Ready(Received::Overloaded);
         }
@@ -104,17 +120,29 @@ impl ClientSocket {
         })
     }
 
-    /// Returns a received message. The answer to a ping is sent before.
+    /// Waits until the pacer of the caller lets the last message pass.
+    async fn pace(&mut self) {
+        let read_bytes = self.byte_counts.read();
+        let paced_bytes = std::mem::replace(&mut self.paced_bytes, read_bytes);
+        self.pacer.wait(read_bytes - paced_bytes).await;
+    }
+
+    /// Returns a received message when the pacer of its caller lets it pass. The answer to a ping is sent before.
     ///
     /// # Errors
     /// The client has left, or does not read. Or its caller has no memory for the message or no place for the connection; the
     /// client then gets the code 1013. Or it has sent too many pings and pongs, and gets the code 1008.
+    /// Or the message has too many frames; the code is then 1009.
     pub(super) async fn accept(&mut self, received: Received) -> Result<Message, Disconnected> {
         let message = match received {
             Received::Message(message) => message,
             Received::Overloaded => return Err(self.abort(close_code::AGAIN, "overloaded").await),
+            Received::TooManyFrames => {
+                return Err(self.abort(close_code::SIZE, "too many frames").await);
+            }
             Received::End => return Err(Disconnected),
         };
+        self.pace().await;
         self.is_alive = true;
         if matches!(message, Message::Ping(_) | Message::Pong(_)) {
             self.control_frames += 1;
@@ -199,7 +227,11 @@ impl ClientSocket {
     /// discard the reason.
     pub(super) async fn close(mut self, reason: CloseFrame) {
         if self.send(Message::Close(Some(reason))).await.is_ok() {
-            let closed = async { while let Some(Ok(_)) = self.socket.recv().await {} };
+            let closed = async {
+                while let Received::Message(_) = self.receive().await {
+                    self.pace().await;
+                }
+            };
             let _ = timeout(CLOSE_TIMEOUT, closed).await; // it may have left
         }
     }

@@ -10,7 +10,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 
-use super::client_socket::ClientSocket;
+use super::client_socket::{ClientSocket, MESSAGE_BYTES_MAX};
 use super::object_connection::ObjectConnection;
 use super::object_session;
 use super::requests::Client;
@@ -30,9 +30,6 @@ const PROTOCOL: &str = "oprc.v1";
 /// A subprotocol with this prefix contains the token of an API key, or a JWT.
 const BEARER_PREFIX: &str = "oprc.bearer.";
 
-/// Size of a client's message; a larger one ends the connection. Requests up to this size need no share of the memory for
-/// request bodies, in REST either.
-const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Size of the read buffer, which an idle connection keeps.
 const READ_BUFFER_BYTES: usize = 4 * 1024;
 /// Small messages of one event share a write up to this size. An event can have hundreds of them.

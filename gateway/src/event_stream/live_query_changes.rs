@@ -12,10 +12,12 @@ use oprc_types::json::write_string;
 use oprc_types::wire::{ObjectEntry, Tag};
 use serde::Deserialize;
 
-use super::hubs::{Block, StreamEnd, SubscriberQueue};
+use super::hubs::{Block, BlockList, MemoryCharge, StreamEnd, SubscriberQueue};
 
 /// Objects in the result of a live query; one more ends the stream.
 pub(crate) const LIVE_QUERY_OBJECTS_MAX: usize = 10_000;
+/// Approximate memory of an entry in [`MatchingObjects`] besides its id.
+const ENTRY_BYTES: usize = 64;
 
 /// How the result changes because of one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,12 +29,20 @@ enum Transition {
 
 /// The result of a query: the version in which each matching object was seen last.
 #[derive(Debug, Default)]
-struct MatchingObjects(HashMap<String, Tag>);
+struct MatchingObjects {
+    versions: HashMap<String, Tag>,
+    /// The size of all ids.
+    id_bytes: usize,
+}
 
 impl MatchingObjects {
+    fn memory_bytes(&self) -> usize {
+        self.versions.capacity() * ENTRY_BYTES + self.id_bytes
+    }
+
     /// Takes a state of an object into account. `seen` is its version, or zeros if it does not exist.
     fn observe(&mut self, object: &str, seen: Tag, is_match: bool) -> Option<Transition> {
-        match self.0.get_mut(object) {
+        match self.versions.get_mut(object) {
             // the client knows this version or a newer one
             Some(known) if seen.version > 0 && seen <= *known => None,
             Some(known) if is_match => {
@@ -40,11 +50,13 @@ impl MatchingObjects {
                 Some(Transition::Change)
             }
             Some(_) => {
-                self.0.remove(object);
+                self.versions.remove(object);
+                self.id_bytes -= object.len();
                 Some(Transition::Leave)
             }
             None if is_match => {
-                self.0.insert(object.to_owned(), seen);
+                self.versions.insert(object.to_owned(), seen);
+                self.id_bytes += object.len();
                 Some(Transition::Enter)
             }
             None => None,
@@ -53,21 +65,25 @@ impl MatchingObjects {
 }
 
 /// The state of one live query.
-#[derive(Debug)]
 pub(crate) struct LiveQuery {
     matching: MatchingObjects,
-    /// Text that precedes the next chunk.
-    pending: Vec<u8>,
+    /// The blocks of the initial result, until it is complete.
+    initial: BlockList,
+    /// The size of these blocks.
+    initial_bytes: usize,
+    /// Counts `matching` and `initial` for the caller.
+    memory: MemoryCharge,
     has_ended: bool,
 }
 
 impl LiveQuery {
     /// A query with an empty result.
-    pub(crate) fn new() -> Self {
-        let pending = b"event: reset\ndata: {}\n\n".to_vec();
+    pub(crate) fn new(memory: MemoryCharge) -> Self {
         Self {
             matching: MatchingObjects::default(),
-            pending,
+            initial: BlockList::of(b"event: reset\ndata: {}\n\n".to_vec()),
+            initial_bytes: 0,
+            memory,
             has_ended: false,
         }
     }
@@ -75,24 +91,35 @@ impl LiveQuery {
     /// Adds an object that the query has found.
     ///
     /// # Errors
-    /// [`StreamEnd::TooManyObjects`]
+    /// [`StreamEnd::TooManyObjects`]; [`StreamEnd::Slow`] if the caller exceeds its share of the memory.
     pub(crate) fn add(&mut self, found: &ObjectEntry) -> Result<(), StreamEnd> {
-        let mut text = std::mem::take(&mut self.pending);
-        let added = self.write_transition(&mut text, &found.id, found.tag, true, found.tag.version);
-        self.pending = text;
-        added
+        let mut block = Vec::new();
+        self.write_transition(&mut block, &found.id, found.tag, true, found.tag.version)?;
+        if !block.is_empty() {
+            self.initial_bytes += block.len();
+            self.initial.add(block);
+        }
+        Ok(())
     }
 
-    /// Marks the result as complete. From now on it follows the events of the class.
-    pub(crate) fn complete(&mut self) {
-        let objects = self.matching.0.len();
+    /// Marks the result as complete. Returns its blocks, which have to precede the events of the class in the stream.
+    pub(crate) fn complete(&mut self) -> BlockList {
+        let objects = self.matching.versions.len();
         let text = format!("event: ready\ndata: {{\"objects\":{objects}}}\n\n");
-        self.pending.extend_from_slice(text.as_bytes());
+        self.initial.add(text.into_bytes());
+        self.initial_bytes = 0;
+        self.count_memory();
+        std::mem::take(&mut self.initial)
     }
 
-    /// Converts a chunk of the class's events.
+    fn count_memory(&mut self) {
+        self.memory
+            .resize(self.matching.memory_bytes() + self.initial_bytes);
+    }
+
+    /// Converts a chunk of the class's events. The blocks of the initial result remain as they are.
     pub(crate) fn convert(&mut self, chunk: &Bytes, queue: &SubscriberQueue) -> Bytes {
-        let mut out = std::mem::take(&mut self.pending);
+        let mut out = Vec::new();
         for block in Block::split(std::str::from_utf8(chunk).unwrap_or_default()) {
             if let Err(end) = self.write_block(&mut out, &block) {
                 self.has_ended = true;
@@ -104,8 +131,8 @@ impl LiveQuery {
 
     fn write_block(&mut self, out: &mut Vec<u8>, block: &Block<'_>) -> Result<(), StreamEnd> {
         match (block.field("event"), block.field("data")) {
-            (Some("end"), Some(data)) => {
-                out.extend_from_slice(format!("event: end\ndata: {data}\n\n").as_bytes());
+            (Some(name @ ("reset" | "enter" | "ready" | "end")), Some(data)) => {
+                out.extend_from_slice(format!("event: {name}\ndata: {data}\n\n").as_bytes());
                 Ok(())
             }
             _ if self.has_ended => Ok(()),
@@ -148,10 +175,15 @@ impl LiveQuery {
         is_match: bool,
         shown: u64,
     ) -> Result<(), StreamEnd> {
-        let name = match self.matching.observe(object, seen, is_match) {
+        let transition = self.matching.observe(object, seen, is_match);
+        self.count_memory();
+        let name = match transition {
             None => return Ok(()),
-            Some(Transition::Enter) if self.matching.0.len() > LIVE_QUERY_OBJECTS_MAX => {
+            Some(Transition::Enter) if self.matching.versions.len() > LIVE_QUERY_OBJECTS_MAX => {
                 return Err(StreamEnd::TooManyObjects);
+            }
+            Some(Transition::Enter) if !self.memory.is_within_share() => {
+                return Err(StreamEnd::Slow);
             }
             Some(Transition::Enter) => "enter",
             Some(Transition::Change) => "change",

@@ -104,16 +104,19 @@ proptest! {
         let (states, tags) = history(&commits);
         let last = commits.len();
         let start = subscribed_after.min(last);
-        let mut query = LiveQuery::new();
+        let queue = HubRegistry::new(1, usize::MAX).queue("", false);
+        let body = EventBody::new(queue.clone(), ());
+        let mut query = LiveQuery::new(body.memory_charge());
         for (object, delay) in query_delays.into_iter().enumerate() {
             if let Some((tag, true)) = states[(start + delay).min(last)][object] {
                 query.add(&ObjectEntry { id: OBJECTS[object].into(), tag }).unwrap();
             }
         }
-        query.complete();
-        let queue = HubRegistry::new(1, usize::MAX).queue("", false);
+        body.prepend(query.complete());
         let mut client = TestClient::default();
-        client.receive(&query.convert(&Bytes::new(), &queue));
+        for chunk in ready_chunks(&body) {
+            client.receive(&query.convert(&chunk, &queue));
+        }
         for number in start..last {
             let object = commits[number].0;
             let seen = states[(number + 1 + event_delays[number]).min(last)][object];
@@ -132,6 +135,7 @@ proptest! {
 fn received(mut query: LiveQuery, chunks: Vec<Vec<u8>>) -> (String, bool) {
     let queue = HubRegistry::new(1, usize::MAX).queue("", false);
     let body = EventBody::new(queue.clone(), ());
+    body.prepend(query.complete());
     let body = body.rewritten(
         Box::new(move |chunk, queue| query.convert(chunk, queue)),
         (),
@@ -148,9 +152,33 @@ fn received(mut query: LiveQuery, chunks: Vec<Vec<u8>>) -> (String, bool) {
     }
 }
 
+/// The chunks that a client can read at the moment.
+fn ready_chunks(body: &EventBody) -> Vec<Bytes> {
+    let mut chunks = Vec::new();
+    while let Poll::Ready(Some(chunk)) = body.poll_next(&Context::from_waker(Waker::noop())) {
+        chunks.push(chunk);
+    }
+    chunks
+}
+
+/// A query of `caller` without objects.
+fn query_in(registry: &HubRegistry, caller: &str) -> LiveQuery {
+    LiveQuery::new(EventBody::new(registry.queue(caller, false), ()).memory_charge())
+}
+
+fn empty_query() -> LiveQuery {
+    query_in(&HubRegistry::new(1, usize::MAX), "")
+}
+
+/// Adds as many objects as a query may have, with ids of `id_bytes`.
+fn fill(query: &mut LiveQuery, id_bytes: usize) -> Result<(), StreamEnd> {
+    (0..LIVE_QUERY_OBJECTS_MAX)
+        .try_for_each(|number| query.add(&entry(format!("{number:0id_bytes$}"), 1)))
+}
+
 /// A query with as many objects as possible.
 fn full_query() -> LiveQuery {
-    let mut query = LiveQuery::new();
+    let mut query = empty_query();
     for number in 0..LIVE_QUERY_OBJECTS_MAX {
         query.add(&entry(number.to_string(), 1)).unwrap();
     }
@@ -197,12 +225,59 @@ fn query_with_too_many_objects_ends() {
 fn missing_events_end_the_stream() {
     let mut gap = Vec::new();
     write_gap(&mut gap, "AQ", "C", None, Gap::Trimmed);
-    let (text, has_ended) = received(LiveQuery::new(), vec![opening("AQ"), gap]);
-    let expected = "event: reset\ndata: {}\n\nretry: 1000\n: alive\n\nevent: end\ndata: {\"reason\":\"outdated\"";
+    let (text, has_ended) = received(empty_query(), vec![opening("AQ"), gap]);
+    let expected = "event: reset\ndata: {}\n\nevent: ready\ndata: {\"objects\":0}\n\nretry: 1000\n: alive\n\nevent: end\ndata: {\"reason\":\"outdated\"";
     assert!(has_ended && text.starts_with(expected), "{text}");
-    let (text, has_ended) = received(LiveQuery::new(), vec![StreamEnd::Stopping.block()]);
+    let (text, has_ended) = received(empty_query(), vec![StreamEnd::Stopping.block()]);
     assert!(
         !has_ended && text.contains("\"reason\":\"stopping\""),
         "{text}"
     );
+}
+
+#[test]
+fn result_counts_for_its_caller_until_the_query_is_dropped() {
+    // a full result needs 6.4 MB while it is read, and 3.5 MB afterwards; the share of one caller is 9 MB
+    let registry = HubRegistry::new(1, 12_000_000);
+    let mut first = query_in(&registry, "key:a");
+    assert_eq!(fill(&mut first, 256), Ok(()));
+    drop(first.complete());
+    assert_eq!(
+        fill(&mut query_in(&registry, "key:a"), 256),
+        Err(StreamEnd::Slow)
+    );
+    assert_eq!(fill(&mut query_in(&registry, "key:b"), 36), Ok(()));
+    drop(first);
+    assert_eq!(fill(&mut query_in(&registry, "key:a"), 256), Ok(()));
+}
+
+#[test]
+fn growing_result_ends_the_stream_beyond_the_share_of_its_caller() {
+    let tag = Tag {
+        incarnation: 1,
+        version: 1,
+    };
+    let enter = |number: usize| event(&format!("{number:0256}"), tag, Some((tag, true)));
+    let query = query_in(&HubRegistry::new(1, 0), "key:a");
+    let (text, has_ended) = received(query, (0..100).map(enter).collect());
+    assert!(has_ended && text.contains("slow-reader"), "{text}");
+}
+
+#[test]
+fn initial_result_is_read_in_segments_and_counts_until_then() {
+    let queue = HubRegistry::new(1, 12_000_000).queue("", false);
+    let body = EventBody::new(queue, ());
+    let mut query = LiveQuery::new(body.memory_charge());
+    fill(&mut query, 256).unwrap();
+    body.prepend(query.complete());
+    let mut other = body.memory_charge();
+    other.resize(4_000_000);
+    assert!(!other.is_within_share());
+    let mut client = TestClient::default();
+    for chunk in ready_chunks(&body) {
+        assert!(chunk.len() <= 32 * 1024);
+        client.receive(&chunk);
+    }
+    assert_eq!(client.0.len(), LIVE_QUERY_OBJECTS_MAX);
+    assert!(other.is_within_share());
 }

@@ -12,7 +12,7 @@ use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
 use crate::auth::Caller;
-use crate::event_stream::hubs::EventBody;
+use crate::event_stream::hubs::{EventBody, StreamEnd};
 use crate::event_stream::live_query_changes::{LIVE_QUERY_OBJECTS_MAX, LiveQuery};
 use crate::event_stream::{SubscriptionRequest, subscribe};
 use crate::handlers::object_query::ClassQuery;
@@ -48,7 +48,8 @@ pub(crate) async fn watch(
 ///
 /// # Errors
 /// `invalid` without conditions or a fitting index; `payload-too-large` if the query finds too many objects; `overloaded` if
-/// the gateway has the maximum number of streams; those of [`subscribe`] and [`ClassQuery::read_page`].
+/// the gateway has the maximum number of streams, or the caller no memory for the result; those of
+/// [`subscribe`] and [`ClassQuery::read_page`].
 pub(crate) async fn open(
     state: &Arc<GatewayState>,
     caller: &Caller,
@@ -83,28 +84,35 @@ pub(crate) async fn open(
     // subscribed first: each later change has an event
     let request = SubscriptionRequest::for_query(query.plan.conditions.clone());
     let stream = subscribe(state, caller, deadline, class, None, request).await?;
-    let mut live = LiveQuery::new();
+    let mut live = LiveQuery::new(stream.memory_charge());
     let mut after = Bytes::new();
     loop {
         let page = query
             .read_page(state, caller.name(), deadline, &after, PAGE_ITEMS_MAX)
             .await?;
         for found in &page.items {
-            live.add(&found.object).map_err(|_| too_many_objects())?;
+            live.add(&found.object).map_err(result_too_large)?;
         }
         match page.items.last() {
             Some(last) if page.more => after = last.position.clone(),
             _ => break,
         }
     }
-    live.complete();
+    stream.prepend(live.complete());
     Ok(stream.rewritten(
         Box::new(move |chunk, queue| live.convert(chunk, queue)),
         permit,
     ))
 }
 
-fn too_many_objects() -> ApiError {
+/// The error for a failure of [`LiveQuery::add`].
+fn result_too_large(end: StreamEnd) -> ApiError {
+    if end == StreamEnd::Slow {
+        let detail = "the streams of this caller use its share of the memory for events";
+        return ApiError::new(Code::Overloaded, detail)
+            .execution(Execution::NotRun)
+            .hint("close other streams, or add conditions");
+    }
     let detail = format!("the query finds more than {LIVE_QUERY_OBJECTS_MAX} objects");
     ApiError::new(Code::PayloadTooLarge, detail)
         .execution(Execution::NotRun)

@@ -26,6 +26,7 @@ mod tests;
 pub(crate) use self::filter::{ChangedKeys, ObjectScope, SubscriptionFilter};
 pub(crate) use self::hub::{EventContent, Hub, HubKey};
 pub(crate) use self::message_pacer::MessagePacer;
+pub(crate) use self::queue_memory::MemoryCharge;
 pub(crate) use self::registry::{HubLease, HubRegistry};
 pub(crate) use self::shared_text::BlockList;
 #[cfg(test)]

@@ -69,6 +69,41 @@ pub(crate) struct PagePermit<'a> {
     _of_gateway: SemaphorePermit<'a>,
 }
 
+/// Memory that a stream needs besides its queue. It counts for the caller until it is dropped.
+pub(crate) struct MemoryCharge {
+    account: Arc<CallerAccount>,
+    bytes: usize,
+}
+
+impl MemoryCharge {
+    pub(super) fn new(account: Arc<CallerAccount>) -> Self {
+        Self { account, bytes: 0 }
+    }
+
+    /// Counts `bytes` instead of the previous size.
+    pub(crate) fn resize(&mut self, bytes: usize) {
+        let previous = std::mem::replace(&mut self.bytes, bytes);
+        if bytes > previous {
+            self.account.memory.add(bytes - previous);
+            self.account.add(bytes - previous);
+        } else {
+            self.account.memory.subtract(previous - bytes);
+            self.account.subtract(previous - bytes);
+        }
+    }
+
+    /// Whether the caller holds no more than its largest share.
+    pub(crate) fn is_within_share(&self) -> bool {
+        self.account.is_within_share(Demand::Current)
+    }
+}
+
+impl Drop for MemoryCharge {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
 impl QueueMemory {
     pub(super) fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio_util::task::TaskTracker;
 
 use super::pacer::{BATCH_COST_BYTES, PacedStream, Pacer, WRITE_COST_BYTES};
-use super::queue_memory::{CallerAccount, Demand, PagePermit, QueueMemory};
+use super::queue_memory::{CallerAccount, Demand, MemoryCharge, PagePermit, QueueMemory};
 use super::replay_pacer::ReplayPacer;
 use super::shared_text::{BlockList, Chunk, Selection, SharedText};
 use super::sse::StreamEnd;
@@ -36,8 +36,10 @@ struct Inner {
     ready: VecDeque<Chunk>,
     /// Live chunks that wait for the end of the replay; `None` without a replay.
     live: Option<VecDeque<Chunk>>,
-    /// The size of the blocks in all chunks.
+    /// The size of the blocks in all chunks, except for the prepended ones.
     bytes: usize,
+    /// The size of the unread blocks from [`EventBody::prepend`].
+    prepended_bytes: usize,
     /// No chunks follow after those in `ready`.
     ended: bool,
     waker: Option<Waker>,
@@ -67,6 +69,7 @@ impl SubscriberQueue {
             ready: VecDeque::new(),
             live,
             bytes: 0,
+            prepended_bytes: 0,
             ended: false,
             waker: None,
             guard: None,
@@ -218,6 +221,7 @@ impl SubscriberQueue {
             inner.guard.take(),
         );
         inner.bytes = 0;
+        inner.prepended_bytes = 0;
         self.push_ready(&mut inner, BlockList::of(StreamEnd::Slow.block()));
         inner.ended = true;
         dropped
@@ -235,7 +239,9 @@ impl SubscriberQueue {
                     pacing.released_chunks -= 1;
                 }
             }
-            inner.bytes -= run.len();
+            let prepended_bytes = run.len().min(inner.prepended_bytes);
+            inner.prepended_bytes -= prepended_bytes;
+            inner.bytes -= run.len() - prepended_bytes;
             let is_drained = inner.ready.is_empty();
             drop(inner);
             if is_drained {
@@ -347,6 +353,24 @@ impl EventBody {
             rewrite: Some(Mutex::new(rewrite)),
             guard: Box::new((inner, guard)),
         }
+    }
+
+    /// An empty charge for the stream's caller.
+    pub(crate) fn memory_charge(&self) -> MemoryCharge {
+        MemoryCharge::new(self.queue.account.clone())
+    }
+
+    /// Queues `blocks` before all others. The client must not have begun to read. The blocks count for the caller, but
+    /// not for [`QUEUE_BYTES_MAX`]: they do not show that the client is slow.
+    pub(crate) fn prepend(&self, blocks: BlockList) {
+        let account = &self.queue.account;
+        let mut text = SharedText::new(blocks, account.memory());
+        let all = text.select(|_| true);
+        let mut chunks: VecDeque<Chunk> = text.chunks(&all, account).collect();
+        let mut inner = self.queue.inner.lock();
+        chunks.append(&mut inner.ready);
+        inner.ready = chunks;
+        inner.prepended_bytes += all.bytes;
     }
 
     /// Keeps `guard` until the stream ends.

@@ -61,10 +61,10 @@ pub(super) fn unsubscribed(id: &str) -> String {
 }
 
 /// Converts the blocks of an event stream to messages. A block without a name is a `message`, as in browsers. One without data
-/// only has the position to resume from.
-pub(super) fn events(id: &str, chunk: &[u8]) -> Vec<String> {
+/// only has the position to resume from. Each message repeats the id, so the iterator builds one at a time.
+pub(super) fn events(id: &str, chunk: &[u8]) -> impl Iterator<Item = String> + Send {
     let blocks = Block::split(std::str::from_utf8(chunk).unwrap_or_default());
-    let message = |block: Block<'_>| {
+    let message = move |block: Block<'_>| {
         let position = block.field("id");
         let data = block.field("data");
         let default_name = if data.is_some() {
@@ -75,7 +75,7 @@ pub(super) fn events(id: &str, chunk: &[u8]) -> Vec<String> {
         let name = block.field("event").unwrap_or(default_name);
         (position.is_some() || data.is_some()).then(|| event(id, name, position, data))
     };
-    blocks.filter_map(message).collect()
+    blocks.filter_map(message)
 }
 
 fn event(id: &str, name: &str, position: Option<&str>, data: Option<&str>) -> String {
@@ -106,7 +106,7 @@ mod tests {
         write_event(&mut chunk, "Ag", b",\"object\":\"o\"}");
         chunk.extend_from_slice(b"event: ready\ndata: {\"objects\":1}\n\n: alive\n\n");
         chunk.extend_from_slice(&StreamEnd::Moved.block());
-        let messages = events("a\"", &chunk);
+        let messages: Vec<String> = events("a\"", &chunk).collect();
         let expected = [
             r#"{"id":"a\"","event":"position","position":"AQ"}"#,
             r#"{"id":"a\"","event":"message","position":"Ag","data":{"id":"Ag","object":"o"}}"#,

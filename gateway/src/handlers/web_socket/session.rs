@@ -10,7 +10,7 @@ use oprc_types::error::{Code, Execution};
 use tokio::task::JoinSet;
 
 use super::client_message::{ClientMessage, ClientRequest, SubscribeRequest};
-use super::client_socket::{ClientSocket, Disconnected};
+use super::client_socket::{ClientSocket, Disconnected, credentials_revoked};
 use super::reply::Reply;
 use super::requests::Client;
 use super::server_message;
@@ -89,8 +89,8 @@ impl Session {
                     }
                 }
                 (id, chunk) = self.subscriptions.next() => {
-                    for message in server_message::events(&id, &chunk) {
-                        send(socket, message.into()).await?;
+                    if let Some(reason) = send_events(socket, &self.client, &id, &chunk).await? {
+                        break reason;
                     }
                 }
                 _ = pings.tick() => {
@@ -99,10 +99,7 @@ impl Session {
                         break reason;
                     }
                 }
-                () = shutdown.cancelled() => {
-                    let reason = Utf8Bytes::from_static("the gateway is shutting down");
-                    break CloseFrame { code: close_code::AWAY, reason };
-                }
+                () = shutdown.cancelled() => break shutting_down(),
             }
         };
         while let Some(completed) = self.requests.join_next().await {
@@ -202,6 +199,33 @@ impl Session {
                 }
             }
         }
+    }
+}
+
+/// Sends the events in a chunk of the subscription `id`. Returns the reason to close the socket if one arises between two
+/// of them, because a slow client can take long for each.
+async fn send_events(
+    socket: &mut ClientSocket,
+    client: &Client,
+    id: &str,
+    chunk: &[u8],
+) -> Result<Option<CloseFrame>, Disconnected> {
+    for (index, message) in server_message::events(id, chunk).enumerate() {
+        if index > 0 && client.state.shutdown.is_cancelled() {
+            return Ok(Some(shutting_down()));
+        }
+        if index > 0 && !client.is_authenticated() {
+            return Ok(Some(credentials_revoked()));
+        }
+        send(socket, message.into()).await?;
+    }
+    Ok(None)
+}
+
+fn shutting_down() -> CloseFrame {
+    CloseFrame {
+        code: close_code::AWAY,
+        reason: Utf8Bytes::from_static("the gateway is shutting down"),
     }
 }
 

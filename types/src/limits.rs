@@ -100,6 +100,8 @@ pub const COUNT_STEP_MAX: u32 = 10_000;
 pub const EXPIRE_AFTER_HOURS_MAX: u32 = 10 * 366 * 24;
 /// Schedules of a class; more is `invalid`.
 pub const CLASS_SCHEDULES_MAX: usize = 32;
+/// Bytes of a cron expression; more is `invalid`. Lists of all values of all five fields fit.
+pub const CRON_BYTES_MAX: usize = 512;
 /// Runs of a schedule that wait for earlier ones. Beyond it, its times are missed.
 pub const SCHEDULE_RUNS_WAITING_MAX: u64 = 16;
 /// A schedule that could not run for this long after its time has missed it.

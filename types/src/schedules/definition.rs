@@ -7,7 +7,7 @@ use super::timetable::Timetable;
 use crate::catalog::{MissedRuns, Schedule};
 use crate::error::{Code, Problem};
 use crate::id::{MethodName, ObjectId, ScheduleName};
-use crate::limits::CLASS_SCHEDULES_MAX;
+use crate::limits::{CLASS_SCHEDULES_MAX, CRON_BYTES_MAX};
 
 /// The time zone without the key `timezone`.
 const DEFAULT_TIME_ZONE: &str = "UTC";
@@ -73,6 +73,12 @@ fn check(table: ScheduleTable) -> Result<Schedule, String> {
         missed,
     } = table;
     let timezone = timezone.unwrap_or_else(|| DEFAULT_TIME_ZONE.to_owned());
+    if cron.len() > CRON_BYTES_MAX {
+        return Err(format!(
+            "cron has {} bytes; at most {CRON_BYTES_MAX} are allowed",
+            cron.len()
+        ));
+    }
     Timetable::parse(&cron, &timezone)?;
     let (object, method) = match (method, function) {
         (Some(method), None) => (Some(object.unwrap_or_else(|| name.clone())), method),
@@ -206,6 +212,19 @@ mod tests {
                 .unwrap_err()
                 .contains("schedule name")
         );
+    }
+
+    #[test]
+    fn cron_expression_past_the_limit_is_rejected() {
+        let with_bytes = |bytes: usize| {
+            let cron = format!("{:bytes$}", "* * * * *");
+            parse(&format!(
+                "[[class.schedule]]\nname = \"a\"\ncron = \"{cron}\"\nfunction = \"f\""
+            ))
+        };
+        with_bytes(CRON_BYTES_MAX).unwrap();
+        let error = with_bytes(CRON_BYTES_MAX + 1).unwrap_err();
+        assert!(error.contains("cron has 513 bytes"), "{error}");
     }
 
     #[test]

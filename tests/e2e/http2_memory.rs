@@ -292,3 +292,21 @@ fn client_that_reads_can_cancel_many_streams() {
         }
     });
 }
+
+#[test]
+fn frames_that_start_no_request_close_the_connection() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let mut client = RawClient::connect(&server).await;
+        // with the two frames of the handshake, this is the initial allowance
+        for _ in 0..510 {
+            client.send(SETTINGS, 0, 0, &[]).await;
+        }
+        client.sync().await;
+        for _ in 0..3_000 {
+            client.send(SETTINGS, 0, 0, &[]).await;
+        }
+        client.send(PING, 0, 0, &[0; 8]).await;
+        assert!(client.try_skip_to(PING).await.is_err());
+    });
+}

@@ -1,18 +1,20 @@
-//! Counts the bytes of a connection as they pass, and detects HTTP/2.
+//! Counts the bytes of a connection as they pass, detects HTTP/2, and passes its costly frames on in batches.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
-use crate::http::reset_scanner::ResetScanner;
+use crate::http::frame_scanner::FrameScanner;
 
 /// The client connection preface of HTTP/2 (RFC 9113, section 3.4). No HTTP/1 request starts with it.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Costly frames that h2 gets before other tasks run. It must exceed the limit on pending resets, or h2 never reaches that limit.
+const BATCH_FRAMES_MAX: usize = 32;
 
 /// Byte counts of one connection.
 #[derive(Debug, Default)]
@@ -26,6 +28,9 @@ pub(crate) struct ByteCounts {
     is_flushed: AtomicBool,
     is_http2: AtomicBool,
     resets: AtomicUsize,
+    headers_and_settings: AtomicU64,
+    /// Costly frames since the last call of [`Self::start_batch`].
+    batch_frames: AtomicUsize,
 }
 
 impl ByteCounts {
@@ -44,6 +49,16 @@ impl ByteCounts {
     /// Returns the number of `RST_STREAM` frames that an HTTP/2 client has sent.
     pub(crate) fn resets(&self) -> usize {
         self.resets.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of `HEADERS` and `SETTINGS` frames that h2 has got.
+    pub(crate) fn headers_and_settings(&self) -> u64 {
+        self.headers_and_settings.load(Ordering::Relaxed)
+    }
+
+    /// Allows the next batch of costly frames. After a full batch, each read yields until this is called.
+    pub(crate) fn start_batch(&self) {
+        self.batch_frames.store(0, Ordering::Relaxed);
     }
 
     /// Returns whether the last flush is complete, and no write has followed it.
@@ -80,7 +95,9 @@ pub(crate) struct CountedIo<S> {
     counts: Arc<ByteCounts>,
     /// What [`Self::detect_http2`] has read. The next read returns it again.
     first_bytes: Bytes,
-    reset_scanner: ResetScanner,
+    /// What was read after the end of a batch. It is not scanned yet.
+    held_bytes: Bytes,
+    frame_scanner: FrameScanner,
 }
 
 impl<S: AsyncRead + Unpin> CountedIo<S> {
@@ -89,7 +106,8 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
             stream,
             counts,
             first_bytes: Bytes::new(),
-            reset_scanner: ResetScanner::default(),
+            held_bytes: Bytes::new(),
+            frame_scanner: FrameScanner::default(),
         }
     }
 
@@ -112,6 +130,56 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
         self.counts.is_http2.store(is_http2, Ordering::Relaxed);
         Ok(is_http2)
     }
+
+    fn poll_stream(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        let bytes = buffer.filled().len() - before;
+        self.counts.read.fetch_add(bytes as u64, Ordering::Relaxed);
+        polled
+    }
+
+    /// Reads HTTP/2 frames up to the end of the batch.
+    fn poll_frames(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let frames_left = BATCH_FRAMES_MAX - self.counts.batch_frames.load(Ordering::Relaxed);
+        if frames_left == 0 {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let scanned = if self.held_bytes.is_empty() {
+            let before = buffer.filled().len();
+            ready!(self.poll_stream(cx, buffer))?;
+            let bytes = &buffer.filled()[before..];
+            let scanned = self.frame_scanner.scan(bytes, frames_left);
+            self.held_bytes = Bytes::copy_from_slice(&bytes[scanned.bytes..]);
+            buffer.set_filled(before + scanned.bytes);
+            scanned
+        } else {
+            let length = self.held_bytes.len().min(buffer.remaining());
+            let scanned = self
+                .frame_scanner
+                .scan(&self.held_bytes[..length], frames_left);
+            buffer.put_slice(&self.held_bytes.split_to(scanned.bytes));
+            scanned
+        };
+        let counts = &self.counts;
+        counts.resets.fetch_add(scanned.resets, Ordering::Relaxed);
+        counts
+            .headers_and_settings
+            .fetch_add(scanned.headers_and_settings, Ordering::Relaxed);
+        counts
+            .batch_frames
+            .fetch_add(scanned.costly_frames, Ordering::Relaxed);
+        Poll::Ready(Ok(()))
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
@@ -125,15 +193,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
             buffer.put_slice(&self.first_bytes.split_to(length));
             return Poll::Ready(Ok(()));
         }
-        let before = buffer.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        let bytes = buffer.filled().len() - before;
-        self.counts.read.fetch_add(bytes as u64, Ordering::Relaxed);
         if self.counts.is_http2() {
-            let resets = self.reset_scanner.scan(&buffer.filled()[before..]);
-            self.counts.resets.fetch_add(resets, Ordering::Relaxed);
+            self.poll_frames(cx, buffer)
+        } else {
+            self.poll_stream(cx, buffer)
         }
-        polled
     }
 }
 
@@ -205,6 +269,24 @@ mod tests {
             !counts.was_write_blocked(),
             "nothing was blocked since the last call"
         );
+    }
+
+    #[tokio::test]
+    async fn costly_frames_pass_in_batches_and_no_byte_is_lost() {
+        let empty_settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+        let sent = [PREFACE, &empty_settings.repeat(70)[..]].concat();
+        let counts = Arc::new(ByteCounts::default());
+        let mut stream = CountedIo::new(&sent[..], counts.clone());
+        assert!(stream.detect_http2().await.unwrap());
+        let mut received = Vec::new();
+        let mut reading = Box::pin(stream.read_to_end(&mut received));
+        for frames in [32, 64] {
+            assert!(futures::poll!(&mut reading).is_pending());
+            assert_eq!(counts.headers_and_settings(), frames);
+            counts.start_batch();
+        }
+        reading.await.unwrap();
+        assert_eq!(received, sent);
     }
 
     #[tokio::test]

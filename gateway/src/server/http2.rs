@@ -22,6 +22,7 @@ use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::request::http2_body::OpenBodies;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::response_buffer::STREAM;
+use crate::server::http2_frame_allowance::FrameAllowance;
 use crate::server::http2_response;
 use crate::server::http2_retained_streams::{RetainedStreams, TrackedBytes};
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
@@ -70,6 +71,7 @@ impl Http2Server {
         let mut connection = builder().handshake(stream).await?;
         let mut bodies = OpenBodies::default();
         let mut retained = RetainedStreams::new(byte_counts.clone());
+        let mut allowance = FrameAllowance::new(byte_counts.clone());
         let mut silence = pin!(silence(connection.ping_pong(), &byte_counts));
         let mut is_closing = false;
         loop {
@@ -79,7 +81,7 @@ impl Http2Server {
                     is_closing = true;
                     connection.graceful_shutdown();
                 }
-                result = poll_fn(|cx| self.poll_connection(&mut connection, &mut bodies, &mut retained, close, cx)) => return result,
+                result = poll_fn(|cx| self.poll_connection(&mut connection, &mut bodies, &mut retained, &mut allowance, close, cx)) => return result,
                 () = &mut silence => {
                     tracing::debug!("connection closed: the client does not answer pings");
                     return Ok(());
@@ -94,9 +96,11 @@ impl Http2Server {
         connection: &mut Connection<impl AsyncRead + AsyncWrite + Unpin, TrackedBytes>,
         bodies: &mut OpenBodies,
         retained: &mut RetainedStreams,
+        allowance: &mut FrameAllowance,
         close: &CancellationToken,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), h2::Error>> {
+        allowance.start_batch();
         loop {
             let polled = connection.poll_accept(cx);
             let retained_streams = retained.estimate();
@@ -113,7 +117,11 @@ impl Http2Server {
             let Some((request, stream)) = accepted.transpose()? else {
                 return Poll::Ready(Ok(()));
             };
+            allowance.add_request();
             self.start(request, stream, bodies, retained);
+        }
+        if allowance.is_exceeded() {
+            return Poll::Ready(Err(Reason::ENHANCE_YOUR_CALM.into()));
         }
         bodies.receive();
         Poll::Pending

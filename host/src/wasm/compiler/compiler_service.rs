@@ -241,7 +241,10 @@ impl Shared {
         purpose: LoadPurpose,
     ) -> Result<CompiledCode, Problem> {
         let component_bytes = self.components.size(&digest)?;
-        let limits = self.config.limits(component_bytes, purpose);
+        let limits = CompileLimits {
+            memory_mib: self.memory.share_mib(holder),
+            ..self.config.limits(component_bytes, purpose)
+        };
         if let Some(problem) = self.refusals.lock().find(&digest, &limits) {
             return Err(problem);
         }

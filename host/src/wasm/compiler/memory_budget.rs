@@ -2,7 +2,8 @@
 //!
 //! The size of a component does not tell how much memory its compilation needs, so the host measures its compilers. Beyond the
 //! budget, it ends the largest one. That one runs again with priority, which only one compilation has at a time. So a
-//! component compiles if it fits into the budget alone.
+//! component compiles if it fits into the budget alone. A team gets only three quarters of the budget, so that small compilations of
+//! other teams need no priority.
 //!
 //! A compilation loses priority if its time slice has ended and others wait; see [`PriorityQueue`]. It goes on without priority. If
 //! the host then ends it, its next slice is longer. Otherwise two long compilations could end each other forever.
@@ -19,6 +20,7 @@ use super::config::LoadPurpose;
 use super::priority_queue::{Claim, PriorityQueue, Ticket};
 use crate::fairness::Shareholder;
 
+const MIB: u64 = 1024 * 1024;
 /// Time between two measurements. A thread can fill about 20 MiB in it.
 const MEASUREMENT_INTERVAL: Duration = Duration::from_millis(10);
 /// The time slices of a compilation's attempts with priority. A Python component takes about 20 s on an idle machine.
@@ -37,9 +39,9 @@ pub(super) struct MemoryBudget {
     priority: Mutex<PriorityQueue>,
 }
 
-#[derive(Clone, Copy)]
 struct Usage {
     bytes: u64,
+    holder: Shareholder,
     ticket: Option<Ticket>,
 }
 
@@ -47,6 +49,7 @@ struct Usage {
 #[derive(Clone, Copy)]
 pub(super) struct Attempt<'b> {
     budget: &'b MemoryBudget,
+    holder: &'b Shareholder,
     /// `None` in the first attempt, which has no priority.
     ticket: Option<Ticket>,
 }
@@ -66,9 +69,18 @@ pub(super) struct MeasuredProcess<'b> {
 impl MemoryBudget {
     pub(super) fn new(mib: u64) -> Self {
         Self {
-            bytes_max: mib.saturating_mul(1024 * 1024),
+            bytes_max: mib.saturating_mul(MIB),
             processes: Mutex::default(),
             priority: Mutex::default(),
+        }
+    }
+
+    /// The memory that all compilations of `holder` can use together.
+    pub(super) const fn share_mib(&self, holder: &Shareholder) -> u64 {
+        let mib = self.bytes_max / MIB;
+        match holder {
+            Shareholder::Team(_) => mib - mib / 4,
+            Shareholder::Class(_) | Shareholder::Undeployed => mib,
         }
     }
 
@@ -78,12 +90,13 @@ impl MemoryBudget {
     /// Those of the compilation; [`GiveUpReason::Interrupted`] if it had to make room after each of its [`SLICES`].
     pub(super) async fn run<'b, T, F: Future<Output = Result<T, CompileError>>>(
         &'b self,
-        holder: &Shareholder,
+        holder: &'b Shareholder,
         purpose: LoadPurpose,
         start: impl Fn(Attempt<'b>) -> F,
     ) -> Result<T, CompileError> {
         let attempt = |ticket| Attempt {
             budget: self,
+            holder,
             ticket,
         };
         match start(attempt(None)).await {
@@ -149,18 +162,37 @@ impl MeasuredProcess<'_> {
 
     /// Stores a measurement. Returns an error if the process must end.
     fn record(&self, bytes: u64) -> Option<CompileError> {
-        let Attempt { budget, ticket } = self.attempt;
+        let Attempt {
+            budget,
+            holder,
+            ticket,
+        } = self.attempt;
         let granted = budget.priority.lock().granted();
         let mut processes = budget.processes.lock();
-        processes.insert(self.pid, Usage { bytes, ticket });
-        if bytes > budget.bytes_max {
+        let usage = Usage {
+            bytes,
+            holder: holder.clone(),
+            ticket,
+        };
+        processes.insert(self.pid, usage);
+        if bytes > budget.share_mib(holder) * MIB {
             return Some(CompileError::GivenUp(GiveUpReason::Memory));
         }
-        if processes.values().map(|usage| usage.bytes).sum::<u64>() <= budget.bytes_max {
+        let exceeds_share = |holder: &&Shareholder| {
+            let own = processes.values().filter(|usage| usage.holder == **holder);
+            own.map(|usage| usage.bytes).sum::<u64>() > budget.share_mib(holder) * MIB
+        };
+        let past_share = processes
+            .values()
+            .map(|usage| &usage.holder)
+            .find(exceeds_share);
+        let total: u64 = processes.values().map(|usage| usage.bytes).sum();
+        if past_share.is_none() && total <= budget.bytes_max {
             return None;
         }
         let (largest, _) = processes
             .iter()
+            .filter(|(_, usage)| past_share.is_none_or(|holder| usage.holder == *holder))
             .filter(|(_, usage)| granted.is_none() || usage.ticket != granted)
             .max_by_key(|(pid, usage)| (usage.bytes, **pid))?;
         (*largest == self.pid).then_some(CompileError::Displaced)
@@ -185,11 +217,12 @@ fn resident_bytes(pid: u32) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use std::cell::Cell;
 
-    use super::*;
+    use oprc_types::access::Team;
 
-    const MIB: u64 = 1024 * 1024;
+    use super::*;
 
     /// Waits for priority with a slice that has already ended.
     async fn priority<'b>(budget: &'b MemoryBudget, class: &str) -> ClaimGuard<'b> {
@@ -204,7 +237,15 @@ mod tests {
     #[tokio::test]
     async fn largest_process_without_priority_makes_room() {
         let budget = &MemoryBudget::new(10);
-        let process = |pid, ticket| Attempt { budget, ticket }.measure(pid);
+        let holder = &Shareholder::class("A");
+        let process = |pid, ticket| {
+            Attempt {
+                budget,
+                holder,
+                ticket,
+            }
+            .measure(pid)
+        };
         let guard = priority(budget, "A").await;
         let first = process(1, Some(guard.ticket));
         let small = process(2, None);
@@ -223,9 +264,42 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn team_with_priority_leaves_a_quarter_to_other_teams() {
+        let budget = &MemoryBudget::new(8);
+        let teams = [1, 2].map(|n| Shareholder::Team(Team::from_number(u64::MAX - n).unwrap()));
+        let process = |pid, holder, ticket| {
+            Attempt {
+                budget,
+                holder,
+                ticket,
+            }
+            .measure(pid)
+        };
+        let guard = priority(budget, "A").await;
+        let large = process(1, &teams[0], Some(guard.ticket));
+        let of_same_team = process(2, &teams[0], None);
+        let of_other_team = process(3, &teams[1], None);
+        assert_eq!(large.record(6 * MIB), None);
+        assert_eq!(of_same_team.record(1), Some(CompileError::Displaced));
+        assert_eq!(of_other_team.record(2 * MIB), None);
+        drop(of_same_team);
+        let refused = CompileError::GivenUp(GiveUpReason::Memory);
+        assert_eq!(large.record(6 * MIB + 1), Some(refused));
+        assert_eq!(of_other_team.record(2 * MIB), None);
+    }
+
+    #[tokio::test]
     async fn process_past_its_slice_makes_room_for_another_team() {
         let budget = &MemoryBudget::new(10);
-        let process = |pid, ticket| Attempt { budget, ticket }.measure(pid);
+        let holder = &Shareholder::class("A");
+        let process = |pid, ticket| {
+            Attempt {
+                budget,
+                holder,
+                ticket,
+            }
+            .measure(pid)
+        };
         let first_guard = priority(budget, "A").await;
         let first = process(1, Some(first_guard.ticket));
         assert_eq!(first.record(9 * MIB), None);

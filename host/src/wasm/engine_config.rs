@@ -3,6 +3,7 @@
 //! Support for the asynchronous component model slows down every small call. So only the async engine has it.
 
 use std::collections::hash_map::DefaultHasher;
+use std::fs;
 use std::hash::{Hash as _, Hasher as _};
 use std::num::NonZeroUsize;
 
@@ -35,8 +36,10 @@ pub(super) const STACK_BYTES: usize = MIB + 256 * KIB;
 /// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
 /// system and faulting them in again. No share counts them, and each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
-/// The same for a table. A linear memory keeps nothing: the pool could keep only its first pages, which few guests use.
+/// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
+/// The changed bytes of a linear memory that the main engine restores in place after a turn.
+const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
@@ -56,6 +59,29 @@ const CODE_FORMAT: u32 = 5;
 /// # Errors
 /// If the address space is too small for the pool.
 pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
+    let mut pool = pool(places);
+    // The scan skips pages in swap space, which the next guest could then read.
+    let has_no_swap = fs::read_to_string("/proc/swaps").is_ok_and(|swaps| lists_no_swap(&swaps));
+    if has_no_swap && PoolingAllocationConfig::is_pagemap_scan_available() {
+        pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
+            .pagemap_scan(Enabled::Auto);
+    }
+    Engine::new(&host_config(pool))
+}
+
+/// The file has a line of headings, and one for each swap area; see `proc_swaps(5)`.
+fn lists_no_swap(swaps: &str) -> bool {
+    swaps.lines().count() == 1
+}
+
+/// Like [`new_engine`], for the components of teams. Its free slots keep no linear memory, which makes a short turn slower.
+///
+/// The main engine keeps changed pages at any address, and scans only the size of the last instance. So hostile turns with ever
+/// smaller memories could leave a whole memory resident there.
+///
+/// # Errors
+/// If the address space is too small for the pool.
+pub(super) fn new_team_engine(places: u32) -> wasmtime::Result<Engine> {
     Engine::new(&host_config(pool(places)))
 }
 
@@ -67,7 +93,7 @@ pub(super) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<En
     Engine::new(&compiler_config(component_bytes))
 }
 
-/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the places, so each pool
+/// Like [`new_team_engine`], for components with async functions or WASI 0.3. The turns of all engines share the places, so each pool
 /// has room for all of them. A pool only reserves addresses.
 ///
 /// # Errors
@@ -160,8 +186,6 @@ fn pool(places: u32) -> PoolingAllocationConfig {
         .max_unused_warm_slots(WARM_SLOTS_MAX)
         .async_stack_keep_resident(STACK_RESIDENT_BYTES)
         .table_keep_resident(TABLE_RESIDENT_BYTES)
-        // A scan keeps changed pages at any address, and sees only the size of the last instance. So turns with ever smaller
-        // memories could leave a whole memory resident. It also skips pages in swap space, which the next guest could read.
         .pagemap_scan(Enabled::No);
     pool
 }
@@ -197,9 +221,19 @@ mod tests {
         u64::from_le_bytes(entry) >> 63 == 1
     }
 
+    #[test]
+    fn swap_area_is_found() {
+        let headings = "Filename Type Size Used Priority\n";
+        assert!(lists_no_swap(headings));
+        assert!(!lists_no_swap(&format!(
+            "{headings}/swapfile file 1048572 0 -2\n"
+        )));
+        assert!(!lists_no_swap(""));
+    }
+
     #[tokio::test]
-    async fn free_slots_keep_neither_a_deep_stack_nor_a_linear_memory() {
-        let engine = new_engine(1).unwrap();
+    async fn free_slots_of_teams_keep_neither_a_deep_stack_nor_a_linear_memory() {
+        let engine = new_team_engine(1).unwrap();
         let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
         let mut store = Store::new(&engine, 0_usize);
         store.set_epoch_deadline(1);

@@ -1,10 +1,11 @@
 //! Interrupts running guests at regular intervals: a thread advances the epochs of the engines while turns run, and sleeps otherwise.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use wasmtime::Engine;
 
 /// The interval of interrupts. An interrupted guest yields to other tasks, and the host checks its processor time.
@@ -32,7 +33,7 @@ struct Shared {
     turns: AtomicUsize,
     asleep: AtomicBool,
     stop: AtomicBool,
-    async_engine: OnceLock<Engine>,
+    further_engines: Mutex<Vec<Engine>>,
 }
 
 /// Keeps the thread awake while its turn runs.
@@ -57,10 +58,9 @@ impl EpochTicker {
         })
     }
 
-    /// Also interrupts the guests of the async engine. A runtime has at most one.
-    pub(super) fn add_async_engine(&self, engine: &Engine) {
-        let is_first = self.shared.async_engine.set(engine.clone()).is_ok();
-        debug_assert!(is_first, "the guests of a further engine would never stop");
+    /// Also interrupts the guests of this engine.
+    pub(super) fn add_engine(&self, engine: &Engine) {
+        self.shared.further_engines.lock().push(engine.clone());
     }
 
     /// Registers a running turn, and wakes the thread if it sleeps.
@@ -98,7 +98,7 @@ impl Shared {
             if idle < IDLE_TICKS {
                 std::thread::park_timeout(TICK);
                 engine.increment_epoch();
-                if let Some(engine) = self.async_engine.get() {
+                for engine in self.further_engines.lock().iter() {
                     engine.increment_epoch();
                 }
                 TICKS.fetch_add(1, Ordering::Relaxed);

@@ -1,7 +1,8 @@
-//! The linkers of the two engines, with all that guests may import. Most hosts never start the async engine.
+//! The linkers of the three engines, with all that guests may import. Those for teams and for async components start at their first use.
 
 use std::sync::OnceLock;
 
+use oprc_types::error::{Code, Execution, Problem};
 use parking_lot::Mutex;
 use wasmtime::component::{HasSelf, Linker, Resource};
 use wasmtime::{Engine, StoreContextMut};
@@ -15,13 +16,45 @@ use super::http::{add_head_responses, add_request_setters};
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
 use super::{async_imports, config_imports, engine_config, keyvalue, logging_imports};
+use crate::fairness::Shareholder;
+
+/// The engines that a shareholder may load its components into.
+#[derive(Clone, Copy)]
+pub(super) struct EngineRights {
+    allows_main: bool,
+    allows_async: bool,
+}
+
+impl EngineRights {
+    pub(super) const fn of(holder: &Shareholder, allow_team_async: bool) -> Self {
+        Self {
+            allows_main: matches!(holder, Shareholder::Class(_)),
+            allows_async: allow_team_async || !matches!(holder, Shareholder::Team(_)),
+        }
+    }
+
+    /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
+    ///
+    /// # Errors
+    /// `denied`
+    pub(super) fn check(self, is_async: bool) -> Result<(), Problem> {
+        if self.allows_async || !is_async {
+            return Ok(());
+        }
+        let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
+        let hint = "build it for WASI 0.2, deploy it with a key for all classes, or start all hosts with --allow-team-async";
+        let problem = Problem::new(Code::Denied, detail).hint(hint);
+        Err(problem.with_execution(Execution::NotRun))
+    }
+}
 
 /// The linkers of a runtime. Each one has its engine.
 pub(super) struct Linkers {
-    /// For components without async functions and without WASI 0.3.
-    pub(super) main: Linker<StoreData>,
+    /// For components of classes without a team, without async functions and without WASI 0.3.
+    main: Linker<StoreData>,
+    for_teams: OnceLock<Linker<StoreData>>,
     for_async: OnceLock<Linker<StoreData>>,
-    /// Held while the async engine starts, which can fail.
+    /// Held while an engine starts, which can fail.
     start: Mutex<()>,
     places: u32,
 }
@@ -34,30 +67,45 @@ impl Linkers {
     pub(super) fn new(engine: &Engine, places: u32) -> wasmtime::Result<Self> {
         Ok(Self {
             main: linker(engine)?,
+            for_teams: OnceLock::new(),
             for_async: OnceLock::new(),
             start: Mutex::default(),
             places,
         })
     }
 
-    /// Returns the linker of the async engine. The first call starts that engine, and blocks meanwhile.
+    /// Returns the linker for a component. The first call for an engine starts it, and blocks meanwhile.
     ///
     /// # Errors
-    /// Those of [`engine_config::new_async_engine`]. The next call tries again.
-    pub(super) fn for_async(&self, ticker: &EpochTicker) -> wasmtime::Result<&Linker<StoreData>> {
+    /// If the address space is too small for another engine. The next call tries again.
+    pub(super) fn select(
+        &self,
+        is_async: bool,
+        rights: EngineRights,
+        ticker: &EpochTicker,
+    ) -> wasmtime::Result<&Linker<StoreData>> {
+        let cell = match (is_async, rights.allows_main) {
+            (false, true) => return Ok(&self.main),
+            (false, false) => &self.for_teams,
+            (true, _) => &self.for_async,
+        };
         let _start = self.start.lock();
-        if let Some(linker) = self.for_async.get() {
+        if let Some(linker) = cell.get() {
             return Ok(linker);
         }
-        let engine = engine_config::new_async_engine(self.places)?;
-        let mut linker = linker(&engine)?;
-        async_imports::add_to_linker(&mut linker)?;
-        ticker.add_async_engine(&engine);
-        Ok(self.for_async.get_or_init(|| linker))
+        let linker = if is_async {
+            let mut linker = linker(&engine_config::new_async_engine(self.places)?)?;
+            async_imports::add_to_linker(&mut linker)?;
+            linker
+        } else {
+            linker(&engine_config::new_team_engine(self.places)?)?
+        };
+        ticker.add_engine(linker.engine());
+        Ok(cell.get_or_init(|| linker))
     }
 }
 
-/// Returns a linker with the interfaces that both engines have.
+/// Returns a linker with the interfaces that all engines have.
 fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     let mut linker = Linker::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
@@ -98,7 +146,24 @@ fn messages(error: &wasmtime::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::catalog::ClassSettings;
+
     use super::*;
+
+    #[test]
+    fn only_a_class_without_a_team_gets_the_main_engine() {
+        let main = engine_config::new_engine(1).unwrap();
+        let ticker = EpochTicker::start(&main).unwrap();
+        let linkers = Linkers::new(&main, 1).unwrap();
+        let is_main = |holder| {
+            let linker = linkers.select(false, EngineRights::of(&holder, true), &ticker);
+            Engine::same(linker.unwrap().engine(), &main)
+        };
+        let team = ClassSettings::of_team("Shop*").team().unwrap();
+        assert!(is_main(Shareholder::class("A")));
+        assert!(!is_main(Shareholder::Team(team)));
+        assert!(!is_main(Shareholder::Undeployed));
+    }
 
     #[test]
     fn guest_gets_only_the_messages_of_an_error() {

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use oprc_telemetry::metrics::Counter;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::CALL_DEPTH;
-use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 
 use super::buffer_memory::BufferMemory;
@@ -24,7 +23,7 @@ use super::error::{RuntimeError, invalid};
 use super::error_mapping;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
-use super::linkers::Linkers;
+use super::linkers::{EngineRights, Linkers};
 use super::loaded_components::LoadedComponents;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
@@ -266,10 +265,9 @@ impl Runtime {
     ) -> Result<Arc<LoadedComponent>, Problem> {
         // The blocking tasks go on if this future is dropped. So they keep the lock too.
         let lock = Arc::new(self.0.loaded.begin_load(digest).await);
-        let allows_async = self.0.allow_team_async || !matches!(holder, Shareholder::Team(_));
+        let rights = EngineRights::of(holder, self.0.allow_team_async);
         if let Some(component) = self.loaded(&digest) {
-            let is_async = !Engine::same(&component.engine, self.0.linkers.main.engine());
-            check_engine(is_async, allows_async)?;
+            rights.check(component.engine.get_concurrency_support())?;
             self.0.loads.memory.increment();
             return Ok(component);
         }
@@ -277,18 +275,18 @@ impl Runtime {
         let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
             let _lock = task_lock;
-            shared.load_stored(digest, share, allows_async)
+            shared.load_stored(digest, share, rights)
         });
         if let Some(component) = stored.await? {
             return Ok(component);
         }
         let code = self.0.compiler.compile(&digest, holder, purpose).await?;
         self.0.loads.compiled.increment();
-        check_engine(code.footprint.is_async, allows_async)?;
+        rights.check(code.footprint.is_async)?;
         let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
             let _lock = lock;
-            shared.load_new(digest, &code, share)
+            shared.load_new(digest, &code, share, rights)
         });
         new.await
     }
@@ -402,18 +400,18 @@ impl Shared {
         &self,
         digest: &Digest,
         mut share: Share,
-        allows_async: bool,
+        rights: EngineRights,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
-        check_engine(code.footprint.is_async, allows_async)?;
+        rights.check(code.footprint.is_async)?;
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
-        let linker = self.linker(code.footprint)?;
+        let linker = self.linker(code.footprint, rights)?;
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, &component, code.footprint, share)
+                self.link(digest, &component, code.footprint, linker, share)
                     .map(Some)
             }
             Err(error) => {
@@ -430,9 +428,10 @@ impl Shared {
         digest: &Digest,
         code: &CompiledCode,
         mut share: Share,
+        rights: EngineRights,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
-        let linker = self.linker(code.footprint)?;
+        let linker = self.linker(code.footprint, rights)?;
         let component = code.load(linker.engine()).map_err(|error| {
             self.compiled.remove(digest);
             invalid(format!(
@@ -440,19 +439,22 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, &component, code.footprint, share)
+        self.link(digest, &component, code.footprint, linker, share)
     }
 
-    /// Returns the linker of the engine that the code with this footprint is for.
-    fn linker(&self, footprint: Footprint) -> Result<&Linker<StoreData>, Problem> {
-        if !footprint.is_async {
-            return Ok(&self.linkers.main);
-        }
-        let linker = self.linkers.for_async(&self.limits.ticker);
+    /// Returns the linker of the engine for the code with this footprint.
+    fn linker(
+        &self,
+        footprint: Footprint,
+        rights: EngineRights,
+    ) -> Result<&Linker<StoreData>, Problem> {
+        let linker = self
+            .linkers
+            .select(footprint.is_async, rights, &self.limits.ticker);
         linker.map_err(|error| {
             let reason = error_mapping::error_chain(&error);
             internal(&format!(
-                "the engine for async components does not start: {reason}"
+                "the engine for the component does not start: {reason}"
             ))
         })
     }
@@ -463,12 +465,13 @@ impl Shared {
         digest: &Digest,
         component: &Component,
         footprint: Footprint,
+        linker: &Linker<StoreData>,
         mut share: Share,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         let component = Arc::new(LoadedComponent::new(
             component,
             footprint.instance_bytes,
-            self.linker(footprint)?,
+            linker,
             self.limits.clone(),
         )?);
         self.reserve(&mut share, component.signature_bytes())?;
@@ -480,17 +483,6 @@ impl Shared {
         let reserved = self.loaded.reserve(share, bytes);
         reserved.map_err(|reached| no_memory_to_load(&reached, share.units() + bytes))
     }
-}
-
-/// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
-fn check_engine(is_async: bool, allows_async: bool) -> Result<(), Problem> {
-    if allows_async || !is_async {
-        return Ok(());
-    }
-    let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
-    let hint = "build it for WASI 0.2, deploy it with a key for all classes, or start all hosts with --allow-team-async";
-    let problem = Problem::new(Code::Denied, detail).hint(hint);
-    Err(problem.with_execution(Execution::NotRun))
 }
 
 fn internal(detail: &str) -> Problem {

@@ -71,7 +71,7 @@ pub(crate) struct GatewayState {
     /// Limits open gRPC health watches.
     pub(crate) health_watches: Arc<WaitingRoom>,
     pub(crate) body_discarder: Arc<BodyDiscarder>,
-    /// Builds the responses that list classes or their methods, which takes up to some milliseconds.
+    /// Builds the responses that list classes or their methods, and parses manifests. Each takes up to tens of milliseconds.
     pub(crate) descriptions: BlockingQueue,
     /// Builds the OpenAPI documents of classes, which takes much longer.
     pub(crate) class_documents: BlockingQueue,

@@ -272,7 +272,9 @@ async fn read_component(
     mut body: RequestBody,
     deadline: Instant,
 ) -> Result<DeployRequest, ApiError> {
-    let manifest = manifest_from_query(context.query())?;
+    let query = context.query().map(str::to_owned);
+    let parse = move || manifest_from_query(query.as_deref());
+    let manifest = context.describe(parse).await?;
     let options = DeployOptions::beside_manifest(context.query())?;
     expect_name(&manifest, class)?;
     check_declared_size(&body, COMPONENT_BYTES_MAX)?;
@@ -313,7 +315,9 @@ async fn read_multipart(
                 component = Some(upload.finish()?);
             }
             "manifest" if manifest.is_none() => {
-                let parsed = Manifest::parse(&part.text(MANIFEST_BYTES_MAX).await?)?;
+                let text = part.text(MANIFEST_BYTES_MAX).await?;
+                let parse = move || Manifest::parse(&text).map_err(ApiError::from);
+                let parsed = context.describe(parse).await?;
                 expect_name(&parsed, class)?;
                 manifest = Some(parsed);
             }

@@ -29,7 +29,7 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl RequestContext<'_> {
-    /// Builds a response that grows with the number of classes or methods, on the thread for descriptions.
+    /// Builds a response that grows with the number of classes or methods, or parses a manifest, on the thread for descriptions.
     ///
     /// # Errors
     /// Those of `build`.

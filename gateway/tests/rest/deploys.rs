@@ -1,6 +1,7 @@
 //! Deployments: single and multipart bodies, manifests, and size limits.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
@@ -387,4 +388,33 @@ async fn dry_run_lists_changes_and_deploys_nothing() {
             .any(|op| matches!(op, Op::Deploy(_) | Op::Audited(_))),
         "{seen:?}"
     );
+}
+
+/// While the only blocking thread is busy, the gateway cannot find the error in a manifest.
+#[test]
+fn manifest_is_parsed_on_a_blocking_thread() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(1)
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let server = start().await;
+        let parts =
+            "--B\r\nContent-Disposition: form-data; name=\"manifest\"\r\n\r\n[clas]\r\n--B--\r\n";
+        for request in [
+            server.put("/classes/New?manifest=%5Bclas%5D", "component"),
+            server
+                .put("/classes/New", parts)
+                .header(CONTENT_TYPE, "multipart/form-data; boundary=B"),
+        ] {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            let _busy = tokio::task::spawn_blocking(move || released.recv());
+            let mut response = Box::pin(request.send());
+            let early = tokio::time::timeout(Duration::from_millis(200), &mut response).await;
+            assert!(early.is_err(), "{early:?}");
+            drop(release);
+            assert!(response.await.unwrap().status().is_client_error());
+        }
+    });
 }

@@ -153,7 +153,7 @@ pub(crate) const LOG_STREAMS_MAX: usize = 128;
 /// at each partition. It allows 64 queries of classes with 16 partitions.
 pub(crate) const LIVE_QUERY_PARTITIONS_MAX: usize = 1_024;
 
-/// Maximum of open gRPC reflection streams, which need no credentials; beyond it, `RESOURCE_EXHAUSTED`.
+/// Maximum of open gRPC reflection streams, which need no credentials. One more resets the oldest of the largest source.
 pub(crate) const REFLECTION_STREAMS_MAX: usize = 256;
 
 /// Maximum of each kind of wait without credentials: health requests without their message, health watches, and bodies that the

@@ -11,7 +11,7 @@ use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::rate_limits::RateLimits;
 use oprc_types::wire::{Answer, Consistency, Op};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -65,7 +65,7 @@ pub(crate) struct GatewayState {
     /// Limits the partitions that live queries follow.
     pub(crate) live_queries: Arc<CallerPool>,
     /// Limits open gRPC reflection streams, which need no credentials.
-    pub(crate) reflection_streams: Arc<Semaphore>,
+    pub(crate) reflection_streams: Arc<WaitingRoom>,
     /// Limits gRPC health requests that wait for their message.
     pub(crate) health_requests: Arc<WaitingRoom>,
     /// Limits open gRPC health watches.
@@ -120,7 +120,7 @@ impl GatewayState {
             stream_buffers: CallerPool::new(config.response_buffer_bytes_max.saturating_mul(2)),
             log_streams: CallerPool::new(LOG_STREAMS_MAX),
             live_queries: CallerPool::new(LIVE_QUERY_PARTITIONS_MAX),
-            reflection_streams: Arc::new(Semaphore::new(REFLECTION_STREAMS_MAX)),
+            reflection_streams: WaitingRoom::new(REFLECTION_STREAMS_MAX),
             health_requests: WaitingRoom::new(KEYLESS_WAITS_MAX),
             health_watches: WaitingRoom::new(KEYLESS_WAITS_MAX),
             body_discarder: BodyDiscarder::new(background_tasks.clone(), KEYLESS_WAITS_MAX),

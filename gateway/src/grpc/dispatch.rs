@@ -134,7 +134,7 @@ async fn dispatch(
             health::handle_request(state, source, without_head(parts, body)).await
         }
         _ if service.starts_with("grpc.reflection.") => {
-            reflection::handle_request(state, service, without_head(parts, body)).await
+            reflection::handle_request(state, service, source, without_head(parts, body)).await
         }
         _ => Err(status::unknown_service()),
     }

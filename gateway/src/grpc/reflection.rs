@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures::channel::mpsc;
-use futures::future::BoxFuture;
+use futures::future::{AbortHandle, BoxFuture};
 use futures::{FutureExt as _, StreamExt as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
@@ -18,6 +18,8 @@ use tonic_reflection::server::{Builder, Error};
 
 use super::pb::DESCRIPTORS;
 use super::status;
+use crate::http::client_address::ClientSource;
+use crate::response_buffer::STREAM;
 use crate::shared_state::GatewayState;
 
 /// Maximum size of a request.
@@ -62,10 +64,11 @@ fn builder() -> Builder<'static> {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
 }
 
-/// Handles a request to the reflection service `service`. It holds a permit until both request and response end.
+/// Handles a request to the reflection service `service`. It holds a place until its response ends, or a later stream needs it.
 pub(super) async fn handle_request(
     state: &GatewayState,
     service: &str,
+    source: ClientSource,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let server = match service {
@@ -73,22 +76,24 @@ pub(super) async fn handle_request(
         "grpc.reflection.v1alpha.ServerReflection" => &*V1_ALPHA,
         _ => return Err(status::unknown_service()),
     };
-    let permit = state.reflection_streams.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| {
-        Status::resource_exhausted("the gateway has too many open reflection streams")
-    })?;
-    let permit = Arc::new(permit);
-    let keep_permit = move |frame| {
-        let _permit = &permit;
+    // a reset ends the stream even if its client reads nothing
+    let stream = STREAM
+        .try_with(AbortHandle::clone)
+        .map_err(|_| Status::internal("the reflection request has no HTTP/2 stream"))?;
+    let place = state.reflection_streams.enter(source, stream);
+    let (parts, body) = request.into_parts();
+    let (body, reader) = read_ahead(body, &state.background_tasks);
+    let request = Request::from_parts(parts, body);
+    // the response owns the reader: otherwise the task of tonic that waits for requests would outlive an aborted response
+    let keep_place = move |frame: Frame<Bytes>| {
+        let _place = &place;
+        let _reader = &reader;
         frame
     };
-    let request = request.map(|body| read_ahead(body, &state.background_tasks));
-    // a task of tonic reads the request, and can outlive an aborted response
-    let request = request.map(|body| Body::new(body.map_frame(keep_permit.clone())));
     match server {
         Ok(server) => Ok(server(request)
             .await
-            .map(|body| Body::new(body.map_frame(keep_permit).map_frame(with_short_status)))),
+            .map(|body| Body::new(body.map_frame(keep_place).map_frame(with_short_status)))),
         Err(error) => Err(Status::internal(format!(
             "cannot read the service descriptors: {error}"
         ))),
@@ -97,7 +102,8 @@ pub(super) async fn handle_request(
 
 /// Reads the frames of `body` as they arrive, and ends it beyond [`BACKLOG_BYTES_MAX`]. tonic stops reading while the client reads no
 /// responses. A client without a key could so use up the flow-control window of a connection that a proxy shares with others.
-fn read_ahead(mut body: Body, tasks: &TaskTracker) -> Body {
+/// The returned body also ends when the handle of the reader is dropped.
+fn read_ahead(mut body: Body, tasks: &TaskTracker) -> (Body, AbortOnDropHandle<()>) {
     let (sender, backlog) = mpsc::unbounded();
     let reader = AbortOnDropHandle::new(tasks.spawn(async move {
         let free_bytes = Arc::new(Semaphore::new(BACKLOG_BYTES_MAX));
@@ -112,10 +118,8 @@ fn read_ahead(mut body: Body, tasks: &TaskTracker) -> Body {
             }
         }
     }));
-    Body::new(StreamBody::new(backlog.map(move |(data, _permit)| {
-        let _reader = &reader;
-        Ok::<_, Status>(Frame::data(data))
-    })))
+    let frames = backlog.map(|(data, _permit)| Ok::<_, Status>(Frame::data(data)));
+    (Body::new(StreamBody::new(frames)), reader)
 }
 
 /// The status for an unknown symbol or file repeats its name.
@@ -136,7 +140,7 @@ mod tests {
         let fitting = BACKLOG_BYTES_MAX - FRAME_OVERHEAD_BYTES;
         for (sent, received) in [(fitting, fitting), (fitting + 1, 0)] {
             let body = Body::new(http_body_util::Full::new(Bytes::from(vec![0; sent])));
-            let body = read_ahead(body, &TaskTracker::new());
+            let (body, _reader) = read_ahead(body, &TaskTracker::new());
             assert_eq!(body.collect().await.unwrap().to_bytes().len(), received);
         }
     }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::channel::mpsc;
 use futures::future::select_all;
 use futures::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -338,6 +339,29 @@ async fn health_watch_past_the_limit_ends_the_oldest() {
     }
     let oldest = timeout(Duration::from_mins(1), watches.remove(0).collect()).await;
     assert!(oldest.expect("it ends").is_err(), "it is reset");
+}
+
+#[tokio::test]
+async fn reflection_stream_past_the_limit_ends_the_oldest_of_the_flood() {
+    const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    const REFLECTION_STREAMS_MAX: usize = 256;
+    let server = start_without_timeouts().await;
+    let mut senders = [connect(&server).await, connect(&server).await];
+    let mut streams = Vec::new();
+    for index in 0..=REFLECTION_STREAMS_MAX {
+        let (writer, frames) = mpsc::unbounded::<std::io::Result<Frame<Bytes>>>();
+        let request = request(&server, REFLECTION, StreamBody::new(frames));
+        // only the first stream uses the first connection
+        let response = senders[index.min(1)].send_request(request).await.unwrap();
+        assert!(!response.headers().contains_key("grpc-status"), "{index}");
+        streams.push((writer, response.into_body()));
+    }
+    for is_reset in [false, true, false] {
+        let (writer, body) = streams.remove(0);
+        drop(writer);
+        let end = timeout(Duration::from_mins(1), body.collect()).await;
+        assert_eq!(end.expect("it ends").is_err(), is_reset);
+    }
 }
 
 #[tokio::test]

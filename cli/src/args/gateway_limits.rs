@@ -161,7 +161,8 @@ pub(crate) struct LimitArgs {
     pub(crate) trusted_pages: Vec<ClassPattern>,
     /// Network of the reverse proxies in front of the gateway, such as `10.0.0.0/8`; can be repeated
     ///
-    /// For requests from this network, the audit log takes the address of the client from `X-Forwarded-For`.
+    /// For requests from this network, the gateway takes the address of the client from `X-Forwarded-For`.
+    /// The audit log records this address, and it decides the shares of clients without a key.
     #[arg(
         long,
         env = "OPRC_TRUSTED_PROXY",

@@ -20,7 +20,7 @@ use crate::http::client_address::ClientSource;
 const GRACE: Duration = Duration::from_secs(1);
 /// Time to read a request that has already arrived. With 1,024 places, it permits 40,000 evictions a second.
 const FLOOD_GRACE: Duration = Duration::from_millis(25);
-/// More wasted seconds than this are a flood. About 45 places that are always wasted reach it.
+/// More wasted seconds than this are a flood. About 50 places that are always wasted reach it.
 const FLOOD_WASTE_S: f64 = 64.0;
 
 /// The connections that have had no authenticated request.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use oprc_odgm::{HeldTurn, HoldChange, Partition, ReplaceTurn};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::MethodName;
 use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
@@ -221,14 +220,9 @@ async fn take_over(
 
 /// The call, to be run by the code of `class`.
 fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem> {
-    let Class {
-        methods,
-        generic,
-        version,
-        ..
-    } = &class.class;
+    let version = class.class.version;
     let method = &call.invoke.method;
-    let is_exported = *generic || methods.iter().any(|exported| exported.name == *method);
+    let is_exported = class.component.has_method(method);
     let is_readonly = class.class.settings.readonly.contains(method);
     if !is_exported || is_readonly {
         let detail = format!("version {version} of the class has no method {method} that writes");

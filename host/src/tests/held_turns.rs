@@ -17,7 +17,7 @@ use oprc_types::wire::{
 use prost::Message as _;
 
 use super::large_reads::large_reads;
-use super::test_host::{TestHost, soon};
+use super::test_host::{COMPONENT, TestHost, deploy, deploy_revision, new_revision, soon};
 use crate::requests::held_turns;
 use crate::requests::invoke::invoke;
 use crate::requests::read_object::read_object;
@@ -270,7 +270,11 @@ async fn stuck_turn_is_held_until_an_operator_releases_it() {
         assert_eq!(turn.problem.unwrap().kind(), Code::NondeterministicRerun);
         held.change(HeldTurnAction::Retry).await.unwrap(); // it fails alike
     }
-    // The test's class is deployed without a list of its methods.
+    // The latest version cannot finish the turn if its method no longer writes.
+    let mut latest = deployed(&held.host).settings;
+    latest.readonly = vec!["other".into()];
+    let digest = Digest::of(&wat::parse_str(COMPONENT).unwrap());
+    deploy_revision(&held.host.odgm, new_revision("C", digest, latest)).await;
     assert_eq!(
         held.change(HeldTurnAction::RetryLatest)
             .await
@@ -278,6 +282,7 @@ async fn stuck_turn_is_held_until_an_operator_releases_it() {
             .kind(),
         Code::Conflict
     );
+    deploy(&held.host.odgm, digest).await; // so that a repeated call gets the stored outcome
     held.change(HeldTurnAction::Release).await.unwrap();
     held.check_ended(Code::Conflict).await;
     held.host.odgm.shutdown().await;

@@ -186,14 +186,7 @@ pub(crate) async fn cancel(
     let target = Target::Invocation(&id.class, id.object.as_ref(), &id.invocation);
     let operation = |revision| Op::ReadInvocation(request(revision));
     match context
-        .state
-        .call(
-            context.caller.name(),
-            target,
-            context.deadline.at,
-            Idempotency::Natural,
-            operation,
-        )
+        .call(target, Idempotency::Natural, operation)
         .await?
     {
         Answer::Invocation(invocation) => {

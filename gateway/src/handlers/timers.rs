@@ -59,14 +59,7 @@ pub(crate) async fn list(
     };
     let target = Target::Object(class, object);
     match context
-        .state
-        .call(
-            context.caller.name(),
-            target,
-            context.deadline.at,
-            Idempotency::Natural,
-            operation,
-        )
+        .call(target, Idempotency::Natural, operation)
         .await?
     {
         Answer::Timers(timers) => {
@@ -100,17 +93,7 @@ pub(crate) async fn cancel(
         })
     };
     let target = Target::Object(class, object);
-    match context
-        .state
-        .call(
-            context.caller.name(),
-            target,
-            context.deadline.at,
-            Idempotency::None,
-            operation,
-        )
-        .await?
-    {
+    match context.call(target, Idempotency::None, operation).await? {
         Answer::TimerCancelled(_) => Ok(empty(StatusCode::NO_CONTENT)),
         _ => Err(ApiError::unexpected_answer()),
     }

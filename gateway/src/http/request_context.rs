@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use hyper::HeaderMap;
 use hyper::http::request::Parts;
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::wire::{Answer, Op};
 use tokio::time::Instant;
 
 use crate::admission::RequestKind;
@@ -29,6 +31,21 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl RequestContext<'_> {
+    /// Sends an operation with [`GatewayState::call`], for the caller and within the deadline of this request.
+    ///
+    /// # Errors
+    /// Those of [`GatewayState::call`].
+    pub(crate) fn call(
+        &self,
+        target: Target<'_>,
+        idempotency: Idempotency,
+        op: impl Fn(u64) -> Op,
+    ) -> impl Future<Output = Result<Answer, ApiError>> {
+        let caller = self.caller.name();
+        self.state
+            .call(caller, target, self.deadline.at, idempotency, op)
+    }
+
     /// Builds a response that grows with the number of classes or methods, or parses a manifest, on the thread for descriptions.
     ///
     /// # Errors

@@ -270,14 +270,15 @@ impl GatewayState {
         let view = self.catalog();
         match view.class(class.as_str()) {
             Some(known) => {
-                if let Some(team) = known.settings.team() {
-                    self.admission.set_team(class.as_str(), team);
-                }
+                let team = known.settings.team();
+                let rates = known.settings.limits.rates();
                 self.admission
-                    .admit_call(caller, class.as_str(), known.settings.limits.rates())
+                    .admit_call(caller, class.as_str(), team, rates)
             }
             // all unknown classes share one entry, so that made-up names use no memory
-            None => self.admission.admit_call(caller, "", RateLimits::default()),
+            None => self
+                .admission
+                .admit_call(caller, "", None, RateLimits::default()),
         }
         .map(Some)
     }

@@ -151,7 +151,7 @@ impl Admission {
         let is_call = kind == RequestKind::Call;
         if is_call && self.calls_against(caller, calls, limit) >= with_reserve(limit) {
             if !caller.is_empty() {
-                self.callers.record_rejection(caller, now_ms);
+                self.callers.record_rejection(caller, None, now_ms);
             }
             return Err(self.all_slots_in_use(limit));
         }
@@ -168,7 +168,7 @@ impl Admission {
             in_use: if is_call { calls } else { 0 },
             total: limit,
         };
-        let admit_caller = || self.callers.admit(caller, &rates, capacity, now_ms);
+        let admit_caller = || self.callers.admit(caller, None, &rates, capacity, now_ms);
         let (tenant, owner) = if caller.starts_with(KEY_CALLER_PREFIX) {
             ("this API key", "key")
         } else {
@@ -200,12 +200,8 @@ impl Admission {
             })
     }
 
-    /// Records the team of `class` before a call. The classes of a team count as one in the fair shares of other classes.
-    pub(crate) fn set_team(&self, class: &str, team: Team) {
-        self.classes.set_team(class, team, self.latency.now_ms());
-    }
-
     /// Admits a call of `class`, and counts its slot for `caller`, which is empty for anonymous callers.
+    /// The classes of a `team` count as one in the fair shares of other classes.
     ///
     /// # Errors
     /// `overloaded` if the class exceeds its limits, the class or the caller its fair share, or if all call slots are in use.
@@ -213,9 +209,10 @@ impl Admission {
         &self,
         caller: &str,
         class: &str,
+        team: Option<Team>,
         rates: RateLimits,
     ) -> Result<CallPermit<'_>, ApiError> {
-        self.try_admit_call(caller, class, rates)
+        self.try_admit_call(caller, class, team, rates)
             .inspect_err(|_| self.rejected.calls.increment())
     }
 
@@ -223,6 +220,7 @@ impl Admission {
         &self,
         caller: &str,
         class: &str,
+        team: Option<Team>,
         rates: RateLimits,
     ) -> Result<CallPermit<'_>, ApiError> {
         let (call, calls) = CountGuard::new(&self.calls);
@@ -235,7 +233,7 @@ impl Admission {
             let has_reserve = in_use < slots;
             if !has_reserve || class_calls() >= RESERVE_CALLS_PER_CLASS {
                 drop(call);
-                self.classes.record_rejection(class, now_ms);
+                self.classes.record_rejection(class, team, now_ms);
                 return Err(self.all_slots_in_use(limit));
             }
         }
@@ -246,7 +244,7 @@ impl Admission {
             in_use: calls,
             total: limit,
         };
-        let permit = self.classes.admit(class, &rates, capacity, now_ms);
+        let permit = self.classes.admit(class, team, &rates, capacity, now_ms);
         let permit = permit
             .map_err(|reached| limit_error(&reached, &rates, &format!("class {class}"), "class"))?;
         self.latency.record_concurrency(calls + 1, now_ms);

@@ -34,10 +34,10 @@ fn expect_overloaded<T>(result: Result<T, ApiError>) -> ApiError {
 #[test]
 fn calls_beyond_the_maximum_are_rejected() {
     let admission = admission(2, 0);
-    let first = admission.admit_call("", "A", unlimited()).unwrap();
-    let _second = admission.admit_call("", "A", unlimited()).unwrap();
+    let first = admission.admit_call("", "A", None, unlimited()).unwrap();
+    let _second = admission.admit_call("", "A", None, unlimited()).unwrap();
     for _ in 0..3 {
-        expect_overloaded(admission.admit_call("", "A", unlimited()));
+        expect_overloaded(admission.admit_call("", "A", None, unlimited()));
         expect_overloaded(admission.admit_request(RequestKind::Call, "", unlimited()));
     }
     assert!(
@@ -46,26 +46,26 @@ fn calls_beyond_the_maximum_are_rejected() {
             .is_ok()
     );
     drop(first);
-    let _third = admission.admit_call("", "A", unlimited()).unwrap();
-    expect_overloaded(admission.admit_call("", "A", unlimited()));
+    let _third = admission.admit_call("", "A", None, unlimited()).unwrap();
+    expect_overloaded(admission.admit_call("", "A", None, unlimited()));
 }
 
 #[test]
 fn other_classes_get_reserve_slots_if_one_uses_all() {
     let admission = admission(100, 0);
     let all: Vec<_> = (0..100)
-        .map(|_| admission.admit_call("", "A", unlimited()).unwrap())
+        .map(|_| admission.admit_call("", "A", None, unlimited()).unwrap())
         .collect();
-    expect_overloaded(admission.admit_call("", "A", unlimited()));
+    expect_overloaded(admission.admit_call("", "A", None, unlimited()));
     let few: Vec<_> = (0..RESERVE_CALLS_PER_CLASS)
-        .map(|_| admission.admit_call("", "B", unlimited()).unwrap())
+        .map(|_| admission.admit_call("", "B", None, unlimited()).unwrap())
         .collect();
-    expect_overloaded(admission.admit_call("", "B", unlimited()));
+    expect_overloaded(admission.admit_call("", "B", None, unlimited()));
     let _third = [
-        admission.admit_call("", "C", unlimited()).unwrap(),
-        admission.admit_call("", "C", unlimited()).unwrap(),
+        admission.admit_call("", "C", None, unlimited()).unwrap(),
+        admission.admit_call("", "C", None, unlimited()).unwrap(),
     ];
-    expect_overloaded(admission.admit_call("", "C", unlimited()));
+    expect_overloaded(admission.admit_call("", "C", None, unlimited()));
     expect_overloaded(admission.admit_request(RequestKind::Call, "", unlimited()));
     drop((all, few));
     assert_eq!(admission.load().calls, 2);
@@ -80,14 +80,14 @@ fn error_names_the_limit_and_when_to_retry() {
         ..unlimited()
     };
     for _ in 0..2 {
-        drop(admission.admit_call("", "A", slow).unwrap());
+        drop(admission.admit_call("", "A", None, slow).unwrap());
         drop(
             admission
                 .admit_request(RequestKind::Admin, "key:ci", slow)
                 .unwrap(),
         );
     }
-    let error = expect_overloaded(admission.admit_call("", "A", slow));
+    let error = expect_overloaded(admission.admit_call("", "A", None, slow));
     assert!(
         error.problem().detail.contains("class A")
             && error.problem().detail.contains("calls_per_s")
@@ -177,13 +177,16 @@ fn one_key_cannot_take_the_places_of_others() {
 
 /// Takes slots until `caller` gets no more for `class`.
 fn take_all<'a>(admission: &'a Admission, caller: &str, class: &str) -> Vec<CallPermit<'a>> {
-    std::iter::from_fn(|| admission.admit_call(caller, class, unlimited()).ok()).collect()
+    std::iter::from_fn(|| admission.admit_call(caller, class, None, unlimited()).ok()).collect()
 }
 
 /// Passes both checks of a call.
 fn is_admitted(admission: &Admission, caller: &str, class: &str) -> bool {
     let request = admission.admit_request(RequestKind::Call, caller, unlimited());
-    request.is_ok() && admission.admit_call(caller, class, unlimited()).is_ok()
+    request.is_ok()
+        && admission
+            .admit_call(caller, class, None, unlimited())
+            .is_ok()
 }
 
 #[test]
@@ -197,12 +200,12 @@ fn key_that_withholds_its_bodies_cannot_take_all_slots() {
     let _heads: Vec<_> = (0..1_088).map(head).collect();
     let first = take_all(&admission, "key:a", "A");
     assert_eq!(first.len(), 768);
-    let error = expect_overloaded(admission.admit_call("key:a", "A", unlimited()));
+    let error = expect_overloaded(admission.admit_call("key:a", "A", None, unlimited()));
     let detail = &error.problem().detail;
     assert!(detail.contains("has 768 calls in progress"), "{detail}");
     let in_new_class = |number| {
         admission
-            .admit_call("key:a", &format!("A{number}"), unlimited())
+            .admit_call("key:a", &format!("A{number}"), None, unlimited())
             .ok()
     };
     let further: Vec<_> = (0..320).filter_map(in_new_class).collect();
@@ -225,7 +228,7 @@ fn key_with_a_stuck_class_can_call_its_other_classes() {
 #[test]
 fn many_callers_can_use_all_slots() {
     let admission = admission(100, 0);
-    let call = |number| admission.admit_call(&format!("jwt:{number}"), "A", unlimited());
+    let call = |number| admission.admit_call(&format!("jwt:{number}"), "A", None, unlimited());
     let _all: Vec<_> = (0..100).map(|number| call(number % 20).unwrap()).collect();
     expect_overloaded(call(20));
 }
@@ -236,6 +239,6 @@ fn calls_of_one_key_do_not_lock_out_others_after_the_limit_has_fallen() {
     let _slow = take_all(&admission, "key:a", "A");
     admission.latency.set_limit(64);
     assert!(is_admitted(&admission, "key:b", "B"));
-    expect_overloaded(admission.admit_call("key:a", "A1", unlimited()));
+    expect_overloaded(admission.admit_call("key:a", "A1", None, unlimited()));
     assert_eq!(take_all(&admission, "key:b", "B").len(), 12);
 }

@@ -78,19 +78,19 @@ impl TenantLimits {
         }
     }
 
-    /// Admits a request of the tenant `name`.
+    /// Admits a request of the tenant `name`. Only a class can have a `team`.
     ///
     /// # Errors
     /// [`LimitReached`]. A rejected request does not count against the rate.
     pub(super) fn admit(
         &self,
         name: &str,
+        team: Option<Team>,
         rates: &RateLimits,
         capacity: Capacity,
         now_ms: u64,
     ) -> Result<TenantPermit, LimitReached> {
-        let tenant = self.tenant(name, now_ms);
-        tenant.last_request_ms.store(now_ms, Ordering::Relaxed);
+        let tenant = self.record_request(name, team, now_ms);
         let in_progress = tenant.in_progress.fetch_add(1, Ordering::Relaxed);
         let permit = TenantPermit(tenant);
         let tenant = &*permit.0;
@@ -120,19 +120,11 @@ impl TenantLimits {
 
     /// Records that a request of `name` was rejected for lack of capacity, so that other tenants leave it its
     /// share.
-    pub(super) fn record_rejection(&self, name: &str, now_ms: u64) {
-        let tenant = self.tenant(name, now_ms);
-        tenant.last_request_ms.store(now_ms, Ordering::Relaxed);
+    pub(super) fn record_rejection(&self, name: &str, team: Option<Team>, now_ms: u64) {
+        let tenant = self.record_request(name, team, now_ms);
         tenant
             .last_rejection_ms
             .store(now_ms + 1, Ordering::Relaxed);
-    }
-
-    /// Records that the class `name` belongs to `team`.
-    pub(super) fn set_team(&self, name: &str, team: Team, now_ms: u64) {
-        let tenant = self.tenant(name, now_ms);
-        tenant.last_request_ms.store(now_ms, Ordering::Relaxed);
-        tenant.team.store(team.number(), Ordering::Relaxed);
     }
 
     /// Number of requests of `name` in progress.
@@ -173,6 +165,16 @@ impl TenantLimits {
         }
         demands.extend(other_teams.into_values());
         fair_share::max_share(total, &mut demands)
+    }
+
+    /// Records the time of a request and the team of its tenant, and returns the tenant.
+    fn record_request(&self, name: &str, team: Option<Team>, now_ms: u64) -> Arc<Tenant> {
+        let tenant = self.tenant(name, now_ms);
+        tenant.last_request_ms.store(now_ms, Ordering::Relaxed);
+        if let Some(team) = team {
+            tenant.team.store(team.number(), Ordering::Relaxed);
+        }
+        tenant
     }
 
     fn tenant(&self, name: &str, now_ms: u64) -> Arc<Tenant> {
@@ -239,7 +241,7 @@ mod tests {
     ) -> Vec<TenantPermit> {
         let admit = |_| {
             limits
-                .admit(name, &UNLIMITED, capacity(in_use), now_ms)
+                .admit(name, None, &UNLIMITED, capacity(in_use), now_ms)
                 .ok()
                 .unwrap()
         };
@@ -253,9 +255,9 @@ mod tests {
         // a single tenant may use everything
         let _more = admit(&limits, "a", 9, 95, 0);
         // after a rejection of another one, each gets half
-        limits.record_rejection("b", 0);
+        limits.record_rejection("b", None, 0);
         assert_eq!(
-            limits.admit("a", &UNLIMITED, capacity(99), 0).err(),
+            limits.admit("a", None, &UNLIMITED, capacity(99), 0).err(),
             Some(LimitReached::Share(50))
         );
         let few = admit(&limits, "b", 49, 99, 0);
@@ -266,7 +268,9 @@ mod tests {
         drop(few);
         let _b = admit(&limits, "b", 20, 60, later_ms);
         let _a = admit(&limits, "a", 71, 60, later_ms);
-        let rejected = limits.admit("a", &UNLIMITED, capacity(100), later_ms).err();
+        let rejected = limits
+            .admit("a", None, &UNLIMITED, capacity(100), later_ms)
+            .err();
         assert_eq!(rejected, Some(LimitReached::Share(80)));
     }
 
@@ -276,10 +280,9 @@ mod tests {
         let team = Team::from_number(u64::MAX).unwrap();
         for number in 0..200 {
             let class = format!("Many{number}");
-            limits.set_team(&class, team, 0);
-            limits.record_rejection(&class, 0);
+            limits.record_rejection(&class, Some(team), 0);
         }
-        let rejection = |class| limits.admit(class, &UNLIMITED, capacity(60), 0).err();
+        let rejection = |class| limits.admit(class, None, &UNLIMITED, capacity(60), 0).err();
         let _half = admit(&limits, "Other", 50, 60, 0);
         assert_eq!(rejection("Other"), Some(LimitReached::Share(50)));
         let _one = admit(&limits, "Many0", 1, 60, 0);
@@ -293,18 +296,18 @@ mod tests {
             concurrency: 2,
             ..UNLIMITED
         };
-        let first = limits.admit("a", &two, capacity(0), 0).ok().unwrap();
-        let _second = limits.admit("a", &two, capacity(0), 0).ok().unwrap();
+        let first = limits.admit("a", None, &two, capacity(0), 0).ok().unwrap();
+        let _second = limits.admit("a", None, &two, capacity(0), 0).ok().unwrap();
         assert_eq!(
-            limits.admit("a", &two, capacity(0), 0).err(),
+            limits.admit("a", None, &two, capacity(0), 0).err(),
             Some(LimitReached::Concurrency)
         );
         assert!(
-            limits.admit("b", &two, capacity(0), 0).is_ok(),
+            limits.admit("b", None, &two, capacity(0), 0).is_ok(),
             "another tenant has its own limit"
         );
         drop(first);
-        assert!(limits.admit("a", &two, capacity(0), 0).is_ok());
+        assert!(limits.admit("a", None, &two, capacity(0), 0).is_ok());
         assert_eq!(limits.in_progress("a"), 1);
     }
 
@@ -316,7 +319,7 @@ mod tests {
             burst: 3,
             ..UNLIMITED
         };
-        let admit = |rates: &RateLimits| limits.admit("a", rates, capacity(0), 0).map(drop);
+        let admit = |rates: &RateLimits| limits.admit("a", None, rates, capacity(0), 0).map(drop);
         for _ in 0..3 {
             assert_eq!(admit(&slow), Ok(()));
         }
@@ -354,13 +357,19 @@ mod tests {
             ..UNLIMITED
         };
         let _permit = limits
-            .admit("active", &UNLIMITED, capacity(0), 0)
+            .admit("active", None, &UNLIMITED, capacity(0), 0)
             .ok()
             .unwrap();
-        drop(limits.admit("refilling", &slow, capacity(0), 0));
-        drop(limits.admit("idle", &UNLIMITED, capacity(0), 0));
+        drop(limits.admit("refilling", None, &slow, capacity(0), 0));
+        drop(limits.admit("idle", None, &UNLIMITED, capacity(0), 0));
         let is_known = |now_ms| {
-            drop(limits.admit(&format!("new-{now_ms}"), &UNLIMITED, capacity(0), now_ms));
+            drop(limits.admit(
+                &format!("new-{now_ms}"),
+                None,
+                &UNLIMITED,
+                capacity(0),
+                now_ms,
+            ));
             let tenants = limits.tenants.read();
             ["active", "refilling", "idle"].map(|name| tenants.contains_key(name))
         };
@@ -379,14 +388,14 @@ mod tests {
     fn tenants_beyond_the_maximum_share_one_entry_except_for_api_keys() {
         let limits = TenantLimits::new();
         for number in 0..TENANTS_MAX + 10 {
-            drop(limits.admit(&number.to_string(), &UNLIMITED, capacity(0), 1));
+            drop(limits.admit(&number.to_string(), None, &UNLIMITED, capacity(0), 1));
         }
         assert_eq!(limits.tenants.read().len(), TENANTS_MAX + 1);
         let one = RateLimits {
             concurrency: 1,
             ..UNLIMITED
         };
-        let permits = ["key:a", "key:b"].map(|name| limits.admit(name, &one, capacity(0), 1));
+        let permits = ["key:a", "key:b"].map(|name| limits.admit(name, None, &one, capacity(0), 1));
         assert!(permits.iter().all(Result::is_ok));
     }
 
@@ -397,7 +406,8 @@ mod tests {
             concurrency: 1,
             ..UNLIMITED
         };
-        let admit = |number: usize| limits.admit(&format!("jwt:{number}"), &one, capacity(0), 1);
+        let admit =
+            |number: usize| limits.admit(&format!("jwt:{number}"), None, &one, capacity(0), 1);
         let permits: Vec<_> = (0..TENANTS_MAX + 2).map(admit).collect();
         assert!(permits.iter().all(Result::is_ok));
         assert_eq!(

@@ -58,12 +58,20 @@ pub(in crate::wasm) fn add_to_async_linker(linker: &mut Linker<StoreData>) -> wa
     )
 }
 
+fn is_method_too_long(name: &str) -> bool {
+    name.len() > METHOD_BYTES_MAX
+}
+
+fn is_authority_too_long(authority: &str) -> bool {
+    authority.len() > AUTHORITY_BYTES_MAX
+}
+
 fn set_method(
     data: &mut StoreData,
     request: Resource<p2::OutgoingRequest>,
     method: p2::Method,
 ) -> wasmtime::Result<SetResult> {
-    if matches!(&method, p2::Method::Other(name) if name.len() > METHOD_BYTES_MAX) {
+    if matches!(&method, p2::Method::Other(name) if is_method_too_long(name)) {
         return Ok(Err(()));
     }
     p2::HostOutgoingRequest::set_method(&mut data.http(), request, method)
@@ -74,7 +82,7 @@ fn set_authority(
     request: Resource<p2::OutgoingRequest>,
     authority: Option<String>,
 ) -> wasmtime::Result<SetResult> {
-    if authority.as_ref().map_or(0, String::len) > AUTHORITY_BYTES_MAX {
+    if authority.as_deref().is_some_and(is_authority_too_long) {
         return Ok(Err(()));
     }
     p2::HostOutgoingRequest::set_authority(&mut data.http(), request, authority)
@@ -85,7 +93,7 @@ fn set_async_method(
     request: Resource<p3::Request>,
     method: p3::Method,
 ) -> wasmtime::Result<SetResult> {
-    if matches!(&method, p3::Method::Other(name) if name.len() > METHOD_BYTES_MAX) {
+    if matches!(&method, p3::Method::Other(name) if is_method_too_long(name)) {
         return Ok(Err(()));
     }
     p3::HostRequest::set_method(&mut data.http(), request, method)
@@ -96,7 +104,7 @@ fn set_async_authority(
     request: Resource<p3::Request>,
     authority: Option<String>,
 ) -> wasmtime::Result<SetResult> {
-    if authority.as_ref().map_or(0, String::len) > AUTHORITY_BYTES_MAX {
+    if authority.as_deref().is_some_and(is_authority_too_long) {
         return Ok(Err(()));
     }
     p3::HostRequest::set_authority(&mut data.http(), request, authority)

@@ -19,6 +19,15 @@ fn start(kind: Kind, files: usize) -> Server {
     server
 }
 
+/// Starts a host with [`FILES`] and a gateway. Also returns the guard that shows their logs, and the address of the mesh.
+async fn launch_apart() -> (Server, impl Drop, String) {
+    let server = start(Kind::Apart, FILES);
+    let logs_on_panic = server.show_logs_on_panic();
+    server.launch().await;
+    let address = server.mesh_endpoint().replace("tcp/", "");
+    (server, logs_on_panic, address)
+}
+
 #[test]
 fn idle_connections_leave_files_for_the_databases() {
     run(async {
@@ -52,10 +61,7 @@ fn idle_connections_leave_files_for_the_databases() {
 #[test]
 fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
     run(async {
-        let server = start(Kind::Apart, FILES);
-        let _logs_on_panic = server.show_logs_on_panic();
-        server.launch().await;
-        let address = server.mesh_endpoint().replace("tcp/", "");
+        let (_server, _logs_on_panic, address) = launch_apart().await;
         let connect = || async { TcpStream::connect(&address).await.expect("it listens") };
         // On a busy machine, the first connections can time out too early.
         eventually("only the connection past the limit is closed", || async {
@@ -77,10 +83,7 @@ fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
 #[test]
 fn burst_of_connections_to_the_mesh_leaves_files() {
     run(async {
-        let server = start(Kind::Apart, FILES);
-        let _logs_on_panic = server.show_logs_on_panic();
-        server.launch().await;
-        let address = server.mesh_endpoint().replace("tcp/", "");
+        let (server, _logs_on_panic, address) = launch_apart().await;
         let host = server.pids()[0];
         let files = || Resources::of(host).expect("it runs").files;
         // The handshakes, the connections that wait for one, and some files of the databases.

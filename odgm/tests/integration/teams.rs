@@ -1,5 +1,6 @@
 //! The messages, timers and held turns of a team do not delay those of others.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
@@ -9,6 +10,7 @@ use oprc_odgm::{
 use oprc_types::catalog::{Class, ClassSettings};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Tag;
+use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use crate::common::hosts::TIMEOUT;
@@ -18,9 +20,23 @@ use crate::common::{class, commit, open, operation, revision, write};
 /// The outbox for this partition is never delivered.
 const UNREACHABLE_GROUP: u64 = 9_999;
 
-async fn deploy(host: &Odgm, name: &str, settings: ClassSettings) -> Class {
+/// Opens a host in a new directory, and returns both with the first partition.
+async fn start() -> (TempDir, Arc<Odgm>, Arc<Partition>) {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    (dir, host, partition)
+}
+
+#[track_caller]
+fn assert_committed(reply: &CommitReply) {
+    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+}
+
+/// Deploys a class for the team with the pattern `team`.
+async fn deploy(host: &Odgm, name: &str, team: &str) -> Class {
     let revision = NewRevision {
-        settings,
+        settings: ClassSettings::of_team(team),
         ..revision(name, "one")
     };
     host.catalog()
@@ -43,25 +59,23 @@ async fn send(
         ..with(partition, object, sending(sends))
     };
     let reply = partition.commit(commit).await?;
-    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    assert_committed(&reply);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_cannot_fill_an_outbox() {
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
-    let partition = host.partitions().remove(0);
+    let (_dir, host, partition) = start().await;
     let window = || vec![outgoing("s", "r", UNREACHABLE_GROUP, &"x".repeat(1 << 20)); 4];
     for name in ["Red1", "Red2"] {
-        let red = deploy(&host, name, ClassSettings::of_team("Red*")).await;
+        let red = deploy(&host, name, "Red*").await;
         send(&partition, &red, name, window()).await.unwrap();
     }
     let one = || vec![outgoing("s", "r", UNREACHABLE_GROUP, "x")];
-    let red = deploy(&host, "Red3", ClassSettings::of_team("Red*")).await;
+    let red = deploy(&host, "Red3", "Red*").await;
     let problem = send(&partition, &red, "red", one()).await.unwrap_err();
     assert_eq!(problem.kind(), Code::Overloaded, "{problem}");
-    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    let blue = deploy(&host, "Blue", "Blue*").await;
     send(&partition, &blue, "blue", one()).await.unwrap();
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
@@ -88,12 +102,10 @@ async fn wait_until(condition: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_cannot_fill_an_outbox_with_due_or_parked_timers() {
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
+    let (_dir, host, partition) = start().await;
     wait_until(|| host.catalog().view().log_version() == LOG_VERSION).await;
-    let partition = host.partitions().remove(0);
-    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
-    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    let red = deploy(&host, "Red", "Red*").await;
+    let blue = deploy(&host, "Blue", "Blue*").await;
     let timers = |class: &Class, object: &str| {
         let totals = partition.reader().timer_totals(class.id, object);
         totals.unwrap().timers
@@ -125,7 +137,7 @@ async fn team_cannot_fill_an_outbox_with_due_or_parked_timers() {
     let waits = timeout(Duration::from_millis(200), end("parked")).await;
     assert!(waits.is_err(), "{waits:?}");
     let reply = end("plain").await.unwrap();
-    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    assert_committed(&reply);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 
@@ -155,15 +167,13 @@ async fn begin_hold(
     let begin = HoldChange::Begin(BeginHold::default());
     let begin = holding(partition, class, object, begin, sends);
     let reply = partition.commit(begin).await.unwrap();
-    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    assert_committed(&reply);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_cannot_fill_an_outbox_with_the_ends_of_holds() {
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
-    let partition = host.partitions().remove(0);
-    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    let (_dir, host, partition) = start().await;
+    let red = deploy(&host, "Red", "Red*").await;
     for object in ["a", "b", "c", "d", "late"] {
         begin_hold(&partition, &red, object, Vec::new()).await;
     }
@@ -173,23 +183,21 @@ async fn team_cannot_fill_an_outbox_with_the_ends_of_holds() {
     };
     for object in ["a", "b", "c", "d"] {
         let reply = end(object, 4).await.unwrap();
-        assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+        assert_committed(&reply);
     }
     let waits = timeout(Duration::from_millis(200), end("late", 1)).await;
     assert!(waits.is_err(), "{waits:?}");
     let reply = end("late", 0).await.unwrap();
-    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    assert_committed(&reply);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn purge_does_not_fill_an_outbox_with_parked_timers_or_delay_other_purges() {
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
+    let (_dir, host, partition) = start().await;
     wait_until(|| host.catalog().view().log_version() == LOG_VERSION).await;
-    let partition = host.partitions().remove(0);
-    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
-    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    let red = deploy(&host, "Red", "Red*").await;
+    let blue = deploy(&host, "Blue", "Blue*").await;
     // The outbox stays empty, so each window is renewed at once.
     for object in ["a", "b", "c"] {
         begin_hold(&partition, &red, object, due_timers(object, 4, 1 << 20)).await;
@@ -217,10 +225,8 @@ async fn purge_does_not_fill_an_outbox_with_parked_timers_or_delay_other_purges(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_has_one_large_commit_in_the_log_at_a_time() {
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
-    let partition = host.partitions().remove(0);
-    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
+    let (_dir, host, partition) = start().await;
+    let red = deploy(&host, "Red", "Red*").await;
     let large = |object| Commit {
         class: red.id,
         revision: red.revision,
@@ -234,17 +240,15 @@ async fn team_has_one_large_commit_in_the_log_at_a_time() {
     let head = partition.reader().head(red.id, &object).unwrap();
     assert!(head.is_some(), "the first commit is applied");
     let reply = second.reply().await.unwrap();
-    assert!(matches!(reply, CommitReply::Committed(_)), "{reply:?}");
+    assert_committed(&reply);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holds_count_for_the_teams_of_their_classes() {
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
-    let partition = host.partitions().remove(0);
-    let red = deploy(&host, "Red", ClassSettings::of_team("Red*")).await;
-    let blue = deploy(&host, "Blue", ClassSettings::of_team("Blue*")).await;
+    let (_dir, host, partition) = start().await;
+    let red = deploy(&host, "Red", "Red*").await;
+    let blue = deploy(&host, "Blue", "Blue*").await;
     let begin = |class: &Class| Commit {
         class: class.id,
         revision: class.revision,
@@ -265,12 +269,10 @@ async fn holds_count_for_the_teams_of_their_classes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn overdue_timers_of_teams_all_fire_in_order() {
     const TIMERS: usize = 600;
-    let dir = tempfile::tempdir().unwrap();
-    let host = open(dir.path()).await;
-    let partition = host.partitions().remove(0);
+    let (_dir, host, partition) = start().await;
     let mut classes = Vec::new();
     for name in ["Red", "Blue"] {
-        classes.push(deploy(&host, name, ClassSettings::of_team(name)).await);
+        classes.push(deploy(&host, name, name).await);
     }
     let due_ms = partition.now_ms() + 300;
     for class in &classes {

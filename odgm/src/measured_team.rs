@@ -16,7 +16,8 @@ use crate::error::OdgmError;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::storage::GroupState;
 use crate::storage::commit_growth::HOLD_END_BYTES_MAX;
-use crate::storage::quota_usage::unowned_names;
+use crate::storage::quota_usage::{TeamUsage, unowned_names};
+use crate::storage::sender_accounts::SenderBytes;
 use crate::storage::team_usage::{KeyRange, distinct_patterns};
 
 /// One message of an outbox stands for this part of the quota, and for at least 1 MiB.
@@ -89,6 +90,27 @@ impl MeasuredTeam {
         };
         teams.into_iter().map(team).collect()
     }
+
+    /// The accounts of these teams and of callers that exceed the quota. `bytes` has the usage of each team.
+    pub(crate) fn full_accounts(
+        teams: &[Self],
+        bytes: &[u64],
+        senders: &SenderBytes,
+        quota_bytes: u64,
+    ) -> Vec<TeamUsage> {
+        let unowned = teams.iter().position(|team| team.owned_names.is_some());
+        let total_bytes = unowned.map_or(0, |index| bytes[index]);
+        let of_teams = teams
+            .iter()
+            .map(|team| senders.of_team(&team.classes.deployable, &team.patterns));
+        let mut accounts: Vec<_> = of_teams.chain(senders.of_callers()).collect();
+        for account in &mut accounts {
+            // The total shows compression and deletions, and is newer than the count.
+            account.bytes = account.bytes.min(total_bytes);
+        }
+        accounts.retain(|account| account.bytes > quota_bytes);
+        accounts
+    }
 }
 
 impl StoredPartition {
@@ -153,9 +175,11 @@ impl StoredPartition {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::access::ClassPatterns;
     use oprc_types::catalog::{Grid, Node, PartitionInfo};
 
     use super::*;
+    use crate::state_machine::messaging::Message;
 
     /// What 300 bytes count for in a cluster that also has a removed host.
     fn counted(hosts: usize, replicas: u64) -> u64 {
@@ -176,6 +200,25 @@ mod tests {
             ..CatalogView::default()
         };
         Spread::of(&view, 1).unwrap().weigh(300)
+    }
+
+    #[test]
+    fn account_is_full_if_it_and_the_total_exceed_the_quota() {
+        let deployable = ClassPatterns::new(ClassPattern::parse("Shop*"));
+        let shop = (Team::of(&deployable), TeamClasses::new(deployable));
+        let teams = MeasuredTeam::all([shop].into());
+        let full = |sent_bytes: u64, total_bytes: u64| {
+            let mut senders = SenderBytes::default();
+            let message = Message {
+                from_class: "ShopOrder".into(),
+                ..Message::default()
+            };
+            senders.add(message, sent_bytes);
+            let accounts = MeasuredTeam::full_accounts(&teams, &[total_bytes; 2], &senders, 100);
+            accounts.first().map(|account| account.bytes)
+        };
+        assert_eq!([full(100, 900), full(101, 900)], [None, Some(101)]);
+        assert_eq!([full(900, 100), full(900, 101)], [None, Some(101)]);
     }
 
     #[test]

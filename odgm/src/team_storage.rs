@@ -19,7 +19,8 @@ use crate::measured_team::{MeasuredTeam, Spread, StoredPartition, host_count};
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
 use crate::storage::guard_records::GUARD_RECORDS_VERSION;
-use crate::storage::quota_usage::TeamUsage;
+use crate::storage::quota_usage::{TeamUsage, unowned_names};
+use crate::storage::sender_accounts::{SenderBytes, is_account};
 use crate::storage::team_quota::TeamUploads;
 use crate::storage::uncompressed_usage::{COUNTED_RATIO_MAX, ScanPause, ScanPauses};
 use crate::storage::{StateDb, Store, StoredLogVersion, compaction};
@@ -114,9 +115,20 @@ impl Odgm {
                     .await;
             }
         };
+        let senders = async {
+            let last = Arc::new(Mutex::new(None::<ScanPause>));
+            while !stop.is_cancelled() {
+                let stopped = stop.clone();
+                let last = last.clone();
+                let scan = move |odgm: &Self| odgm.scan_senders(&mut last.lock(), &stopped);
+                let pause = run_blocking(&self, scan).await;
+                stop.run_until_cancelled(sleep(pause.max(MEASUREMENT_PAUSE_MIN)))
+                    .await;
+            }
+        };
         let reports = exchange_usage_reports(&self.state_db().teams, &self.bootstrap.peers);
         let reports = stop.run_until_cancelled(reports);
-        tokio::join!(measurements, compactions, scans, reports);
+        tokio::join!(measurements, compactions, scans, senders, reports);
     }
 
     /// The usage of the team of a class; `None` if the class has no team, or the team was not measured yet.
@@ -208,12 +220,61 @@ impl Odgm {
             }
         }
         let bytes_min = db.teams.used_bytes_min.lock().clone();
+        for (team, bytes) in teams.iter().zip(&mut bytes) {
+            *bytes = (*bytes).max(bytes_min.get(&team.id).copied().unwrap_or(0));
+        }
+        let accounts =
+            MeasuredTeam::full_accounts(&teams, &bytes, &db.teams.senders.lock(), quota_bytes);
         let usage = teams.into_iter().zip(bytes).map(|(team, bytes)| TeamUsage {
             deployable: team.classes.deployable,
-            bytes: bytes.max(bytes_min.get(&team.id).copied().unwrap_or(0)),
+            bytes,
         });
         db.teams.set_host_count(host_count(&self.catalog.view()));
-        db.teams.set_usage(quota_bytes, usage);
+        db.teams.set_usage(quota_bytes, usage.chain(accounts));
+        Ok(())
+    }
+
+    /// Counts the messages for [`unowned_names`] by sender, if their total exceeds the quota and the pause is over.
+    fn scan_senders(
+        &self,
+        pause: &mut Option<ScanPause>,
+        stop: &CancellationToken,
+    ) -> Result<(), OdgmError> {
+        let quotas = &self.state_db().teams;
+        let unowned = unowned_names();
+        let Some(total) = quotas.get(unowned).filter(TeamStorage::is_exceeded) else {
+            *pause = None;
+            *quotas.senders.lock() = SenderBytes::default();
+            return Ok(());
+        };
+        let begun = Instant::now();
+        if let Some(pause) = pause.as_mut()
+            && !pause.is_over(
+                begun,
+                total.used_bytes,
+                total.quota_bytes / UNMEASURED_DIVISOR,
+            )
+        {
+            return Ok(());
+        }
+        // The same teams as in a measurement, so that the same names have no owner.
+        let teams = self.teams(quotas.stored_uploads(|_| true));
+        let Some(team) = teams.iter().find(|team| team.id == unowned) else {
+            return Ok(());
+        };
+        let mut senders = SenderBytes::default();
+        for partition in self.stored_partitions() {
+            for range in partition.ranges(team) {
+                partition.state.count_senders(range, &mut senders, stop)?;
+            }
+        }
+        if !stop.is_cancelled() {
+            *quotas.senders.lock() = senders;
+            *pause = Some(ScanPause {
+                until: Instant::now() + earned_pause(begun.elapsed(), SCAN_PAUSE_MAX),
+                bytes_min: total.used_bytes,
+            });
+        }
         Ok(())
     }
 
@@ -303,7 +364,9 @@ impl Odgm {
             classes.components.extend(uploaded.components);
         }
         for (team, deployable) in self.state_db().teams.exceeded() {
-            teams.entry(team).or_insert(TeamClasses::new(deployable));
+            if !is_account(&deployable) {
+                teams.entry(team).or_insert(TeamClasses::new(deployable));
+            }
         }
         MeasuredTeam::all(teams)
     }

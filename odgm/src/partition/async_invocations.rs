@@ -13,6 +13,7 @@ use crate::state_machine::messaging::{
 use crate::storage::PendingInvocation;
 use crate::storage::commit_growth::Growth;
 use crate::storage::records::CommitRecord;
+use crate::storage::sender_accounts::account_of_call;
 
 /// Attempts to settle a call while the class is deployed again and again.
 const ATTEMPTS_MAX: usize = 16;
@@ -33,7 +34,8 @@ impl Partition {
     ) -> Result<EnqueueResult, Problem> {
         self.check_space()?;
         self.check_quotas(|quotas| {
-            quotas.check_receiver(&message.class, is_from_team, Growth::Data)
+            let account = account_of_call(&message).filter(|_| is_from_team);
+            quotas.check_receiver(&message.class, account, Growth::Data)
         })?;
         let permit = self
             .wait_for_team_share(&message.class, message.bytes())

@@ -39,9 +39,7 @@ impl Partition {
             && let Some(largest) = largest
             && let Some(ready) = self.state().ready_entries(settle.key, 1)?.pop()
         {
-            self.check_quotas(|quotas| {
-                quotas.check_receiver(ready.class.as_str(), false, largest)
-            })?;
+            self.check_quotas(|quotas| quotas.check_receiver(ready.class.as_str(), None, largest))?;
         }
         self.check_quotas(|quotas| quotas.check_commit(commit))
     }

@@ -65,6 +65,7 @@ mod rocksdb_options;
 mod scan;
 #[cfg(test)]
 mod scan_tests;
+pub(crate) mod sender_accounts;
 mod state_db;
 pub(crate) mod state_key;
 mod state_machine_io;

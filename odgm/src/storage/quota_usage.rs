@@ -12,7 +12,7 @@ use super::commit_growth::Growth;
 /// Beyond this multiple of the quota, a host refuses every [`Growth`].
 const CLEANUP_FACTOR: u64 = 2;
 
-/// Stands for the names that no team can deploy. Only their messages count.
+/// Stands for the names that no team can deploy. Only their messages count. See also `sender_accounts.rs`.
 pub(crate) fn unowned_names() -> Team {
     Team::of(&ClassPatterns::default())
 }
@@ -80,27 +80,33 @@ impl Usage {
             .map_or_else(|| "this host".to_owned(), |host| format!("host {host}"))
     }
 
-    /// The teams that the messages for a name count for, if no class of a team has this name.
-    pub(super) fn owners(&self, name: &str) -> Vec<Team> {
+    /// The teams that the messages for a name count for, if no class of a team has this name. If no team can deploy it, they
+    /// count for the `account` of their sender.
+    pub(super) fn owners(&self, name: &str, account: Team) -> Vec<Team> {
         let teams = self.by_team.iter();
         let owners = teams.filter(|(_, used)| used.deployable.contain(name));
         let mut owners: Vec<Team> = owners.map(|(team, _)| *team).collect();
         if owners.is_empty() {
-            owners.push(unowned_names());
+            owners.push(account);
         }
         owners
     }
 
     /// Checks the quotas of the [`Self::owners`] of a name.
-    pub(super) fn check_name(&self, name: &str, growth: Growth) -> Result<(), Problem> {
-        let mut owners = self.owners(name).into_iter();
-        if owners.as_slice() != [unowned_names()] {
+    pub(super) fn check_name(
+        &self,
+        name: &str,
+        account: Team,
+        growth: Growth,
+    ) -> Result<(), Problem> {
+        let mut owners = self.owners(name, account).into_iter();
+        if owners.as_slice() != [account] {
             return owners.try_for_each(|team| self.check_team(team, growth));
         }
-        self.check_team(unowned_names(), growth).map_err(|problem| {
+        self.check_team(account, growth).map_err(|problem| {
             let detail = format!(
-                "class {name} has no team, and the waiting messages and dead letters of such classes exceed their storage quota \
-                 on {}",
+                "class {name} has no team, and the waiting messages and dead letters of this sender for such classes exceed \
+                 their storage quota on {}",
                 self.host_name()
             );
             Problem { detail, ..problem }.hint(

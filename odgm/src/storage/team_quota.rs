@@ -3,8 +3,8 @@
 //! The classes that keys with the same `deploy` scopes have deployed are a team. `team_storage.rs` measures teams in the
 //! background, so `apply` counts nothing, and hosts need not agree. While no team exceeds its quota, a check reads one flag.
 //!
-//! Messages count for the teams that can deploy their receiver. All other messages have one quota together, as a team that can
-//! deploy nothing. Beyond it, only teams are refused, and only if they send such a message.
+//! Messages count for the teams that can deploy their receiver. All other messages count for an account of their sender: see
+//! `sender_accounts.rs`. Beyond its quota, only a team is refused, and only if it sends such a message.
 //!
 //! A message can go to any host, so it must also fit into the quotas that other hosts report: see `usage_reports.rs`.
 //!
@@ -33,6 +33,7 @@ use super::commit_growth::{Growth, HOLD_END_BYTES_MAX, growth};
 use super::quota_overdrafts::{Overdrafts, Sender};
 use super::quota_usage::{TeamUsage, Usage, by_team, unowned_names};
 use super::records::CommitRecord;
+use super::sender_accounts::{SenderBytes, account_of_class};
 use crate::catalog::ClassTeams;
 use crate::commit::Change;
 use crate::state_machine::holds::HoldChange;
@@ -64,6 +65,8 @@ pub(crate) struct TeamQuotas {
     uploads: Mutex<BTreeMap<Team, TeamUploads>>,
     /// The least that each team uses because of its size before compression: see `uncompressed_usage.rs`.
     pub(crate) used_bytes_min: Mutex<BTreeMap<Team, u64>>,
+    /// The last count of the messages for [`unowned_names`]. Empty while their total is within the quota.
+    pub(crate) senders: Mutex<SenderBytes>,
 }
 
 struct Report {
@@ -278,26 +281,26 @@ impl QuotaChecks<'_> {
     pub(crate) fn check_receiver(
         &self,
         name: &str,
-        is_from_team: bool,
+        account: Option<Team>,
         growth: Growth,
     ) -> Result<(), Problem> {
         check_hosts(&self.usage, &self.reports, growth, |usage, growth| {
-            self.check_receiver_in(usage, name, is_from_team, growth)
+            self.check_receiver_in(usage, name, account, growth)
         })
     }
 
-    /// If no class of a team has the name, only teams are refused.
+    /// If no class of a team has the name, only teams are refused. Other senders have no `account`.
     fn check_receiver_in(
         &self,
         usage: &Usage,
         name: &str,
-        is_from_team: bool,
+        account: Option<Team>,
         growth: Growth,
     ) -> Result<(), Problem> {
-        match self.classes.of_name(name) {
-            Some(team) => usage.check_team(team, growth),
-            None if is_from_team => usage.check_name(name, growth),
-            None => Ok(()),
+        match (self.classes.of_name(name), account) {
+            (Some(team), _) => usage.check_team(team, growth),
+            (None, Some(account)) => usage.check_name(name, account, growth),
+            (None, None) => Ok(()),
         }
     }
 
@@ -308,11 +311,14 @@ impl QuotaChecks<'_> {
         sends: &[OutgoingMessage],
         growth: Growth,
     ) -> Result<(), Problem> {
-        let is_from_team = self.classes.may_have_team(class);
+        if sends.is_empty() {
+            return Ok(());
+        }
+        let account = account_of_class(&self.classes, class);
         let names: BTreeSet<_> = sends.iter().map(|sent| &sent.message.class).collect();
         for usage in self.all_hosts() {
             for name in &names {
-                self.check_receiver_in(usage, name, is_from_team, growth)?;
+                self.check_receiver_in(usage, name, account, growth)?;
             }
         }
         Ok(())
@@ -419,14 +425,15 @@ impl QuotaChecks<'_> {
         for sent in &commit.sends {
             *by_name.entry(&sent.message.class).or_default() += sent.encoded_len() as u64;
         }
-        let is_from_team = self.classes.may_have_team(commit.class);
+        let account = account_of_class(&self.classes, commit.class);
         let mut by_team = BTreeMap::new();
         for (name, bytes) in by_name {
             let mut receivers = BTreeSet::new();
             if let Some(team) = self.classes.of_name(name) {
                 receivers.insert(team);
-            } else if is_from_team {
-                receivers.extend(self.all_hosts().flat_map(|usage| usage.owners(name)));
+            } else if let Some(account) = account {
+                let hosts = self.all_hosts();
+                receivers.extend(hosts.flat_map(|usage| usage.owners(name, account)));
             }
             receivers.retain(|team| excess_bytes(self.all_hosts(), *team) > 0);
             for receiver in receivers {

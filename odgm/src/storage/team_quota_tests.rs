@@ -13,6 +13,7 @@ use super::*;
 use crate::commit::{CommitOutcome, StoredResult};
 use crate::state_machine::holds::{BeginHold, HoldChange, NewInputs};
 use crate::state_machine::messaging::SettleMessage;
+use crate::storage::sender_accounts::team_account;
 use crate::testing::commit;
 
 const QUOTA: u64 = 10 * MIB_U64;
@@ -231,7 +232,7 @@ fn twice_the_quota_on_another_host_stops_writes_calls_and_uploads() {
         assert_eq!(own.check_team(shop, Growth::Cleanup).is_ok(), is_accepted);
         let checks = own.checks(|| Arc::new(ClassTeams::new(std::iter::empty::<&Class>())));
         let enqueued = checks.map_or(Ok(()), |checks| {
-            checks.check_receiver("ShopAbsent", true, Growth::Data)
+            checks.check_receiver("ShopAbsent", Some(unowned_names()), Growth::Data)
         });
         assert_eq!(enqueued.is_ok(), is_accepted);
         assert_eq!(check(&own, &write(2)), Ok(()));
@@ -244,7 +245,7 @@ fn no_usage_of_a_receiver_refuses_the_end_of_a_held_turn() {
     let full_receivers = [
         (deployable("Shop*"), "ShopOrder"),
         (deployable("Shop*"), "ShopAbsent"),
-        (ClassPatterns::default(), "Audit"),
+        (team_account(&deployable("Pay*")), "Audit"),
     ];
     for (receiver, name) in full_receivers {
         let full = using(&[(receiver, 100 * QUOTA)]);
@@ -286,7 +287,7 @@ fn overdraft_stops_first_the_sending_classes_and_then_their_team() {
     let full_receivers = [
         (deployable("Shop*"), "ShopOrder"),
         (deployable("Shop*"), "ShopAbsent"),
-        (ClassPatterns::default(), "Audit"),
+        (team_account(&deployable("Pay*")), "Audit"),
     ];
     for (receiver, name) in full_receivers {
         let quotas = using(&[(receiver, 2 * QUOTA + 1)]);
@@ -401,19 +402,40 @@ fn team_cannot_send_to_other_names_of_a_full_team() {
     }
 }
 
+/// A host on which the messages of `Shop*` for unowned names use `bytes`, and a host with its report.
+fn hosts_with_account(bytes: u64) -> [TeamQuotas; 2] {
+    let shop = deployable("Shop*");
+    let total = (ClassPatterns::default(), bytes);
+    let full = using(&[total, (team_account(&shop), bytes), (shop, 0)]);
+    let other = quotas(0);
+    other.record_report(NodeId(7), full.report(), Instant::now());
+    [full, other]
+}
+
 #[test]
-fn messages_for_unowned_names_stop_only_teams_that_send_more() {
+fn full_account_of_another_team_causes_no_overdraft() {
+    for host in hosts_with_account(100 * QUOTA) {
+        repeat(&host, &end_sending_much(2, "Audit"), 30);
+        assert_eq!(can_hold(&host), [true; 3]);
+    }
+}
+
+#[test]
+fn messages_for_unowned_names_stop_only_their_sender() {
     let accepted = |commit: CommitRecord| {
         USAGES.map(|bytes| {
-            let usage = [(ClassPatterns::default(), bytes), (deployable("Shop*"), 0)];
-            check(&using(&usage), &commit).is_ok()
+            let is_accepted = hosts_with_account(bytes).map(|host| check(&host, &commit).is_ok());
+            assert_eq!(is_accepted[0], is_accepted[1]);
+            is_accepted[0]
         })
     };
     let purged = 4;
     for class in [1, purged] {
         assert_eq!(accepted(sending(write(class), "Audit")), DATA);
     }
-    assert_eq!(accepted(sending(write(3), "Audit")), ALWAYS);
+    for class in [2, 3] {
+        assert_eq!(accepted(sending(write(class), "Audit")), ALWAYS);
+    }
     for name in ["ShopOrder", "ShopAbsent", "PayAccount"] {
         assert_eq!(accepted(sending(write(1), name)), ALWAYS);
     }

@@ -14,10 +14,11 @@ use rocksdb::properties::AGGREGATED_TABLE_PROPERTIES;
 use tokio_util::sync::CancellationToken;
 
 use super::group_state::GroupState;
+use super::sender_accounts::SenderBytes;
 use super::state_db::{StateDb, total_order};
 use super::team_usage::KeyRange;
 use crate::error::OdgmError;
-use crate::state_machine::messaging::{Message, message_keys};
+use crate::state_machine::messaging::{DeadLetterRecord, Message, message_keys};
 
 /// Compression beyond this ratio does not lower the usage of a team.
 pub(crate) const COUNTED_RATIO_MAX: u64 = 8;
@@ -62,14 +63,29 @@ impl StateDb {
     /// Returns the size of the keys and values in a range whose value `is_counted`. Ends early if `stop` is cancelled. Blocks.
     pub(crate) fn count_uncompressed(
         &self,
-        mut range: KeyRange,
+        range: KeyRange,
         is_counted: impl Fn(&[u8]) -> bool,
         stop: &CancellationToken,
     ) -> Result<u64, OdgmError> {
         let mut bytes = 0;
+        self.scan_range(range, stop, |key, value| {
+            if is_counted(value) {
+                bytes += (key.len() + value.len()) as u64;
+            }
+        })?;
+        Ok(bytes)
+    }
+
+    /// Calls `visit` with each key and value in a range. Ends early if `stop` is cancelled. Blocks.
+    fn scan_range(
+        &self,
+        mut range: KeyRange,
+        stop: &CancellationToken,
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> Result<(), OdgmError> {
         // Most ranges are empty, and a search in one reads a block of its neighbor.
         if self.estimate_bytes(&range) == 0 {
-            return Ok(0);
+            return Ok(());
         }
         while !stop.is_cancelled() {
             let mut options = total_order();
@@ -82,9 +98,7 @@ impl StateDb {
                 && read_bytes < ITERATOR_BYTES_MAX
             {
                 read_bytes += key.len() + value.len();
-                if is_counted(value) {
-                    bytes += (key.len() + value.len()) as u64;
-                }
+                visit(key, value);
                 records.next();
             }
             records
@@ -93,11 +107,33 @@ impl StateDb {
             let Some(next) = records.key() else { break };
             range.start = next.to_vec();
         }
-        Ok(bytes)
+        Ok(())
     }
 }
 
 impl GroupState {
+    /// Adds a range of waiting messages or dead letters to `senders`. Ends early if `stop` is cancelled. Blocks.
+    pub(crate) fn count_senders(
+        &self,
+        range: KeyRange,
+        senders: &mut SenderBytes,
+        stop: &CancellationToken,
+    ) -> Result<(), OdgmError> {
+        let dead_letters = self
+            .space()
+            .message_record(&message_keys::dead_letters_prefix());
+        self.db.scan_range(range, stop, |key, value| {
+            let message = if key.starts_with(&dead_letters) {
+                DeadLetterRecord::decode(value).map(|letter| letter.message)
+            } else {
+                Message::decode(value)
+            };
+            if let Ok(message) = message {
+                senders.add(message, (key.len() + value.len()) as u64);
+            }
+        })
+    }
+
     /// Returns the uncompressed size of the messages of these senders in the outboxes. Ends early if `stop` is cancelled. Blocks.
     pub(crate) fn count_uncompressed_outboxes(
         &self,

@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    BeginHold, Change, Commit, HoldChange, JoinConfig, NewInputs, NewRevision, Odgm, OdgmConfig,
-    Partition, ReadyKey, SettleAction, SettleMessage,
+    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, Message, NewInputs,
+    NewRevision, Odgm, OdgmConfig, Partition, ReadyKey, SettleAction, SettleMessage,
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::Digest;
 use oprc_types::limits::{MIB, MIB_U64};
 use oprc_types::wire::Tag;
 use tokio::time::{sleep, timeout};
@@ -118,6 +119,67 @@ async fn dead_letter_counts_for_the_team_of_its_receiver() {
     assert_eq!(stored_error_bytes(&partition).await, "null".len());
     stop.cancel();
     watch.await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_and_calls_for_a_name_without_a_team_count_for_their_sender() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig {
+        team_quota_bytes: Some(MIB_U64 / 4),
+        ..OdgmConfig::new(dir.path())
+    };
+    let host = Odgm::open(config).await.unwrap();
+    let partition = host.partitions().remove(0);
+    for name in ["S", "T"] {
+        let class = NewRevision {
+            settings: ClassSettings::of_team(name),
+            ..revision(name, "one")
+        };
+        host.catalog().deploy(class, &operation()).await.unwrap();
+    }
+    // 200 KiB: only a dead letter and a waiting message together exceed the quota.
+    let random = |number: u32| Digest::of(&number.to_be_bytes()).as_bytes().to_vec();
+    let payload: Vec<u8> = (0..6_400).flat_map(random).collect();
+    let mut large = outgoing("s", "r", partition.group(), "");
+    large.message.payload = payload.into();
+    let send = |class| Commit {
+        class,
+        ..with(&partition, "s", sending(vec![large.clone()]))
+    };
+    let call = async |caller: &str, invocation: &str| {
+        let call = AsyncInvocation {
+            invocation: invocation.into(),
+            caller: caller.into(),
+            ..AsyncInvocation::default()
+        };
+        let message = Message {
+            from_class: String::new(),
+            async_invocation: Some(call),
+            ..large.message.clone()
+        };
+        let enqueued = partition.enqueue_invocation(message, true, 9, 9 * MIB_U64);
+        enqueued.await.map(|_| ()).map_err(|problem| problem.kind())
+    };
+    for _ in 0..2 {
+        committed(&partition, send(1)).await;
+    }
+    stored_error_bytes(&partition).await;
+    for invocation in ["a", "b"] {
+        call("red", invocation).await.unwrap();
+    }
+
+    let stop = CancellationToken::new();
+    let watch = tokio::spawn(host.clone().watch_team_storage(|_| 0, stop.clone()));
+    for account in ["(none) from S", "(none) from caller red"] {
+        wait_for_team(&host, account, true).await;
+    }
+    stop.cancel();
+    watch.await.unwrap();
+    assert!(partition.check_receiver_quotas(&send(1)).is_err());
+    assert!(partition.check_receiver_quotas(&send(2)).is_ok());
+    assert_eq!(call("red", "c").await, Err(Code::DiskFull));
+    assert_eq!(call("blue", "d").await, Ok(()));
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

@@ -22,7 +22,8 @@ use super::grid_access::{
     CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
     ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, TurnError,
 };
-use super::runtime::{Runtime, RuntimeConfig};
+use super::runtime::Runtime;
+use super::runtime_config::RuntimeConfig;
 
 /// A loaded component for repeated calls.
 pub struct Bench {

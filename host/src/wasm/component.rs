@@ -28,6 +28,7 @@ use super::error_mapping;
 use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
+use super::kept_pages::sole_memory_bytes;
 use super::overload::no_memory;
 use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
@@ -52,6 +53,8 @@ pub(crate) struct LoadedComponent {
     pub(super) places: u32,
     /// See [`super::memory_footprint::Footprint::instance_bytes`].
     instance_bytes: usize,
+    /// See [`sole_memory_bytes`]; 0 with several memories.
+    memory_bytes: usize,
     /// See [`untyped_import_fuel`]. `None` if the component imports no services of Spin.
     untyped_import_fuel: Option<usize>,
     interface: ComponentInterface,
@@ -100,6 +103,7 @@ impl LoadedComponent {
             pre,
             places: places_of(component),
             instance_bytes,
+            memory_bytes: sole_memory_bytes(component).unwrap_or(0),
             untyped_import_fuel: has_untyped_imports.then(|| untyped_import_fuel(component)),
             interface,
             http_handler,
@@ -296,13 +300,17 @@ impl LoadedComponent {
         store: &mut Store<StoreData>,
     ) -> wasmtime::Result<Instance> {
         let memory = &mut store.data_mut().memory;
-        if !memory.add_stack(STACK_BYTES) || !memory.grow_overhead(self.instance_bytes) {
+        if !memory.add_stack(STACK_BYTES)
+            || !memory.grow_overhead(self.instance_bytes)
+            || !memory.reserve_memory(self.memory_bytes)
+        {
             // the limiter has the reason for the caller
             wasmtime::bail!("no memory for the instances of the component");
         }
         if let Some(fuel) = self.untyped_import_fuel {
             store.data_mut().result.import_bytes_max = fuel;
         }
+        self.limits.kept_pages.count_instance(&self.engine);
         self.pre.instantiate_async(store).await
     }
 

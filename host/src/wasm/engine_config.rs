@@ -39,7 +39,7 @@ const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
 /// The changed bytes of a linear memory that the main engine restores in place after a turn.
-const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
+pub(super) const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
@@ -60,13 +60,18 @@ const CODE_FORMAT: u32 = 5;
 /// If the address space is too small for the pool.
 pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
     let mut pool = pool(places);
-    // The scan skips pages in swap space, which the next guest could then read.
-    let has_no_swap = fs::read_to_string("/proc/swaps").is_ok_and(|swaps| lists_no_swap(&swaps));
-    if has_no_swap && PoolingAllocationConfig::is_pagemap_scan_available() {
+    if keeps_pages() {
         pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
             .pagemap_scan(Enabled::Auto);
     }
     Engine::new(&host_config(pool))
+}
+
+/// Returns whether the main engine keeps changed pages on this system.
+pub(super) fn keeps_pages() -> bool {
+    // The scan skips pages in swap space, which the next guest could then read.
+    let has_no_swap = fs::read_to_string("/proc/swaps").is_ok_and(|swaps| lists_no_swap(&swaps));
+    has_no_swap && PoolingAllocationConfig::is_pagemap_scan_available()
 }
 
 /// The file has a line of headings, and one for each swap area; see `proc_swaps(5)`.
@@ -76,8 +81,7 @@ fn lists_no_swap(swaps: &str) -> bool {
 
 /// Like [`new_engine`], for the components of teams. Its free slots keep no linear memory, which makes a short turn slower.
 ///
-/// The main engine keeps changed pages at any address, and scans only the size of the last instance. So hostile turns with ever
-/// smaller memories could leave a whole memory resident there.
+/// In the main engine, a hostile team could reach the limit of `kept_pages.rs`, and so slow down all classes.
 ///
 /// # Errors
 /// If the address space is too small for the pool.

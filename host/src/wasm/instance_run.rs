@@ -14,6 +14,7 @@ use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
 use super::grid_access::{NoAccess, ObjectAccess};
 use super::idle_instances::{IdleInstance, IdleInstances};
+use super::kept_pages::KeptPages;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
 use super::stdio;
@@ -37,6 +38,7 @@ pub(super) struct RuntimeLimits {
     pub(super) memory: FairPool,
     pub(super) idle: Arc<IdleInstances>,
     pub(super) long_steps: Arc<LongSteps>,
+    pub(super) kept_pages: Arc<KeptPages>,
     pub(super) http_client: HttpClient,
 }
 

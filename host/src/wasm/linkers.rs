@@ -26,6 +26,11 @@ pub(super) struct EngineRights {
 }
 
 impl EngineRights {
+    pub(super) const TEAM_ENGINE_ONLY: Self = Self {
+        allows_main: false,
+        allows_async: false,
+    };
+
     pub(super) const fn of(holder: &Shareholder, allow_team_async: bool) -> Self {
         Self {
             allows_main: matches!(holder, Shareholder::Class(_)),

@@ -22,6 +22,8 @@ pub(super) struct MemoryLimiter {
     stack_bytes: usize,
     /// What is left of [`UNCOUNTED_BYTES`].
     uncounted_bytes: usize,
+    /// The initial size of a linear memory that is counted, but not created yet.
+    reserved_bytes: usize,
     /// The guest requested more than its own limit, or the system had none left.
     pub(super) denied: bool,
     /// The turns of the class have their share of the host's memory.
@@ -35,6 +37,7 @@ impl MemoryLimiter {
             share,
             stack_bytes: 0,
             uncounted_bytes: UNCOUNTED_BYTES,
+            reserved_bytes: 0,
             denied: false,
             exhausted: None,
         }
@@ -89,6 +92,15 @@ impl MemoryLimiter {
         is_granted
     }
 
+    /// Counts the initial size of the only linear memory, whose creation then cannot be refused. Returns whether the turn may have it.
+    pub(super) fn reserve_memory(&mut self, bytes: usize) -> bool {
+        let is_granted = bytes == 0 || self.grow(bytes);
+        if is_granted {
+            self.reserved_bytes = bytes;
+        }
+        is_granted
+    }
+
     fn grow(&mut self, bytes: usize) -> bool {
         if self.bytes().saturating_add(bytes) > self.bytes_max {
             self.denied = true;
@@ -122,6 +134,10 @@ impl ResourceLimiter for MemoryLimiter {
         desired: usize,
         _: Option<usize>,
     ) -> wasmtime::Result<bool> {
+        if current == 0 && desired == self.reserved_bytes {
+            self.reserved_bytes = 0;
+            return Ok(true);
+        }
         let is_granted = self.grow(desired.saturating_sub(current));
         self.check_share()?;
         Ok(is_granted)
@@ -165,6 +181,18 @@ mod tests {
                 .table_growing(0, TABLE_ELEMENTS_MAX, None)
                 .is_err()
         );
+    }
+
+    #[test]
+    fn reserved_memory_counts_once() {
+        let pool = FairPool::new(8 * MIB);
+        let limiter = || MemoryLimiter::new(MIB, pool.share(Shareholder::class("A"), 0));
+        assert!(!limiter().reserve_memory(MIB + 1));
+        let mut limiter = limiter();
+        assert!(limiter.reserve_memory(MIB));
+        assert!(limiter.memory_growing(0, MIB, None).unwrap());
+        assert_eq!(limiter.bytes(), MIB);
+        assert!(!limiter.memory_growing(0, MIB, None).unwrap());
     }
 
     #[test]

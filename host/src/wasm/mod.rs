@@ -37,6 +37,7 @@ mod http;
 mod idle_instances;
 mod instance_reuse;
 mod instance_run;
+mod kept_pages;
 mod keyvalue;
 mod linkers;
 mod loaded_components;
@@ -53,6 +54,7 @@ mod recorded_poll;
 mod resource_call;
 mod result_memory;
 mod runtime;
+mod runtime_config;
 mod spin_imports;
 mod stdio;
 mod step_budgets;
@@ -74,6 +76,7 @@ pub(crate) use grid_access::{
     InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
-pub(crate) use runtime::{Runtime, RuntimeConfig};
+pub(crate) use runtime::Runtime;
+pub(crate) use runtime_config::RuntimeConfig;
 
 pub(crate) use crate::value::CallOutput;

@@ -1,7 +1,6 @@
 //! Loads components: from memory, from compiled code on disk, or by compilation. Lives as long as the process.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -14,7 +13,7 @@ use wasmtime::component::{Component, Linker};
 use super::buffer_memory::BufferMemory;
 use super::call_context::ClassRevision;
 use super::compiled_cache::{CompiledCache, CompiledCode};
-use super::compiler::{CodePeers, Compiler, CompilerConfig, CompilerParts, LoadPurpose};
+use super::compiler::{Compiler, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
 use super::engine_config::{self, PLACES_PER_TURN_MAX};
@@ -23,52 +22,17 @@ use super::error::{RuntimeError, invalid};
 use super::error_mapping;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
+use super::kept_pages::KeptPages;
 use super::linkers::{EngineRights, Linkers};
 use super::loaded_components::LoadedComponents;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::{no_memory, no_memory_to_load};
+use super::runtime_config::RuntimeConfig;
 use super::store_data::StoreData;
-use super::total_memory::{code_memory_bytes, guest_memory};
+use super::total_memory::guest_memory;
 use crate::fairness::{FairPool, PoolSize, Share, Shareholder};
 use crate::outgoing_http::HttpClient;
-
-/// The directory and the limits of a runtime.
-#[derive(Debug, Clone)]
-pub(crate) struct RuntimeConfig {
-    /// The data directory. Components are in its `components/`, compiled code in its `aot/`.
-    pub(crate) data_dir: PathBuf,
-    pub(crate) compiler: CompilerConfig,
-    /// The hosts with which this one exchanges compiled code.
-    pub(crate) code_peers: Option<CodePeers>,
-    /// Places for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
-    /// `overloaded`.
-    pub(crate) turns_max: u32,
-    /// Loaded components in memory. The cache evicts an idle one; its next call loads it from `aot/`.
-    pub(crate) components_max: usize,
-    /// The same for their bytes. If too few components are idle, a load fails with `overloaded`.
-    pub(crate) code_bytes_max: usize,
-    /// Compiled code in `aot/` that no deployed class runs. Beyond it, the host deletes the oldest.
-    pub(crate) undeployed_code_bytes_max: u64,
-    /// The classes of teams may use the async engine.
-    pub(crate) allow_team_async: bool,
-}
-
-impl RuntimeConfig {
-    /// Returns the default limits, with files in `data_dir`.
-    pub(crate) fn new(data_dir: impl Into<PathBuf>, compiler: CompilerConfig) -> Self {
-        Self {
-            data_dir: data_dir.into(),
-            compiler,
-            code_peers: None,
-            turns_max: 2_048,
-            components_max: 512,
-            code_bytes_max: code_memory_bytes(),
-            undeployed_code_bytes_max: 1 << 30,
-            allow_team_async: false,
-        }
-    }
-}
 
 /// Loads components. Clones share everything.
 #[derive(Clone)]
@@ -131,6 +95,8 @@ impl Runtime {
         let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
+        let kept_pages = KeptPages::start(&engine, config.kept_bytes_max)
+            .map_err(|error| RuntimeError::Engine(format!("cannot watch its pages: {error}")))?;
         let memory = guest_memory();
         let long_steps = Arc::new(LongSteps::new());
         let limits = RuntimeLimits {
@@ -140,6 +106,7 @@ impl Runtime {
             memory,
             http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
             long_steps,
+            kept_pages,
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(
@@ -235,9 +202,10 @@ impl Runtime {
         }
     }
 
-    /// Returns a component if it is in memory. It stays there until the caller drops it, so only calls may keep it.
+    /// Returns a component if it is in memory, unless its engine is retired. It stays there until the caller drops it, so only calls may keep it.
     pub(crate) fn loaded(&self, digest: &Digest) -> Option<Arc<LoadedComponent>> {
-        self.0.loaded.get(digest)
+        let component = self.0.loaded.get(digest);
+        component.filter(|component| !self.0.limits.kept_pages.is_retired(&component.engine))
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
@@ -402,6 +370,7 @@ impl Shared {
         mut share: Share,
         rights: EngineRights,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
+        self.loaded.remove(digest); // from a retired engine
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
@@ -411,8 +380,7 @@ impl Shared {
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, &component, code.footprint, linker, share)
-                    .map(Some)
+                self.link(digest, component, &code, linker, share).map(Some)
             }
             Err(error) => {
                 let reason = error_mapping::error_chain(&error);
@@ -439,7 +407,7 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, &component, code.footprint, linker, share)
+        self.link(digest, component, code, linker, share)
     }
 
     /// Returns the linker of the engine for the code with this footprint.
@@ -459,18 +427,25 @@ impl Shared {
         })
     }
 
-    /// Links a component, and adds it to the cache.
-    fn link(
-        &self,
+    /// Links a component, and adds it to the cache. If the main engine does not admit it, loads its `code` into that for teams.
+    fn link<'a>(
+        &'a self,
         digest: &Digest,
-        component: &Component,
-        footprint: Footprint,
-        linker: &Linker<StoreData>,
+        mut component: Component,
+        code: &CompiledCode,
+        mut linker: &'a Linker<StoreData>,
         mut share: Share,
     ) -> Result<Arc<LoadedComponent>, Problem> {
+        if !self.limits.kept_pages.admits(&component) {
+            linker = self.linker(code.footprint, EngineRights::TEAM_ENGINE_ONLY)?;
+            component = code.load(linker.engine()).map_err(|error| {
+                let reason = error_mapping::error_chain(&error);
+                internal(&format!("cannot load the component again: {reason}"))
+            })?;
+        }
         let component = Arc::new(LoadedComponent::new(
-            component,
-            footprint.instance_bytes,
+            &component,
+            code.footprint.instance_bytes,
             linker,
             self.limits.clone(),
         )?);

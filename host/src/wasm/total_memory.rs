@@ -23,12 +23,20 @@ const GUEST_DIVISOR: usize = 2;
 const NESTED_DIVISOR: usize = 8;
 /// Loaded components may use one part in this many of the usable memory. The kernel can reclaim most of it.
 const CODE_DIVISOR: usize = 4;
+/// Free slots of the main engine may keep one part in this many of the usable memory. Only classes without a team cause that, so
+/// no memory is set aside for it. Ordinary turns that fill the memory for guests leave at most a seventh.
+const KEPT_DIVISOR: usize = 4;
 /// All compilations together may use one part in this many of the usable memory.
 const COMPILER_DIVISOR: usize = 3;
 
 /// Returns the bytes that loaded components may use on this machine.
 pub(super) fn code_memory_bytes() -> usize {
     usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / CODE_DIVISOR
+}
+
+/// Returns the bytes that free slots of the main engine may keep on this machine.
+pub(super) fn kept_memory_bytes() -> usize {
+    usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / KEPT_DIVISOR
 }
 
 /// Returns the MiB that all compilations together may use on this machine.

@@ -10,6 +10,7 @@ mod files;
 mod footprint;
 mod hostile;
 mod instance_reuse;
+mod kept_pages;
 mod limits;
 mod loaded_code;
 mod logs;

@@ -1,0 +1,46 @@
+//! The settings of a runtime.
+
+use std::path::PathBuf;
+
+use super::compiler::{CodePeers, CompilerConfig};
+use super::total_memory::{code_memory_bytes, kept_memory_bytes};
+
+/// The directory and the limits of a runtime.
+#[derive(Debug, Clone)]
+pub(crate) struct RuntimeConfig {
+    /// The data directory. Components are in its `components/`, compiled code in its `aot/`.
+    pub(crate) data_dir: PathBuf,
+    pub(crate) compiler: CompilerConfig,
+    /// The hosts with which this one exchanges compiled code.
+    pub(crate) code_peers: Option<CodePeers>,
+    /// Places for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
+    /// `overloaded`.
+    pub(crate) turns_max: u32,
+    /// Loaded components in memory. The cache evicts an idle one; its next call loads it from `aot/`.
+    pub(crate) components_max: usize,
+    /// The same for their bytes. If too few components are idle, a load fails with `overloaded`.
+    pub(crate) code_bytes_max: usize,
+    /// Pages that the free slots of the main engine keep. Beyond it, the host retires that engine.
+    pub(crate) kept_bytes_max: usize,
+    /// Compiled code in `aot/` that no deployed class runs. Beyond it, the host deletes the oldest.
+    pub(crate) undeployed_code_bytes_max: u64,
+    /// The classes of teams may use the async engine.
+    pub(crate) allow_team_async: bool,
+}
+
+impl RuntimeConfig {
+    /// Returns the default limits, with files in `data_dir`.
+    pub(crate) fn new(data_dir: impl Into<PathBuf>, compiler: CompilerConfig) -> Self {
+        Self {
+            data_dir: data_dir.into(),
+            compiler,
+            code_peers: None,
+            turns_max: 2_048,
+            components_max: 512,
+            code_bytes_max: code_memory_bytes(),
+            kept_bytes_max: kept_memory_bytes(),
+            undeployed_code_bytes_max: 1 << 30,
+            allow_team_async: false,
+        }
+    }
+}

@@ -20,5 +20,6 @@ pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use read_pool::{ReadPool, ReadSlice};
 pub(crate) use record_memory::{RecordMemory, RecordShare};
 pub(crate) use shareholder::Shareholder;
+pub(crate) use shareholder_queues::ShareholderQueues;
 pub(crate) use step_permits::{FIRST_SLICE, StepPermits};
 pub(crate) use threads::runtime_threads;

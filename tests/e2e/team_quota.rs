@@ -101,11 +101,14 @@ async fn dry_runs_count_for_their_team(root: &Http, blue: &Class) {
         let call = green.put("/api/v1/classes/Green?dry_run=true");
         call.body("application/wasm", component).send()
     };
+    let class = Class::deploy(&green, "Green", guests::counter(), "").await;
+    class.canary(guests::counter(), "", 10).await.expect(201);
     dry_run(large_component()).await.expect(200);
     eventually("the team's uploads are refused", || async {
         (dry_run(guests::counter()).await.status == 507).then_some(())
     })
     .await;
+    class.promote().await.problem(Code::DiskFull);
     Class::deploy(&blue.http, "Blue", guests::counter(), "").await;
 }
 

@@ -288,7 +288,7 @@ pub(crate) async fn roll_back(
 ///
 /// # Errors
 /// `not-found` for the class, `conflict` if it has no canary, `denied` if this can reach more than the caller,
-/// `unavailable`, `no-quorum`.
+/// `disk-full` beyond twice the quota of the caller's team, `unavailable`, `no-quorum`.
 pub(crate) async fn promote(
     host: &DeployContext,
     request: Promotion,
@@ -303,6 +303,14 @@ pub(crate) async fn promote(
         .and_then(|class| class.canary.as_ref())
         .map(|canary| canary.class.without_methods());
     if let Some(canary) = canary {
+        let scopes = Scopes::from_words(request.scopes.iter().map(String::as_str));
+        // an administrator's request has no scopes
+        if !request.scopes.is_empty()
+            && let Some(team) = scopes.deployable_classes()
+        {
+            // all hosts store the compiled code of the canary
+            host.odgm.check_team_component(&team)?;
+        }
         load_and_replicate(host, &class, &canary, deadline)
             .await
             .map_err(|problem| problem.on("promote", &class))?;

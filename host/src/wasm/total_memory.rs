@@ -8,8 +8,8 @@ use oprc_types::limits::MIB;
 
 use crate::fairness::{FairPool, PoolSize, runtime_threads};
 
-/// The reserve for all that has a fixed limit: the databases, stored calls, send queues and the free slots of the engines.
-const RESERVE_BYTES: usize = 2_560 * MIB;
+/// The reserve for all that has a fixed limit: the databases, stored calls, send queues and the free slots of the three engines.
+const RESERVE_BYTES: usize = 2_688 * MIB;
 /// The further reserve for each runtime thread: the copies on it and on its two spare threads, and half of a large read.
 const THREAD_RESERVE_BYTES: usize = 384 * MIB;
 /// At least this much is usable, if the host has it. The reserve is for the worst case, and a small host would have nothing
@@ -140,6 +140,7 @@ mod tests {
         assert_eq!(usable_of(8_192 * MIB, 64), USABLE_BYTES_MIN);
         // the Helm chart
         assert_eq!(usable_of(8_192 * MIB, 4), USABLE_BYTES_MIN);
-        assert!(usable_of(8_193 * MIB, 4) > USABLE_BYTES_MIN);
+        assert_eq!(usable_of(8_320 * MIB, 4), USABLE_BYTES_MIN);
+        assert!(usable_of(8_321 * MIB, 4) > USABLE_BYTES_MIN);
     }
 }

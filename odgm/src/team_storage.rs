@@ -31,6 +31,10 @@ const MEASUREMENT_PAUSE_MIN: Duration = Duration::from_secs(1);
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(5);
 /// After compactions that free little, up to this many are skipped: about five minutes. Followers see no deletions.
 const SKIPPED_COMPACTIONS_MAX: u32 = 63;
+/// After this many compactions in a row that free little, deletions and deployments no longer end the whole backoff.
+const FRUITLESS_COMPACTIONS_MAX: u32 = 12;
+/// This many compactions are then skipped in any case: about a minute.
+const FORCED_SKIPS: u32 = 11;
 /// A compaction frees little if that is at most this part of the quota.
 const FREED_DIVISOR: u64 = 1024;
 /// The pause after a measurement or compaction is this much longer than it took.
@@ -58,6 +62,10 @@ struct CompactionBackoff {
     cause: CompactionCause,
     skips: u32,
     skips_left: u32,
+    /// Compactions in a row that freed little, whatever their cause.
+    fruitless: u32,
+    /// The skips that no new cause ends, because a team can create any number of causes.
+    forced_skips_left: u32,
 }
 
 /// If any of this changes, a compaction may free space again.
@@ -274,12 +282,16 @@ impl Odgm {
     ) -> Result<(), OdgmError> {
         let db = self.state_db();
         let exceeded = db.teams.exceeded();
+        if exceeded.is_empty() {
+            *backoff = CompactionBackoff::default();
+            return Ok(());
+        }
         let is_due = backoff.take_turn(CompactionCause {
             exceeded_teams: exceeded.keys().copied().collect(),
             deletions: db.teams.deletions(),
             catalog_revision: self.catalog.view().revision,
         });
-        if exceeded.is_empty() || !is_due {
+        if !is_due {
             return Ok(());
         }
         let mut teams = self.teams(BTreeMap::new());
@@ -352,23 +364,28 @@ impl CompactionBackoff {
     /// Returns whether to compact now. Otherwise counts a skipped compaction.
     fn take_turn(&mut self, cause: CompactionCause) -> bool {
         if cause != self.cause {
-            *self = Self {
-                cause,
-                ..Self::default()
-            };
+            self.cause = cause;
+            self.skips = 0;
+            self.skips_left = 0;
         }
-        let is_due = self.skips_left == 0;
+        let is_due = self.skips_left == 0 && self.forced_skips_left == 0;
         self.skips_left = self.skips_left.saturating_sub(1);
+        self.forced_skips_left = self.forced_skips_left.saturating_sub(1);
         is_due
     }
 
     fn record(&mut self, freed_bytes: u64, quota_bytes: u64) {
-        self.skips = if freed_bytes > quota_bytes / FREED_DIVISOR {
-            0
+        if freed_bytes > quota_bytes / FREED_DIVISOR {
+            self.skips = 0;
+            self.fruitless = 0;
         } else {
-            (2 * self.skips + 1).min(SKIPPED_COMPACTIONS_MAX)
-        };
+            self.skips = (2 * self.skips + 1).min(SKIPPED_COMPACTIONS_MAX);
+            self.fruitless = self.fruitless.saturating_add(1);
+        }
         self.skips_left = self.skips;
+        if self.fruitless >= FRUITLESS_COMPACTIONS_MAX {
+            self.forced_skips_left = FORCED_SKIPS;
+        }
     }
 }
 

@@ -61,6 +61,17 @@ fn compactions_that_free_little_become_rare_until_a_deletion() {
 }
 
 #[test]
+fn deletions_that_free_little_do_not_end_the_backoff_forever() {
+    let mut backoff = CompactionBackoff::default();
+    for deletions in 1..=FRUITLESS_COMPACTIONS_MAX {
+        assert_eq!(skipped(&mut backoff, deletions.into(), 1), 0);
+    }
+    assert_eq!(skipped(&mut backoff, 100, 1), FORCED_SKIPS as usize);
+    assert_eq!(skipped(&mut backoff, 101, 2), FORCED_SKIPS as usize);
+    assert_eq!(skipped(&mut backoff, 102, 1), 0, "the last one freed much");
+}
+
+#[test]
 fn slow_scan_of_timers_earns_a_limited_pause_that_growth_ends() {
     let clock = Cell::new(Instant::now());
     let mut timers = TimerScan::default();

@@ -5,7 +5,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::ClassName;
 use oprc_types::json::string_bytes;
@@ -26,7 +26,7 @@ use crate::http::api_error::ApiError;
 use crate::http::request::page_token::ListingKind;
 use crate::http::request::query_params::{Page, Query};
 use crate::http::request_context::RequestContext;
-use crate::http::response::{ApiResponse, json};
+use crate::http::response::{ApiResponse, UnknownLength, json};
 
 /// An action on dead letters, named by the last segment of the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -236,6 +236,12 @@ pub(crate) async fn list(
                 break;
             }
         }
+    }
+    if context.parts.method == Method::HEAD {
+        // only the conversion of whole dead letters would tell the length
+        let mut response = json(StatusCode::OK, &())?;
+        response.extensions_mut().insert(UnknownLength);
+        return Ok(response);
     }
     let encode = move || {
         let document = |(group, letter)| DeadLetterDocument::new(group, letter);

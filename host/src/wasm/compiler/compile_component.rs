@@ -100,7 +100,7 @@ fn compile(request: &str) -> Result<Vec<u8>, CommandError> {
     machine_code(&engine, &component).map_err(CommandError::Invalid)
 }
 
-/// Rewrites a component, compiles it for `engine`, and appends its [`Footprint`] to the code. Uses all processors. A component
+/// Rewrites a component, compiles it for `engine`, and appends its [`Footprint`] to the code. Uses several threads. A component
 /// with async functions or WASI 0.3 is compiled for the async engine instead.
 ///
 /// # Errors

@@ -2,9 +2,11 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::num::NonZeroUsize;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use oprc_types::error::{Code, Execution, Problem};
@@ -37,6 +39,11 @@ const CRASHES: [Signal; 6] = [
 /// Makes the allocator of the compiler take memory from the system as it needs it, and not a gigabyte at a time: the limit
 /// counts what it takes.
 const ALLOCATOR_SETTING: (&str, &str) = ("MIMALLOC_ARENA_EAGER_COMMIT", "0");
+/// The variable with the number of threads that compile.
+const THREADS_VARIABLE: &str = "RAYON_NUM_THREADS";
+/// A compiler gets one thread for this much of its memory. Each thread allocates about 40 MiB for a Python component, which would
+/// otherwise exceed its limit on a machine with many processors.
+const MIB_PER_THREAD: u64 = 256;
 
 /// What a compiler process left behind.
 struct Ended {
@@ -77,12 +84,15 @@ pub(super) async fn compile(
 /// The child has no environment, no files and sockets of the host, and a process group of its own: Ctrl-C on the host's
 /// terminal does not reach it, because the host may still finish a deployment.
 fn start(program: &Path, args: &[OsString], request: &CompileRequest) -> io::Result<Child> {
+    let processors = available_parallelism().map_or(1, NonZeroUsize::get);
+    let threads = thread_count(request.limits.memory_mib, processors as u64);
     Command::new(program)
         .arg0("oprc")
         .args(args)
         .args([COMMAND, &serde_json::to_string(request)?])
         .env_clear()
         .env(ALLOCATOR_SETTING.0, ALLOCATOR_SETTING.1)
+        .env(THREADS_VARIABLE, threads.to_string())
         .current_dir("/")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -90,6 +100,11 @@ fn start(program: &Path, args: &[OsString], request: &CompileRequest) -> io::Res
         .process_group(0)
         .kill_on_drop(true)
         .spawn()
+}
+
+/// The threads of a compiler that may use `memory_mib`.
+fn thread_count(memory_mib: u64, processors: u64) -> u64 {
+    (memory_mib / MIB_PER_THREAD).min(processors).max(1)
 }
 
 /// Sends the component, and waits for the end of the child.

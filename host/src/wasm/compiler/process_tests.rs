@@ -69,9 +69,18 @@ async fn compiler_has_neither_the_environment_nor_the_sockets_of_the_host() {
         output.contains("MIMALLOC_ARENA_EAGER_COMMIT=0") && output.contains("pipe:["),
         "{output}"
     );
+    assert!(output.contains("RAYON_NUM_THREADS=1\n"), "{output}");
     // every test has this variable
     assert!(!output.contains("CARGO_MANIFEST_DIR"), "{output}");
     assert!(!output.contains(socket.to_str().unwrap()), "{output}");
+}
+
+#[test]
+fn memory_and_processors_limit_the_threads() {
+    assert_eq!(thread_count(MIB_PER_THREAD - 1, 64), 1);
+    assert_eq!(thread_count(3 * MIB_PER_THREAD - 1, 64), 2);
+    assert_eq!(thread_count(3 * MIB_PER_THREAD, 64), 3);
+    assert_eq!(thread_count(3 * MIB_PER_THREAD, 2), 2);
 }
 
 #[tokio::test]

@@ -53,11 +53,11 @@ pub(super) async fn memory_of_spinning(
     fixture.runtime.usage().memory_bytes - STACK_BYTES
 }
 
-/// Takes memory until the class has between 8 and 16 MiB left.
+/// Takes memory until the class has between 8 and 9 MiB left, whatever the size of the machine.
 fn fill_share(component: &LoadedComponent) -> Share {
     let mut share = component.limits.memory.share(class("Bench"), 0);
-    while share.another().grow(16 * MIB).is_ok() {
-        share.grow(8 * MIB).unwrap();
+    while share.another().grow(9 * MIB).is_ok() {
+        share.grow(MIB).unwrap();
     }
     share
 }

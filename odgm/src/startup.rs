@@ -187,7 +187,7 @@ impl OpenedDataDir {
             moves_max: config.moves_max,
         };
         spawn_reconciler(&odgm, &shared_catalog, &*peers, plan);
-        spawn_storage_tasks(&odgm);
+        spawn_storage_tasks(&odgm, &shared_catalog);
         spawn_relays(&odgm, &shared_catalog, client.clone());
         spawn_wrong_clock_handover(&odgm);
         spawn_load_monitor(&odgm, &*peers);
@@ -307,7 +307,7 @@ fn spawn_catalog_followers(
 }
 
 /// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
-fn spawn_storage_tasks(odgm: &Odgm) {
+fn spawn_storage_tasks(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>) {
     let context = &odgm.context;
     let state = context.store.state.clone();
     odgm.tasks
@@ -338,9 +338,11 @@ fn spawn_storage_tasks(odgm: &Odgm) {
             .map(|partition| partition.state().clone())
             .collect()
     };
+    let catalog = shared_catalog.clone();
     odgm.tasks.spawn(garbage_collector::run(
         context.garbage.clone(),
         states,
+        move || catalog.teams(),
         odgm.stop.clone(),
     ));
 }

@@ -2,10 +2,16 @@
 //!
 //! Neither readers nor log entries ever read these records. So each replica deletes them by itself, and
 //! replicas may differ in them. Everything else is deleted by log entries alone.
+//!
+//! Garbage counts for the storage quota of its team, so no team may keep the collector for itself. In each round, each team gets
+//! one batch in each group. The classes without a team get one together.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use oprc_types::limits::MIB_U64;
 use rocksdb::WriteBatch;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -13,127 +19,229 @@ use tokio_util::sync::CancellationToken;
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::group_state::GroupState;
 use super::key_encoding::prefix_end;
+use super::key_layout::KeySpace;
+use super::read_meter::{self, bytes_read, read_within};
+use super::state_db::{StateDb, scan_through};
 use super::state_key::StateKey;
+use crate::catalog::ClassTeams;
 use crate::error::OdgmError;
 
-/// Records that one batch deletes. Other work gets its turn between two batches.
+/// A batch takes no further orphan once it deletes this many records.
 const BATCH_RECORDS: usize = 2_000;
-/// From this number on, the fields of an object are deleted as one range. One by one it would take quadratic time, because each
-/// batch steps over the keys of the earlier ones. Many small ranges would slow down all reads.
+/// A batch takes no further orphan once it has read more than this. A larger orphan is deleted as one range, because reading
+/// the keys of its fields also decompresses their values.
+const BATCH_BYTES: u64 = 16 * MIB_U64;
+/// From this number on, the fields of an object are deleted as one range. Many small ranges would slow down all reads.
 const RANGE_FIELDS_MIN: usize = SKIPPED_KEYS_MAX as usize;
-/// Delay before a pass, so that a busy partition's garbage is collected in few passes.
+/// Delay before a group without garbage is searched again, so that a busy partition's garbage is collected in few rounds.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Runs until `stop` is cancelled: one pass over all groups at the start, then one after each notification of
-/// `garbage`.
+/// Runs until `stop` is cancelled. Searches all groups at the start, and after each notification of `garbage`.
 pub(crate) async fn run(
     garbage: Arc<Notify>,
     groups: impl Fn() -> Vec<Arc<GroupState>>,
+    teams: impl Fn() -> Arc<ClassTeams>,
     stop: CancellationToken,
 ) {
-    loop {
-        for group in groups() {
-            match stop.run_until_cancelled(collect(group)).await {
-                None => return,
-                Some(Ok(())) => {}
-                Some(Err(error)) => tracing::warn!(%error, "could not collect garbage"),
+    let rounds = async move {
+        let mut round = 0_usize;
+        let mut unfinished = Vec::new();
+        let mut searched = Instant::now();
+        loop {
+            let searches_all = unfinished.is_empty() || searched.elapsed() >= DELAY;
+            if searches_all {
+                unfinished = groups();
+            }
+            round = round.wrapping_add(1);
+            unfinished = run_round(unfinished, teams(), round).await;
+            if searches_all {
+                searched = Instant::now();
+            }
+            if unfinished.is_empty() {
+                garbage.notified().await;
+                tokio::time::sleep(DELAY).await;
             }
         }
-        tokio::select! {
-            () = garbage.notified() => {}
-            () = stop.cancelled() => return,
-        }
-        tokio::select! {
-            () = tokio::time::sleep(DELAY) => {}
-            () = stop.cancelled() => return,
-        }
-    }
+    };
+    stop.run_until_cancelled(rounds).await;
 }
 
-/// Deletes all garbage of one group.
-async fn collect(group: Arc<GroupState>) -> Result<(), OdgmError> {
-    loop {
-        let group = group.clone();
-        let step = move || {
-            group.delete_replaced_generations()?;
-            delete_orphans(&group, BATCH_RECORDS)
-        };
-        let panicked = |error| OdgmError::raft("collect the garbage", 0, error);
-        let more = tokio::task::spawn_blocking(step)
-            .await
-            .map_err(panicked)??;
-        if !more {
-            return Ok(());
+/// Collects in each group once. Returns those that may have more garbage.
+async fn run_round(
+    groups: Vec<Arc<GroupState>>,
+    teams: Arc<ClassTeams>,
+    round: usize,
+) -> Vec<Arc<GroupState>> {
+    let mut unfinished = Vec::new();
+    for group in groups {
+        let state = group.clone();
+        let teams = teams.clone();
+        match tokio::task::spawn_blocking(move || collect(&state, &teams, round)).await {
+            Ok(Ok(true)) => unfinished.push(group),
+            Ok(Ok(false)) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "could not collect garbage"),
+            Err(error) => tracing::warn!(%error, "the garbage collector has panicked"),
         }
     }
+    unfinished
 }
 
-/// Deletes up to `limit` orphaned fields, and the markers of field generations that are empty then. Returns
-/// whether more may be left.
-fn delete_orphans(group: &GroupState, limit: usize) -> Result<bool, OdgmError> {
-    let mut batch = WriteBatch::default();
-    for OrphanedFields { marker, fields } in group.orphans(limit)? {
-        let left = limit.saturating_sub(batch.len());
-        let keys = group.keys(&fields, left)?;
-        let is_emptied = keys.len() < left;
-        if !is_emptied
-            && group.keys(&fields, RANGE_FIELDS_MIN)?.len() == RANGE_FIELDS_MIN
-            && let Some(end) = prefix_end(fields.clone())
-        {
-            batch.delete_range(&fields, &end);
-            batch.delete(marker);
-            group.db.write(batch)?;
-            // Frees the space. Until then, a listing of objects may step over these keys.
-            group.db.dense_deletions.report(fields..end);
-            return Ok(true);
-        }
-        for key in &keys {
-            batch.delete(key);
-        }
-        if !is_emptied {
-            break;
-        }
-        batch.delete(marker);
+/// Deletes the replaced generations of a group, and one batch of orphans of each team. Returns whether more may be left. Blocks.
+fn collect(group: &GroupState, teams: &ClassTeams, round: usize) -> Result<bool, OdgmError> {
+    group.delete_replaced_generations()?;
+    let mut by_team: BTreeMap<_, Vec<Orphan>> = BTreeMap::new();
+    for first in first_orphans(group)? {
+        let team = teams.sender_of(first.class);
+        by_team.entry(team).or_default().push(first);
     }
-    let more = batch.len() >= limit;
-    if !batch.is_empty() {
-        group.db.write(batch)?;
+    let mut more = false;
+    for mut firsts in by_team.into_values() {
+        // The classes of a team take turns at the beginning of its batch.
+        let start = round % firsts.len();
+        firsts.rotate_left(start);
+        more |= delete_batch(&group.db, firsts)?;
     }
     Ok(more)
 }
 
+/// The first orphan of each class that has any.
+fn first_orphans(group: &GroupState) -> Result<Vec<Orphan>, OdgmError> {
+    let space = group.space();
+    let prefix = space.orphans_prefix();
+    let mut markers = group.db.newest().scan(prefix.clone(), prefix);
+    let mut firsts = Vec::new();
+    while let Some(marker) = markers.key() {
+        let first = Orphan::parse(marker)?;
+        markers.seek(&space.class_orphans_prefix(first.class + 1));
+        firsts.push(first);
+    }
+    markers
+        .status()
+        .map_err(OdgmError::database("read the state"))?;
+    Ok(firsts)
+}
+
+/// Deletes each of `firsts` and the later orphans of its class, until the batch is full. Returns whether it was full.
+fn delete_batch(db: &StateDb, firsts: Vec<Orphan>) -> Result<bool, OdgmError> {
+    let mut batch = OrphanBatch {
+        db,
+        deletions: WriteBatch::default(),
+        bytes_before: bytes_read(),
+        range: None,
+    };
+    for first in firsts {
+        batch.add_class(first)?;
+        if batch.is_full() {
+            break;
+        }
+    }
+    let is_full = batch.is_full();
+    db.write(batch.deletions)?;
+    if let Some(range) = batch.range {
+        // Frees the space. Until then, a listing of objects may step over these keys.
+        db.dense_deletions.report(range);
+    }
+    Ok(is_full)
+}
+
 /// A field generation that no object refers to.
-#[derive(Debug, PartialEq, Eq)]
-struct OrphanedFields {
+struct Orphan {
+    space: KeySpace,
+    class: u64,
     /// The key that marks it as orphaned.
     marker: Vec<u8>,
     /// Prefix of the keys of its fields.
     fields: Vec<u8>,
 }
 
-impl GroupState {
-    /// Up to `limit` orphaned field generations.
-    fn orphans(&self, limit: usize) -> Result<Vec<OrphanedFields>, OdgmError> {
-        let space = self.space();
-        let markers = self.keys(&space.orphans_prefix(), limit)?;
-        let orphans = markers
-            .into_iter()
-            .map(|marker| match StateKey::parse(&marker) {
-                Some((
-                    _,
-                    StateKey::Orphan {
-                        class,
-                        object,
-                        field_generation,
-                    },
-                )) => {
-                    let fields = space.fields_prefix(class, &object, field_generation, "");
-                    Ok(OrphanedFields { marker, fields })
-                }
-                _ => Err(OdgmError::corrupt("a marker of orphaned fields", "its key")),
-            });
-        orphans.collect()
+impl Orphan {
+    fn parse(marker: &[u8]) -> Result<Self, OdgmError> {
+        match StateKey::parse(marker) {
+            Some((
+                space,
+                StateKey::Orphan {
+                    class,
+                    object,
+                    field_generation,
+                },
+            )) => Ok(Self {
+                space,
+                class,
+                marker: marker.to_vec(),
+                fields: space.fields_prefix(class, &object, field_generation, ""),
+            }),
+            _ => Err(OdgmError::corrupt("a marker of orphaned fields", "its key")),
+        }
     }
+}
+
+/// The deletions of whole orphans. So no later batch reads an orphan again.
+struct OrphanBatch<'db> {
+    db: &'db StateDb,
+    deletions: WriteBatch,
+    /// The count of the [`read_meter`] when the batch began.
+    bytes_before: u64,
+    /// The fields of a large orphan, which ends the batch.
+    range: Option<Range<Vec<u8>>>,
+}
+
+impl OrphanBatch<'_> {
+    fn is_full(&self) -> bool {
+        self.range.is_some()
+            || self.deletions.len() >= BATCH_RECORDS
+            || bytes_read() - self.bytes_before > BATCH_BYTES
+    }
+
+    /// Adds `first`, and the later orphans of its class until the batch is full.
+    fn add_class(&mut self, first: Orphan) -> Result<(), OdgmError> {
+        let db = self.db;
+        let prefix = first.space.class_orphans_prefix(first.class);
+        let mut markers = db.newest().scan(first.marker, prefix);
+        while let Some(marker) = markers.key() {
+            self.add(Orphan::parse(marker)?)?;
+            if self.is_full() {
+                break;
+            }
+            markers.advance();
+        }
+        markers
+            .status()
+            .map_err(OdgmError::database("read the state"))
+    }
+
+    fn add(&mut self, orphan: Orphan) -> Result<(), OdgmError> {
+        let end = prefix_end(orphan.fields.clone()).unwrap_or_default();
+        let fields = orphan.fields..end;
+        let keys = read_within(BATCH_BYTES, || list_fields(self.db, &fields)).transpose()?;
+        if let Some(keys) = keys.filter(|keys| keys.len() < RANGE_FIELDS_MIN) {
+            for key in keys {
+                self.deletions.delete(key);
+            }
+        } else {
+            self.deletions.delete_range(&fields.start, &fields.end);
+            self.range = Some(fields);
+        }
+        self.deletions.delete(orphan.marker);
+        Ok(())
+    }
+}
+
+/// Up to [`RANGE_FIELDS_MIN`] keys of the fields of an orphan. Fails at the limit of the [`read_meter`].
+fn list_fields(db: &StateDb, fields: &Range<Vec<u8>>) -> Result<Vec<Vec<u8>>, OdgmError> {
+    let mut options = scan_through(fields.start.clone());
+    options.fill_cache(false);
+    let mut stored = db.newest().scan_range(options, fields.clone(), false);
+    let mut keys = Vec::new();
+    while let Some((key, value)) = stored.item().filter(|_| keys.len() < RANGE_FIELDS_MIN) {
+        read_meter::count(value.len());
+        read_meter::check()?;
+        keys.push(key.to_vec());
+        stored.advance();
+    }
+    stored
+        .status()
+        .map_err(OdgmError::database("read the state"))?;
+    Ok(keys)
 }
 
 #[cfg(test)]

@@ -1,15 +1,16 @@
-//! Garbage is deleted in batches, and nothing else is deleted.
+//! Garbage is deleted in batches, teams take turns, and nothing else is deleted.
 
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
+use oprc_types::catalog::{Class, ClassSettings};
+use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 
 use super::*;
 use crate::commit::Change;
 use crate::storage::Reader;
-use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter::skipped_keys;
 use crate::storage::records::AppliedRecord;
 use crate::testing::{TestDataDir, applied, commit, fields, pairs};
@@ -22,8 +23,90 @@ fn records(group: &GroupState, class: u64) -> usize {
         .len()
 }
 
+/// Runs one round without teams. Returns whether more may be left.
+fn collect_once(group: &GroupState) -> bool {
+    collect(group, &ClassTeams::default(), 0).unwrap()
+}
+
+/// Stores an orphan whose fields have these sizes.
+fn put_orphan(group: &GroupState, class: u64, object: &str, sizes: &[usize]) {
+    let space = group.space();
+    let mut batch = WriteBatch::default();
+    batch.put(space.orphan(class, object, 1), []);
+    for (number, bytes) in sizes.iter().enumerate() {
+        let key = space.field(class, object, 1, &number.to_string());
+        batch.put(key, vec![0_u8; *bytes]);
+    }
+    group.db().write(batch).unwrap();
+}
+
+#[tokio::test]
+async fn each_team_gets_one_batch_of_each_group_in_a_round() {
+    let dir = TestDataDir::new();
+    let busy = dir.group(1);
+    let other = dir.group(2);
+    let classes = [(1, "Red*"), (2, "Red*"), (3, "Blue*")].map(|(id, team)| Class {
+        id,
+        settings: ClassSettings::of_team(team),
+        ..Class::default()
+    });
+    let teams = Arc::new(ClassTeams::new(classes.iter()));
+    for class in [1, 2] {
+        // With its marker, each one fills a batch.
+        put_orphan(&busy, class, "a", &[1; BATCH_RECORDS - 1]);
+        put_orphan(&busy, class, "b", &[1; BATCH_RECORDS - 1]);
+    }
+    put_orphan(&busy, 3, "a", &[1]);
+    put_orphan(&other, 3, "a", &[1]);
+    let left = || [1, 2, 3].map(|class| records(&busy, class).div_ceil(BATCH_RECORDS));
+
+    let unfinished = run_round(vec![busy.clone(), other.clone()], teams.clone(), 0).await;
+    assert_eq!(left(), [1, 2, 0]);
+    assert_eq!(records(&other, 3), 0);
+    assert_eq!(unfinished.len(), 1);
+    run_round(unfinished, teams, 1).await;
+    assert_eq!(left(), [1, 1, 0]);
+}
+
 #[test]
-fn orphaned_fields_are_deleted_in_batches() {
+fn batch_ends_by_its_records_or_by_the_bytes_that_it_has_read() {
+    let dir = TestDataDir::new();
+    let large = vec![MIB; BATCH_BYTES as usize / MIB];
+    let cases = [
+        (1, vec![1; BATCH_RECORDS - 4], 0),
+        (2, vec![1; BATCH_RECORDS - 3], 1),
+        (3, large[1..].to_vec(), 0),
+        (4, large, 1),
+    ];
+    for (id, sizes, left) in cases {
+        let group = dir.group(id);
+        put_orphan(&group, 1, "a", &sizes);
+        put_orphan(&group, 1, "b", &[1]);
+        put_orphan(&group, 1, "c", &[1]);
+        collect_once(&group);
+        assert_eq!(records(&group, 1), left, "case {id}");
+    }
+}
+
+#[test]
+fn orphan_with_more_bytes_than_a_batch_is_deleted_as_one_range() {
+    let dir = TestDataDir::new();
+    for (id, extra) in [(1, vec![]), (2, vec![1]), (3, vec![MIB; 4])] {
+        let group = dir.group(id);
+        let mut sizes = vec![MIB; BATCH_BYTES as usize / MIB];
+        sizes.extend(&extra);
+        put_orphan(&group, 1, "a", &sizes);
+        let before = bytes_read();
+        collect_once(&group);
+        assert!(bytes_read() - before < BATCH_BYTES + 2 * MIB_U64);
+        let range = group.db.dense_deletions.take();
+        assert_eq!(range.is_none(), extra.is_empty(), "case {id}");
+        assert_eq!(records(&group, 1), 0);
+    }
+}
+
+#[test]
+fn only_orphaned_fields_are_deleted() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
     let writes: Vec<_> = ["f1", "f2", "f3", "f4", "f5"]
@@ -47,16 +130,9 @@ fn orphaned_fields_are_deleted_in_batches() {
     applied(&group, 4, commit("b", deleted, Change::Delete, &[]));
     assert_eq!(records(&group, 1), 1 + 1 + 5 + 5);
 
-    let mut batches = 0;
-    while delete_orphans(&group, 3).unwrap() {
-        batches += 1;
-    }
-    assert!(
-        batches >= 3,
-        "{batches} batches for 10 fields and 2 markers, 3 in each"
-    );
+    assert!(!collect_once(&group));
     assert_eq!(records(&group, 1), 2);
-    assert_eq!(group.orphans(9).unwrap(), vec![]);
+    assert!(first_orphans(&group).unwrap().is_empty());
     let reader = Reader::newest(group);
     assert_eq!(fields(&reader, "a"), pairs(&[("f1", "new")]));
     assert_eq!(tag.version, 2);
@@ -79,12 +155,12 @@ fn fields_of_a_large_object_are_deleted_as_one_range() {
         commit("a", tag, Change::Replace, &[("f1", Some("new"))]),
     );
     let skipped_before = skipped_keys();
-    while delete_orphans(&group, BATCH_RECORDS).unwrap() {}
+    while collect_once(&group) {}
     let skipped = skipped_keys() - skipped_before;
     assert!(skipped < 10, "stepped over {skipped} deleted keys");
     assert!(group.db.dense_deletions.take().is_some());
     assert_eq!(records(&group, 1), 2);
-    assert_eq!(group.orphans(9).unwrap(), vec![]);
+    assert!(first_orphans(&group).unwrap().is_empty());
     assert_eq!(fields(&Reader::newest(group), "a"), pairs(&[("f1", "new")]));
 }
 
@@ -98,12 +174,12 @@ fn many_deleted_markers_are_compacted() {
         batch.delete([&prefix[..], &number.to_be_bytes()].concat());
     }
     group.db().write(batch).unwrap();
-    assert!(!delete_orphans(&group, BATCH_RECORDS).unwrap());
+    assert!(!collect_once(&group));
     assert!(group.db.dense_deletions.take().unwrap().contains(&prefix));
 }
 
-#[tokio::test]
-async fn state_that_a_snapshot_has_replaced_is_deleted() {
+#[test]
+fn state_that_a_snapshot_has_replaced_is_deleted() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
     applied(
@@ -133,7 +209,7 @@ async fn state_that_a_snapshot_has_replaced_is_deleted() {
     let records =
         || [replaced, next].map(|space| group.keys(&space.class_prefix(1), 9).unwrap().len());
     assert_eq!(records(), [2, 1]);
-    collect(group.clone()).await.unwrap();
+    collect_once(&group);
     assert_eq!(records(), [0, 1]);
 }
 
@@ -147,7 +223,7 @@ async fn collector_runs_when_notified_and_stops_when_cancelled() {
         let group = group.clone();
         move || vec![group.clone()]
     };
-    let running = tokio::spawn(run(garbage.clone(), states, stop.clone()));
+    let running = tokio::spawn(run(garbage.clone(), states, Arc::default, stop.clone()));
     let tag = applied(
         &group,
         1,

@@ -313,7 +313,6 @@ impl GroupState {
     pub(crate) fn keys(&self, prefix: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, OdgmError> {
         let mut options = scan_through(prefix.to_vec());
         options.fill_cache(false);
-        // Each deleted object leaves a deleted marker, which each later pass of the garbage collector steps over.
         let range = prefix.to_vec()..prefix_end(prefix.to_vec()).unwrap_or_default();
         let mut stored = self.db.newest().scan_range(options, range, false);
         let mut keys = Vec::new();

@@ -91,7 +91,7 @@ impl MeasuredTeam {
         teams.into_iter().map(team).collect()
     }
 
-    /// The accounts of these teams and of callers that exceed the quota. `bytes` has the usage of each team.
+    /// The accounts of these teams and of calling teams that exceed the quota. `bytes` has the usage of each team.
     pub(crate) fn full_accounts(
         teams: &[Self],
         bytes: &[u64],
@@ -103,7 +103,7 @@ impl MeasuredTeam {
         let of_teams = teams
             .iter()
             .map(|team| senders.of_team(&team.classes.deployable, &team.patterns));
-        let mut accounts: Vec<_> = of_teams.chain(senders.of_callers()).collect();
+        let mut accounts = senders.with_calls(of_teams);
         for account in &mut accounts {
             // The total shows compression and deletions, and is newer than the count.
             account.bytes = account.bytes.min(total_bytes);

@@ -134,13 +134,11 @@ async fn messages_to_classes_without_a_team_are_limited(root: &Http, blue: &Clas
     eventually("only the team's messages are refused", || async {
         let to_absent = send("AuditAbsent").await.status;
         let to_deployed = send(&audit.name).await.status;
-        ([to_absent, to_deployed] == [507; 2]).then_some(())
+        let called = call_later(&gray).await;
+        ([to_absent, to_deployed, called] == [507; 3]).then_some(())
     })
     .await;
-    // The calls of a key have a quota of their own.
-    for caller in [root, &gray] {
-        assert_eq!(call_later(caller).await, 202);
-    }
+    assert_eq!(call_later(root).await, 202);
     assert_eq!(increment(blue).await, 200);
 }
 

@@ -64,10 +64,11 @@ pub(crate) async fn submit(
     let id = &request.id.invocation;
     let target = Target::Invocation(class, object, id);
     let deployable = caller.deployable_classes();
-    let is_from_team = deployable.is_some_and(|classes| !classes.patterns.is_empty());
+    let team = deployable.filter(|classes| !classes.patterns.is_empty());
     let operation = |revision| {
         Op::Submit(Submit {
-            is_from_team,
+            is_from_team: team.is_some(),
+            team: team.clone(),
             invoke: request.invoke(None, Consistency::Lease, revision),
         })
     };

@@ -2,6 +2,7 @@
 
 use oprc_odgm::{AsyncInvocation, EnqueueResult, Message};
 use oprc_telemetry::trace::Span;
+use oprc_types::access::ClassPatterns;
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
@@ -59,7 +60,7 @@ pub(crate) async fn submit(
         .partition
         .check_outcome_room(location.key.class, retention_ms)?;
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
-    let message = message(&invoke, &key, location.key.class);
+    let message = message(&invoke, &key, location.key.class, submit.team);
     match location
         .partition
         .enqueue_invocation(
@@ -119,7 +120,12 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     Ok(())
 }
 
-fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: u64) -> Message {
+fn message(
+    invoke: &Invoke,
+    key: &IdempotencyKey<'_>,
+    class: u64,
+    team: Option<ClassPatterns>,
+) -> Message {
     let invocation = AsyncInvocation {
         class,
         invocation: invoke.invocation.clone(),
@@ -127,6 +133,7 @@ fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: u64) -> Message {
         accept: invoke.result_form,
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
+        team,
     };
     let object = invoke.object.clone().unwrap_or_default();
     Message {

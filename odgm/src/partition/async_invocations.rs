@@ -17,6 +17,8 @@ use crate::storage::sender_accounts::account_of_call;
 
 /// Attempts to settle a call while the class is deployed again and again.
 const ATTEMPTS_MAX: usize = 16;
+/// The log version from which on a stored call names its caller's team.
+const CALL_TEAM_VERSION: u32 = 13;
 
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
@@ -27,14 +29,15 @@ impl Partition {
     /// `disk-full`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn enqueue_invocation(
         &self,
-        message: Message,
+        mut message: Message,
         is_from_team: bool,
         calls_max: u64,
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
         self.check_space()?;
+        adapt_to_log_version(&mut message, self.log.catalog.view().log_version());
         self.check_quotas(|quotas| {
-            let account = account_of_call(&message).filter(|_| is_from_team);
+            let account = is_from_team.then(|| account_of_call(&message));
             quotas.check_receiver(&message.class, account, Growth::Data)
         })?;
         let permit = self
@@ -183,6 +186,15 @@ impl Partition {
     }
 }
 
+/// Removes the team of a call while older replicas exist. They would store the call without it, and so differ from the others.
+fn adapt_to_log_version(message: &mut Message, log_version: u32) {
+    if log_version < CALL_TEAM_VERSION
+        && let Some(call) = &mut message.async_invocation
+    {
+        call.team = None;
+    }
+}
+
 /// A commit that stores the outcome of a call and changes nothing else.
 fn outcome_record(
     term: u64,
@@ -210,4 +222,31 @@ fn held() -> Problem {
         "the turn of this call is not finished yet",
     )
     .with_execution(Execution::NotRun)
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::access::{ClassPattern, ClassPatterns};
+
+    use super::*;
+    use crate::state_machine::messaging::AsyncInvocation;
+    use crate::storage::quota_usage::unowned_names;
+
+    #[test]
+    fn call_counts_for_the_total_until_all_replicas_store_its_team() {
+        let counts_for_total = |log_version: u32| {
+            let call = AsyncInvocation {
+                team: Some(ClassPatterns::new(ClassPattern::parse("Shop*"))),
+                ..AsyncInvocation::default()
+            };
+            let mut message = Message {
+                async_invocation: Some(call),
+                ..Message::default()
+            };
+            adapt_to_log_version(&mut message, log_version);
+            account_of_call(&message) == unowned_names()
+        };
+        assert!(counts_for_total(CALL_TEAM_VERSION - 1));
+        assert!(!counts_for_total(CALL_TEAM_VERSION));
+    }
 }

@@ -4,8 +4,8 @@
 //! quota, a host reads them in the background. Each sender then has an *account* with a quota of its own. So a team can stop only
 //! its own messages.
 //!
-//! A sender is a team, or the caller of asynchronous calls, because a stored call names no team. An account has the form of a team
-//! whose only pattern matches no class. So checks, overdrafts, reports and metrics treat it like any other full receiver.
+//! A sender is a team: its classes, and its keys and tokens that make asynchronous calls. An account has the form of a team whose
+//! only pattern matches no class. So checks, overdrafts, reports and metrics treat it like any other full receiver.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -24,20 +24,24 @@ const ACCOUNT_PREFIX: &str = "(none) from ";
 pub(crate) struct SenderBytes {
     /// By name, so that a team gains nothing by a purge of its classes.
     by_class: BTreeMap<String, u64>,
-    by_caller: BTreeMap<String, u64>,
+    /// Asynchronous calls, by the patterns of their account. The issuer of tokens decides how many callers a team has.
+    calls: BTreeMap<Vec<String>, u64>,
 }
 
 impl SenderBytes {
     /// Counts a record of this size for the sender of its message.
     pub(crate) fn add(&mut self, message: Message, bytes: u64) {
-        let counted = match message.async_invocation {
-            Some(call) => self.by_caller.entry(call.caller),
-            None => self.by_class.entry(message.from_class),
-        };
-        *counted.or_default() += bytes;
+        match message.async_invocation.map(|call| call.team) {
+            Some(Some(team)) => {
+                *self.calls.entry(team_account(&team).patterns).or_default() += bytes
+            }
+            Some(None) => {}
+            None => *self.by_class.entry(message.from_class).or_default() += bytes,
+        }
     }
 
-    /// The account of the team that can deploy these classes. `patterns` are the same without those that another one covers.
+    /// The account of the team that can deploy these classes, without its asynchronous calls. `patterns` are the same without
+    /// those that another one covers.
     pub(crate) fn of_team(
         &self,
         deployable: &ClassPatterns,
@@ -56,25 +60,23 @@ impl SenderBytes {
         }
     }
 
-    /// The accounts of all callers.
-    pub(crate) fn of_callers(&self) -> impl Iterator<Item = TeamUsage> {
-        self.by_caller.iter().map(|(caller, bytes)| TeamUsage {
-            deployable: caller_account(caller),
-            bytes: *bytes,
-        })
+    /// Adds the asynchronous calls to the accounts from [`Self::of_team`]. A team without classes gets an account too.
+    pub(crate) fn with_calls(&self, accounts: impl Iterator<Item = TeamUsage>) -> Vec<TeamUsage> {
+        let mut sums = self.calls.clone();
+        for account in accounts {
+            *sums.entry(account.deployable.patterns).or_default() += account.bytes;
+        }
+        let account = |(patterns, bytes)| TeamUsage {
+            deployable: ClassPatterns { patterns },
+            bytes,
+        };
+        sums.into_iter().map(account).collect()
     }
 }
 
 /// The account of the team that can deploy these classes.
 pub(super) fn team_account(deployable: &ClassPatterns) -> ClassPatterns {
-    account(&deployable.patterns.join(","))
-}
-
-fn caller_account(caller: &str) -> ClassPatterns {
-    account(&format!("caller {caller}"))
-}
-
-fn account(sender: &str) -> ClassPatterns {
+    let sender = deployable.patterns.join(",");
     ClassPatterns {
         patterns: vec![format!("{ACCOUNT_PREFIX}{sender}")],
     }
@@ -95,16 +97,51 @@ pub(super) fn account_of_class(classes: &ClassTeams, class: u64) -> Option<Team>
     }
 }
 
-/// The account for an asynchronous call; `None` for another message.
-pub(crate) fn account_of_call(message: &Message) -> Option<Team> {
-    let call = message.async_invocation.as_ref()?;
-    Some(Team::of(&caller_account(&call.caller)))
+/// The account for an asynchronous call of a team. During an upgrade, a call may not name its team. The total then limits it.
+pub(crate) fn account_of_call(message: &Message) -> Team {
+    let call = message.async_invocation.as_ref();
+    let team = call.and_then(|call| call.team.as_ref());
+    team.map_or_else(unowned_names, |team| Team::of(&team_account(team)))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::state_machine::messaging::AsyncInvocation;
+
+    #[test]
+    fn calls_of_all_callers_of_a_team_add_to_its_messages() {
+        let team = |text: &str| ClassPatterns::new(ClassPattern::parse(text));
+        let mut senders = SenderBytes::default();
+        for (caller, team, bytes) in [
+            ("jwt:a", Some(team("Shop*")), 1),
+            ("jwt:b", Some(team("Shop*")), 2),
+            ("key:pay", Some(team("Pay*")), 4),
+            ("key:root", None, 8),
+        ] {
+            let call = AsyncInvocation {
+                caller: caller.into(),
+                team,
+                ..AsyncInvocation::default()
+            };
+            let message = Message {
+                async_invocation: Some(call),
+                ..Message::default()
+            };
+            senders.add(message, bytes);
+        }
+        let messages = TeamUsage {
+            deployable: team_account(&team("Shop*")),
+            bytes: 16,
+        };
+        let accounts = senders.with_calls(std::iter::once(messages));
+        let counted: Vec<_> = accounts
+            .iter()
+            .map(|used| format!("{}: {}", used.name(), used.bytes))
+            .collect();
+        assert_eq!(counted, ["(none) from Pay*: 4", "(none) from Shop*: 19"]);
+    }
 
     #[test]
     fn team_pays_for_the_names_that_it_can_deploy() {

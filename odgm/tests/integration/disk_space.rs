@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, Message, NewInputs,
-    NewRevision, Odgm, OdgmConfig, Partition, ReadyKey, SettleAction, SettleMessage,
+    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, LOG_VERSION, Message,
+    NewInputs, NewRevision, Odgm, OdgmConfig, Partition, ReadyKey, SettleAction, SettleMessage,
 };
+use oprc_types::access::{ClassPattern, ClassPatterns};
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
@@ -147,10 +148,18 @@ async fn messages_and_calls_for_a_name_without_a_team_count_for_their_sender() {
         class,
         ..with(&partition, "s", sending(vec![large.clone()]))
     };
-    let call = async |caller: &str, invocation: &str| {
+    let upgraded = async {
+        while host.catalog().view().log_version() < LOG_VERSION {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, upgraded).await.unwrap();
+    // Each call has another subject.
+    let call = async |team: &str, invocation: &str| {
         let call = AsyncInvocation {
             invocation: invocation.into(),
-            caller: caller.into(),
+            caller: format!("jwt:{invocation}"),
+            team: Some(ClassPatterns::new(ClassPattern::parse(team))),
             ..AsyncInvocation::default()
         };
         let message = Message {
@@ -166,20 +175,22 @@ async fn messages_and_calls_for_a_name_without_a_team_count_for_their_sender() {
     }
     stored_error_bytes(&partition).await;
     for invocation in ["a", "b"] {
-        call("red", invocation).await.unwrap();
+        call("Blue*", invocation).await.unwrap();
     }
 
     let stop = CancellationToken::new();
     let watch = tokio::spawn(host.clone().watch_team_storage(|_| 0, stop.clone()));
-    for account in ["(none) from S", "(none) from caller red"] {
+    for account in ["(none) from S", "(none) from Blue*"] {
         wait_for_team(&host, account, true).await;
     }
     stop.cancel();
     watch.await.unwrap();
     assert!(partition.check_receiver_quotas(&send(1)).is_err());
     assert!(partition.check_receiver_quotas(&send(2)).is_ok());
-    assert_eq!(call("red", "c").await, Err(Code::DiskFull));
-    assert_eq!(call("blue", "d").await, Ok(()));
+    for team in ["Blue*", "S"] {
+        assert_eq!(call(team, "c").await, Err(Code::DiskFull));
+    }
+    assert_eq!(call("T", "d").await, Ok(()));
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

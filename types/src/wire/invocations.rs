@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Invoke, Invoked};
+use crate::access::ClassPatterns;
 use crate::error::Problem;
 
 /// Accepts an asynchronous call.
@@ -15,6 +16,9 @@ pub struct Submit {
     /// The caller can deploy some classes, but not all. The storage quota then also limits calls of a class without a team.
     #[prost(bool, tag = "2")]
     pub is_from_team: bool,
+    /// With `is_from_team`: the classes that the caller can deploy. Older gateways leave it out.
+    #[prost(message, optional, tag = "3")]
+    pub team: Option<ClassPatterns>,
 }
 
 /// Reads the state of an asynchronous call.

@@ -4,6 +4,7 @@
 //! These records are stored in logs and databases: fields may be added, and tags never change.
 
 use bytes::Bytes;
+use oprc_types::access::ClassPatterns;
 use oprc_types::error::Problem;
 use oprc_types::text::truncated;
 use oprc_types::wire::{Header, TurnEffects};
@@ -118,14 +119,19 @@ pub struct AsyncInvocation {
     /// The request headers that the guest may read.
     #[prost(message, repeated, tag = "6")]
     pub headers: Vec<Header>,
+    /// The classes that the caller can deploy, if it belongs to a team. From log version 13 on.
+    #[prost(message, optional, tag = "7")]
+    pub team: Option<ClassPatterns>,
 }
 
 impl AsyncInvocation {
     fn bytes(&self) -> usize {
         let header = |header: &Header| header.name.len() + header.value.len() + 4;
+        let patterns = self.team.iter().flat_map(|team| &team.patterns);
         self.invocation.len()
             + self.fingerprint.len()
             + self.caller.len()
+            + patterns.map(String::len).sum::<usize>()
             + self.headers.iter().map(header).sum::<usize>()
     }
 }

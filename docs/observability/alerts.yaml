@@ -105,8 +105,8 @@ groups:
         expr: max by (instance) (oprc_odgm_teams_over_quota) > 0
         labels: { severity: warning }
         annotations:
-          summary: "A team exceeds its storage quota on {{ $labels.instance }}, and its classes accept only reads and deletions"
-          description: "`oprc status` names the team. Delete its data, or raise --team-quota-mib."
+          summary: "A team, or the messages for classes without a team, exceed a storage quota on {{ $labels.instance }}"
+          description: "`oprc status` names the quota and what fails. Delete data or dead letters, or raise --team-quota-mib."
 
       - alert: OprcPartitionHalted
         expr: max by (instance) (oprc_odgm_groups_halted) > 0

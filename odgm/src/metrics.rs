@@ -205,7 +205,7 @@ impl Odgm {
         )?;
         encoder.gauge(
             "oprc_odgm_teams_over_quota",
-            "Teams whose classes accept only reads and deletions on this host.",
+            "Teams, accounts of senders and their total that exceed the storage quota on this host.",
             teams.iter().filter(|team| team.is_exceeded()).count() as u64,
         )
     }

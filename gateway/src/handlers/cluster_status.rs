@@ -286,8 +286,9 @@ fn exceeded_quotas(reported: &HashMap<NodeId, NodeStatus>) -> Vec<String> {
     let mut warnings = Vec::new();
     for (node, status) in reported {
         for team in &status.exceeded_teams {
+            let consequence = team.consequence();
             warnings.push(format!(
-                "{team} on host {node}, so its writes fail: delete data, or raise --team-quota-mib"
+                "{team} on host {node}, so {consequence}, or raise --team-quota-mib"
             ));
         }
     }

@@ -95,11 +95,11 @@ impl TeamQuotas {
                     team = used.name(),
                     bytes = used.bytes,
                     quota_bytes,
-                    "a team exceeds its storage quota: its classes accept only reads and deletions"
+                    "a team or account exceeds its storage quota: `oprc status` says what fails"
                 ),
                 (true, false) => tracing::info!(
                     team = used.name(),
-                    "a team is within its storage quota again"
+                    "a team or account is within its storage quota again"
                 ),
                 _ => {}
             }

@@ -20,6 +20,8 @@ use crate::wasm::error::invalid;
 const REFUSALS_MAX: usize = 1_024;
 /// How long an interrupted compilation is remembered. The machine may have been busy, or short of memory.
 const INTERRUPTED_MS: u64 = 5 * 60_000;
+/// Raise it if the same engine can now compile more within the same limits. From 1 on, the memory limits the threads.
+const LIST_VERSION: u32 = 1;
 
 /// The refused components, oldest first.
 pub(super) struct Refusals {
@@ -28,8 +30,11 @@ pub(super) struct Refusals {
 }
 
 /// The content of the file.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct RefusalList {
+    /// See [`LIST_VERSION`].
+    #[serde(default)]
+    version: u32,
     /// The engine that refused them; see [`crate::wasm::engine_config::code_version`].
     code_version: String,
     refusals: VecDeque<Refusal>,
@@ -46,17 +51,19 @@ struct Refusal {
 }
 
 impl Refusals {
-    /// Reads the list. It begins empty if the file does not exist, is damaged, or is of another engine. Blocks on the file
-    /// system.
+    /// Reads the list. It begins empty if the file does not exist, is damaged, or is of another engine or version. Blocks on
+    /// the file system.
     pub(super) fn open(path: PathBuf, code_version: String) -> Self {
         let text = fs::read(&path).ok();
         let list: Option<RefusalList> = text.and_then(|text| serde_json::from_slice(&text).ok());
-        let list = list.filter(|list| list.code_version == code_version);
+        let list =
+            list.filter(|list| list.version == LIST_VERSION && list.code_version == code_version);
         Self {
             path,
             list: list.unwrap_or_else(|| RefusalList {
+                version: LIST_VERSION,
                 code_version,
-                ..RefusalList::default()
+                refusals: VecDeque::new(),
             }),
         }
     }
@@ -209,6 +216,19 @@ mod tests {
     }
 
     #[test]
+    fn refusal_from_before_the_limit_on_threads_is_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        let digest = Digest::of(b"python");
+        open(&dir, "1").add(&digest, GiveUpReason::Memory, LIMITS);
+        let path = dir.path().join("refused.json");
+        let mut list: serde_json::Value =
+            serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        list.as_object_mut().unwrap().remove("version").unwrap();
+        fs::write(&path, list.to_string()).unwrap();
+        assert!(open(&dir, "1").find(&digest, &LIMITS).is_none());
+    }
+
+    #[test]
     fn higher_limit_allows_another_try() {
         let dir = tempfile::tempdir().unwrap();
         let mut refusals = open(&dir, "1");
@@ -306,7 +326,7 @@ mod tests {
                 let refusal = serde_json::json!({
                     "digest": digest.to_string(), "reason": reason, "limits": limits, "at_ms": at_ms,
                 });
-                let list = serde_json::json!({ "code_version": "1", "refusals": [refusal] }).to_string();
+                let list = serde_json::json!({ "version": LIST_VERSION, "code_version": "1", "refusals": [refusal] }).to_string();
                 let _ = fs::write(dir.path().join("refused.json"), &list);
                 let is_refused = open(&dir, "1").find(&digest, &LIMITS).is_some();
                 prop_assert!(is_refused || !["code-size", "crash"].contains(&reason));

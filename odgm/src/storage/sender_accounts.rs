@@ -33,7 +33,7 @@ impl SenderBytes {
     pub(crate) fn add(&mut self, message: Message, bytes: u64) {
         match message.async_invocation.map(|call| call.team) {
             Some(Some(team)) => {
-                *self.calls.entry(team_account(&team).patterns).or_default() += bytes
+                *self.calls.entry(team_account(&team).patterns).or_default() += bytes;
             }
             Some(None) => {}
             None => *self.by_class.entry(message.from_class).or_default() += bytes,

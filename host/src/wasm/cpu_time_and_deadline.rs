@@ -1,13 +1,14 @@
 //! Measures the processor time of a turn, and runs a turn until its deadline.
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use oprc_types::error::{Code, Problem};
 use rustix::time::{ClockId, clock_gettime};
+use tokio::task::coop::unconstrained;
 
 use super::epoch_ticker::TICK;
 
@@ -110,7 +111,8 @@ pub(super) async fn run<F: Future>(
                 execution_time.pause();
                 let timer =
                     timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
-                timer.as_mut().poll(cx).map(|()| None)
+                // The guest may have used up the budget of the task. Within it, the timer would then never be ready.
+                pin!(unconstrained(timer.as_mut())).poll(cx).map(|()| None)
             }
         }
     })
@@ -120,7 +122,6 @@ pub(super) async fn run<F: Future>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::pin::pin;
     use std::sync::atomic::AtomicBool;
 
     use super::*;
@@ -216,6 +217,18 @@ mod tests {
             "{used:?} of {wall:?} beside {rivals} others"
         );
         assert!(used > Duration::from_millis(5), "{used:?} of {wall:?}");
+    }
+
+    #[tokio::test]
+    async fn future_that_uses_up_the_task_budget_ends_at_its_deadline() {
+        let start = tokio::time::Instant::now();
+        let work = async {
+            while start.elapsed() < Duration::from_mins(1) {
+                tokio::task::coop::consume_budget().await;
+            }
+        };
+        let soon = start + Duration::from_millis(5);
+        assert_eq!(run(pin!(work), &ExecutionTime::new(), soon).await, None);
     }
 
     #[tokio::test]

@@ -10,7 +10,8 @@ use super::polls::PollRecord;
 use super::request_fingerprint::hash;
 use super::response_record::ResponseRecord;
 
-/// Counted for each answer, and for each object and field that it lists, in addition to their texts.
+/// Counted for each answer, and for each object and field that it lists, in addition to their texts. It covers the place
+/// of an encoded answer in the journal. Another value would change the `write-limit` of turns that are held already.
 const OVERHEAD_BYTES: usize = 96;
 
 /// Inputs that a turn was given.
@@ -23,8 +24,9 @@ pub(super) struct InputsRecord {
     /// The time that the turn had left, in milliseconds.
     #[prost(message, repeated, tag = "3")]
     pub(super) deadline: Vec<ClockReading>,
-    #[prost(message, repeated, tag = "4")]
-    pub(super) answers: Vec<AnswerRecord>,
+    /// Each is an encoded [`AnswerRecord`]. A decoded one can have ten times the size, so the journal keeps none.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub(super) answers: Vec<Bytes>,
     /// The outcomes of HTTP requests. One may replace that of an earlier record.
     #[prost(message, repeated, tag = "5")]
     pub(super) responses: Vec<ResponseRecord>,
@@ -34,6 +36,13 @@ pub(super) struct InputsRecord {
     #[prost(message, optional, tag = "10")]
     pub(super) config: Option<ConfigRecord>,
     /// Effects that have begun, or whose state has changed. They are for operators, and are no inputs.
+    #[prost(message, repeated, tag = "11")]
+    pub(super) effects: Vec<TurnEffect>,
+}
+
+/// The effects of an [`InputsRecord`]. Decoding skips its other fields.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct EffectsRecord {
     #[prost(message, repeated, tag = "11")]
     pub(super) effects: Vec<TurnEffect>,
 }
@@ -68,7 +77,7 @@ pub(super) struct AnswerRecord {
 }
 
 impl AnswerRecord {
-    /// The approximate size in memory.
+    /// What the answer counts towards the limit of the turn, and for its memory.
     pub(super) fn bytes(&self) -> usize {
         let objects = match &self.answer {
             Some(Answer::Objects(page)) => page.items.len(),

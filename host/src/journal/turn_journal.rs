@@ -1,6 +1,6 @@
 //! Records the inputs of a run, and gives a later run the same ones.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,12 +8,14 @@ use oprc_types::catalog::{ClassSettings, ConfigEntry};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{MIB, TEAM_TURN_ANSWERS_BYTES_MAX, TURN_ANSWERS_BYTES_MAX};
 use parking_lot::Mutex;
-use prost::Message as _;
+use prost::Message;
 use tokio::time::Instant;
 
 use super::effect_list::EffectList;
 use super::polls::Polls;
-use super::record::{Answer, AnswerRecord, ClockReading, ConfigRecord, InputsRecord};
+use super::record::{
+    Answer, AnswerRecord, ClockReading, ConfigRecord, EffectsRecord, InputsRecord,
+};
 use super::request_fingerprint::{hash, other_question};
 use super::response_journal::{NextRequest, ResponseJournal};
 
@@ -37,12 +39,12 @@ struct Inputs {
     wall_clock: Readings,
     monotonic_clock: Readings,
     deadline: Readings,
-    /// Answers that an earlier run got, by number.
-    recorded: BTreeMap<u32, AnswerRecord>,
+    /// Answers that an earlier run got and this run has not, encoded and ordered by number.
+    recorded: VecDeque<(u32, Bytes)>,
     /// Number of questions of this run.
     questions: u32,
-    /// Answers that are not stored yet.
-    new: Vec<AnswerRecord>,
+    /// Answers that are not stored yet, encoded.
+    new: Vec<Bytes>,
     /// Size of all answers of the turn.
     bytes: usize,
     polls: Polls,
@@ -130,6 +132,15 @@ impl Readings {
 }
 
 impl Inputs {
+    /// Takes the recorded answer to the next question, which has this number. A later record replaces an earlier one.
+    fn take_recorded(&mut self, number: u32) -> Option<Bytes> {
+        let mut found = None;
+        while self.recorded.front().is_some_and(|first| first.0 == number) {
+            found = self.recorded.pop_front();
+        }
+        found.map(|(_, encoded)| encoded)
+    }
+
     fn clock(&mut self, clock: Clock) -> &mut Readings {
         match clock {
             Clock::Wall => &mut self.wall_clock,
@@ -159,33 +170,25 @@ impl Journal {
         let mut inputs = Inputs::default();
         let mut responses = Vec::new();
         for record in stored {
-            let record = InputsRecord::decode(record.clone()).map_err(|error| {
-                Problem::new(
-                    Code::Internal,
-                    format!("the stored inputs of the turn cannot be read: {error}"),
-                )
-            })?;
+            let record: InputsRecord = decode(record)?;
             inputs.wall_clock.recorded.extend(record.wall_clock);
             inputs
                 .monotonic_clock
                 .recorded
                 .extend(record.monotonic_clock);
             inputs.deadline.recorded.extend(record.deadline);
-            inputs.bytes += record
-                .answers
-                .iter()
-                .map(AnswerRecord::bytes)
-                .sum::<usize>();
-            inputs.recorded.extend(
-                record
-                    .answers
-                    .into_iter()
-                    .map(|answer| (answer.number, answer)),
-            );
+            for encoded in record.answers {
+                let answer: AnswerRecord = decode(&encoded)?;
+                inputs.bytes += answer.bytes();
+                inputs.recorded.push_back((answer.number, encoded));
+            }
             inputs.polls.add_recorded(record.polls);
             inputs.config = record.config.or(inputs.config);
             responses.extend(record.responses);
         }
+        inputs.recorded.shrink_to_fit();
+        let answers = inputs.recorded.make_contiguous();
+        answers.sort_by_key(|(number, _)| *number);
         let responses = Arc::new(ResponseJournal::replay(responses));
         Ok(Self {
             inputs: Mutex::new(inputs),
@@ -265,20 +268,19 @@ impl Journal {
     /// Numbers the next question of the run, and looks for its recorded answer. `question` identifies it.
     ///
     /// # Errors
-    /// `nondeterministic-rerun` if an earlier run asked something else in its place.
+    /// `nondeterministic-rerun` if an earlier run asked something else in its place. `internal` if its answer cannot be decoded.
     pub(crate) fn ask(&self, question: &[&[u8]]) -> Result<Asked, Problem> {
         let hash = hash(question);
         let mut inputs = self.inputs.lock();
         let number = inputs.questions;
         inputs.questions += 1;
-        match inputs.recorded.remove(&number) {
-            None => Ok(Asked::New(Question { number, hash })),
-            Some(AnswerRecord {
-                question,
-                answer: Some(answer),
-                ..
-            }) if question == hash => Ok(Asked::Recorded(answer)),
-            Some(_) => Err(other_question()),
+        let Some(encoded) = inputs.take_recorded(number) else {
+            return Ok(Asked::New(Question { number, hash }));
+        };
+        let record: AnswerRecord = decode(&encoded)?;
+        match record.answer {
+            Some(answer) if record.question == hash => Ok(Asked::Recorded(answer)),
+            _ => Err(other_question()),
         }
     }
 
@@ -303,7 +305,7 @@ impl Journal {
             return Err(Problem::new(Code::WriteLimit, detail)
                 .hint("read less per call, or list the method in `readonly` if it only reads"));
         }
-        inputs.new.push(record);
+        inputs.new.push(record.encode_to_vec().into());
         Ok(())
     }
 
@@ -410,11 +412,18 @@ impl Journal {
     }
 }
 
+fn decode<R: Message + Default>(stored: &Bytes) -> Result<R, Problem> {
+    R::decode(stored.clone()).map_err(|error| {
+        let detail = format!("the stored inputs of the turn cannot be read: {error}");
+        Problem::new(Code::Internal, detail)
+    })
+}
+
 /// The effects that were stored with these inputs. Unreadable inputs are skipped: their turn must still be released.
 pub(crate) fn stored_effects(stored: &[Bytes]) -> EffectList {
     let records = stored
         .iter()
-        .filter_map(|record| InputsRecord::decode(record.clone()).ok());
+        .filter_map(|record| decode::<EffectsRecord>(record).ok());
     EffectList::of_stored(records.flat_map(|record| record.effects))
 }
 

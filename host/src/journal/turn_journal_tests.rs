@@ -6,6 +6,7 @@ use oprc_types::access::Scopes;
 use oprc_types::id::ClassName;
 
 use super::*;
+use crate::journal::OptionalBytes;
 
 const SEED: [u8; 32] = [7; 32];
 
@@ -106,6 +107,50 @@ fn answers_are_found_by_number_although_they_arrived_in_another_order() {
     let second = Journal::replay(SEED, &stored).unwrap();
     assert_eq!(ask(&second, "a", "late").unwrap(), answer("late"));
     assert_eq!(ask(&second, "b", "x").unwrap(), answer("fast"));
+}
+
+#[test]
+fn tiny_answers_take_no_more_memory_than_they_count() {
+    // One past a power of two, so that a vector has the most spare room.
+    const ANSWERS: usize = 4_097;
+    const ALLOCATOR_BYTES: usize = 16;
+    let first = Journal::new(SEED);
+    for _ in 0..ANSWERS {
+        let Asked::New(question) = first.ask(&[b"q"]).unwrap() else {
+            panic!("an answer is recorded")
+        };
+        let absent = Answer::Field(OptionalBytes::default());
+        first.record(question, absent).unwrap();
+    }
+    let counted = first.bytes();
+    let used = {
+        let new = &first.inputs.lock().new;
+        let contents: usize = new.iter().map(Bytes::len).sum();
+        contents + ANSWERS * ALLOCATOR_BYTES + new.capacity() * size_of_val(&new[0])
+    };
+    assert!(used <= counted, "{used} of {counted}");
+
+    let stored = [first.take_first()];
+    let second = Journal::replay(SEED, &stored).unwrap();
+    assert_eq!(second.bytes(), counted, "a rerun must fit too");
+    let recorded = &second.inputs.lock().recorded;
+    let used = stored[0].len() + recorded.capacity() * size_of_val(&recorded[0]);
+    assert!(used <= counted, "rerun: {used} of {counted}");
+}
+
+#[test]
+fn answer_of_a_later_run_is_found_before_those_of_an_earlier_one() {
+    let first = Journal::new(SEED);
+    first.ask(&[b"a"]).unwrap(); // its answer never arrived
+    ask(&first, "b", "2").unwrap();
+    let mut stored = vec![first.take_first()];
+    let second = Journal::replay(SEED, &stored).unwrap();
+    ask(&second, "a", "1").unwrap();
+    stored.extend(second.take_new());
+    let third = Journal::replay(SEED, &stored).unwrap();
+    assert_eq!(ask(&third, "a", "x").unwrap(), answer("1"));
+    assert_eq!(ask(&third, "b", "x").unwrap(), answer("2"));
+    assert!(third.is_repeated());
 }
 
 #[test]

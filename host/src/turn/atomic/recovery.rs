@@ -42,10 +42,11 @@ pub(in crate::turn) async fn finish(
         TransactionRecord::Prepared(PreparedChange {
             transaction,
             commit,
-        }) => (
-            Commit::from_bytes(commit)?,
-            ask_for_decision(turns, transaction).await?,
-        ),
+        }) => {
+            // First, so that a change is not decoded again and again while its transaction is undecided.
+            let is_committed = ask_for_decision(turns, transaction).await?;
+            (Commit::from_bytes(commit)?, is_committed)
+        }
         TransactionRecord::Committed(CommittedTransaction { groups }) => {
             let transaction = Transaction {
                 id: key.object.as_str().to_owned(),

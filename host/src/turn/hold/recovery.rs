@@ -12,7 +12,7 @@ use oprc_odgm::{HeldTurn, Odgm, Partition};
 use oprc_types::catalog::StuckTurnPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::limits::NESTED_CALL_RETENTION_MS;
+use oprc_types::limits::{KIB, NESTED_CALL_RETENTION_MS};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -20,11 +20,11 @@ use tokio_util::task::TaskTracker;
 use super::given_up_turn::{give_up, may_log, request_and_snapshot};
 use super::held_call::HeldCall;
 use super::lazy_hold::TurnDurability;
-use super::run_places::{GrantedMemory, RunNeeds};
+use super::run_places::{GrantedMemory, RunNeeds, inputs_bytes};
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
-use crate::journal::EffectList;
+use crate::journal::Journal;
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
 use crate::turn::completed_run::CompletedRun;
@@ -46,6 +46,8 @@ const SEARCH_ITEMS: usize = 256;
 /// The callees' outcomes answer the calls of a turn that runs again. They are stored for [`NESTED_CALL_RETENTION_MS`], and a
 /// run must begin this much earlier: it can take a minute, and the clock of its partition can lose two in this time.
 const MARGIN_MS: u64 = 3 * 60_000;
+/// Larger inputs are read and decoded on a spare thread.
+const SMALL_INPUTS_BYTES_MAX: usize = 64 * KIB;
 
 /// Finishes held turns until `stop` is cancelled.
 pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: CancellationToken) {
@@ -301,13 +303,16 @@ async fn run_again(
         .classes
         .load_revision(&key.name, &call.class, secret_ids, held.begun_ms)
         .await?;
-    let effects = turns.holds.effects.find(partition, key, &held);
-    unfinished.keep_effects(effects.clone());
+    let journal = {
+        let load = pin!(load_journal(turns, partition, unfinished, &held, &call));
+        ticket.pipeline().calling_turn.run(load).await
+    };
+    let journal = journal.ok_or_else(interrupted)??;
     let run = HeldRun {
         held,
         call,
         class,
-        effects,
+        journal,
         slow_runs: runs.slow,
         foreign_wait,
     };
@@ -318,6 +323,29 @@ async fn run_again(
     } else {
         Ok(RunEnd::Finished)
     }
+}
+
+/// Reads the stored inputs and effects of a turn. The run must have its memory.
+async fn load_journal(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    unfinished: &UnfinishedTurn,
+    held: &HeldTurn,
+    call: &HeldCall,
+) -> Result<Arc<Journal>, Problem> {
+    let key = &unfinished.key;
+    let load = || -> Result<Arc<Journal>, Problem> {
+        let effects = turns.holds.effects.find(partition, key, held);
+        unfinished.keep_effects(effects.clone());
+        let inputs = partition.turn_inputs(key.class, &key.object, held)?;
+        Ok(Arc::new(call.journal(&inputs)?.with_effects(effects)))
+    };
+    if inputs_bytes(held) <= SMALL_INPUTS_BYTES_MAX {
+        return load();
+    }
+    let deadline = Instant::now() + CALLER_WAITS;
+    let reads = &turns.guests.objects.reads;
+    reads.read_large(key.name.as_str(), deadline, load).await
 }
 
 /// Whether the callees may have dropped the outcomes of the turn's calls.
@@ -331,7 +359,7 @@ struct HeldRun {
     held: HeldTurn,
     call: HeldCall,
     class: LoadedClass,
-    effects: Arc<EffectList>,
+    journal: Arc<Journal>,
     /// Earlier runs that used all of their time by themselves.
     slow_runs: u32,
     /// The waits of earlier runs for other owners. Empty if the turn waits without a limit.
@@ -349,7 +377,7 @@ async fn run_turn(
         held,
         call,
         class,
-        effects,
+        journal,
         slow_runs,
         foreign_wait,
     } = run;
@@ -359,9 +387,6 @@ async fn run_turn(
     let method_call = call.method_call(&method, deadline);
     let (request, snapshot) =
         request_and_snapshot(turns, partition, key, &class.class, method_call)?;
-    let inputs = partition.turn_inputs(key.class, &key.object, &held)?;
-    let journal = Arc::new(call.journal(&inputs)?.with_effects(effects));
-    drop(inputs); // the journal has copied some of them
     let age = call.invoke.age.unwrap_or_default();
     let hold = TurnHold::resume(
         &turns.holds,

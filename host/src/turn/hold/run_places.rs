@@ -6,12 +6,20 @@ use oprc_odgm::HeldTurn;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_types::limits::MIB;
+use prost::Message as _;
 
 use super::held_call::{HeldCall, TransactionRecord};
 use crate::fairness::{FairPool, PayloadMemory, RecordMemory, RecordShare, Share, Shareholder};
 
 /// Outermost held turns that run at the same time on one host. Half of them can be of one class.
 const RUNNING_MAX: usize = 512;
+/// Further memory for each byte of stored inputs. The smallest answers have about 25 bytes, and need up to 72 more.
+const INPUTS_FACTOR: usize = 3;
+/// The same for prepared changes and the settings of a class. A write or a name can have five bytes, and needs about 80 more.
+const LISTS_FACTOR: usize = 16;
+/// The limit of this further memory. The number of items has limits, so a large record consists mostly of large values.
+const DECODED_BYTES_MAX: usize = 16 * MIB;
 
 /// What the runs that finish holds on this host share.
 pub(crate) struct RunPlaces {
@@ -26,7 +34,7 @@ pub(crate) struct RunPlaces {
 pub(super) struct RunNeeds {
     kind: HoldKind,
     holder: Shareholder,
-    /// Size of the call and its inputs.
+    /// Memory for the call and its inputs, also after they are decoded.
     bytes: usize,
 }
 
@@ -78,9 +86,24 @@ impl RunNeeds {
         Ok(Self {
             kind,
             holder,
-            bytes: held.bytes as usize,
+            bytes: held.bytes as usize + decoded_bytes(held, &call),
         })
     }
+}
+
+/// Estimates the further memory for decoding a hold. The shares must be taken before, so it assumes the smallest items.
+fn decoded_bytes(held: &HeldTurn, call: &HeldCall) -> usize {
+    let change = match &call.transaction {
+        Some(TransactionRecord::Prepared(change)) => change.commit.len(),
+        Some(TransactionRecord::Committed(_)) | None => 0,
+    };
+    let lists = change + call.class.encoded_len();
+    (inputs_bytes(held) * INPUTS_FACTOR + lists * LISTS_FACTOR).min(DECODED_BYTES_MAX)
+}
+
+/// The approximate size of the stored inputs of a hold.
+pub(super) fn inputs_bytes(held: &HeldTurn) -> usize {
+    (held.bytes as usize).saturating_sub(held.turn.len())
 }
 
 impl RunPlaces {
@@ -140,5 +163,45 @@ impl RunPlaces {
         } else {
             &self.nested
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::super::held_call::PreparedChange;
+    use super::*;
+
+    /// The memory that a run takes in addition to the stored size of its hold.
+    fn further_bytes(call: &HeldCall, inputs: usize) -> usize {
+        let stored = call.encoded_len() + inputs;
+        let held = HeldTurn {
+            turn: call.encode_to_vec().into(),
+            bytes: stored as u64,
+            ..HeldTurn::default()
+        };
+        let class = ClassName::parse("C").unwrap();
+        let needs = RunNeeds::of(&CatalogView::default(), &class, &held).unwrap();
+        needs.bytes - stored
+    }
+
+    #[test]
+    fn run_needs_memory_for_the_decoded_items_of_its_hold() {
+        let mut call = HeldCall::default();
+        call.invoke.payload = vec![0; MIB].into();
+        let empty = further_bytes(&call, 0);
+        assert!(empty < 4_096, "a payload is not decoded");
+        assert_eq!(further_bytes(&call, MIB), empty + INPUTS_FACTOR * MIB);
+        assert_eq!(further_bytes(&call, 64 * MIB), DECODED_BYTES_MAX);
+
+        let mut with_names = call.clone();
+        with_names.class.settings.readonly = vec!["abc".into(); 1_000];
+        assert!(further_bytes(&with_names, 0) >= 80_000);
+
+        call.transaction = Some(TransactionRecord::Prepared(PreparedChange {
+            commit: vec![0; 5_000].into(),
+            ..PreparedChange::default()
+        }));
+        assert_eq!(further_bytes(&call, 0), empty + 80_000);
     }
 }

@@ -11,6 +11,7 @@ use wasmtime::Engine;
 use wasmtime::component::types::{ComponentInstance, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
+use super::backtrace::truncated;
 use super::error::invalid;
 use super::exported_functions::{
     ExportedFunction, FunctionExport, MethodCollector, convert_signature, push_function,
@@ -24,6 +25,8 @@ const HANDLER: &str = "oprc:odgm/handler@0.1.";
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler@0.2.";
 /// The same in any version 0.3.
 const ASYNC_HTTP_HANDLER: &str = "wasi:http/handler@0.3.";
+/// The name of an import or export, or of an item of one. The linker looks up the name of an interface for each of its functions.
+pub(super) const NAME_BYTES_MAX: usize = 1024;
 /// Unsupported imports that an error lists.
 const LISTED_IMPORTS_MAX: usize = 8;
 /// Methods that an error lists.
@@ -122,6 +125,34 @@ pub(super) fn check_header(bytes: &[u8]) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Checks the length of names. Only deployments do, so that a class from before this limit still runs.
+///
+/// # Errors
+/// `invalid-component` for a name of more than [`NAME_BYTES_MAX`] bytes.
+pub(super) fn check_names(component: &Component) -> Result<(), Problem> {
+    let check = |name: &str| {
+        if name.len() <= NAME_BYTES_MAX {
+            return Ok(());
+        }
+        let name = truncated(name);
+        Err(invalid(format!(
+            "the name `{name}` of an import or export has more than {NAME_BYTES_MAX} bytes"
+        ))
+        .hint("rename it in the WIT of the component"))
+    };
+    let engine = component.engine();
+    let ty = component.component_type();
+    for (name, item) in ty.imports(engine).chain(ty.exports(engine)) {
+        check(name)?;
+        if let ComponentItem::ComponentInstance(instance) = item.ty {
+            for (name, _) in instance.exports(engine) {
+                check(name)?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Checks that the host supports every imported interface.
 ///
 /// # Errors
@@ -162,14 +193,16 @@ impl ComponentExports {
     /// # Errors
     /// `invalid-component` if there is nothing to call, or an export has an unsupported type or a duplicate name.
     pub(super) fn find(component: &Component, engine: &Engine) -> Result<Self, Problem> {
+        let ty = component.component_type();
         let mut functions = Vec::new();
         let mut handler = None;
         let mut http_handler = None;
-        for (name, item) in component.component_type().exports(engine) {
+        for (name, item) in ty.exports(engine) {
             match item.ty {
                 ComponentItem::ComponentFunc(func) => {
                     let function = FunctionExport {
                         interface: None,
+                        parent: None,
                         name: name.to_owned(),
                         func,
                     };
@@ -198,9 +231,9 @@ impl ComponentExports {
                     }
                     for (function, item) in instance.exports(engine) {
                         if let ComponentItem::ComponentFunc(func) = item.ty {
-                            let interface = Some(name.to_owned());
                             let function = FunctionExport {
-                                interface,
+                                interface: Some(name),
+                                parent,
                                 name: function.to_owned(),
                                 func,
                             };

@@ -47,17 +47,19 @@ pub(super) struct Constructor {
 }
 
 /// An exported function, as the component declares it.
-pub(super) struct FunctionExport {
+pub(super) struct FunctionExport<'a> {
     /// The interface, such as `acme:shop/stock@1.0.0`. `None` if the world exports the function itself.
-    pub(super) interface: Option<String>,
+    pub(super) interface: Option<&'a str>,
+    /// The index of the interface. Its name can be long, so its functions neither copy it nor look it up.
+    pub(super) parent: Option<ComponentExportIndex>,
     pub(super) name: String,
     pub(super) func: ComponentFunc,
 }
 
-impl FunctionExport {
+impl FunctionExport<'_> {
     /// The name of the method with its interface, such as `stock.get`.
     fn qualified_name(&self) -> String {
-        let Some(interface) = &self.interface else {
+        let Some(interface) = self.interface else {
             return self.name.clone();
         };
         let interface = interface.rsplit('/').next().unwrap_or(interface);
@@ -67,9 +69,9 @@ impl FunctionExport {
 }
 
 /// Appends a function, unless there are too many.
-pub(super) fn push_function(
-    functions: &mut Vec<FunctionExport>,
-    function: FunctionExport,
+pub(super) fn push_function<'a>(
+    functions: &mut Vec<FunctionExport<'a>>,
+    function: FunctionExport<'a>,
 ) -> Result<(), Problem> {
     if functions.len() == METHODS_MAX {
         return Err(invalid(format!(
@@ -84,7 +86,7 @@ pub(super) fn push_function(
 /// Collects the methods of a component, and checks their names, types and total size.
 pub(super) struct MethodCollector<'a> {
     component: &'a Component,
-    functions: &'a [FunctionExport],
+    functions: &'a [FunctionExport<'a>],
     methods: BTreeMap<String, ExportedFunction>,
     signature_bytes: usize,
 }
@@ -94,7 +96,7 @@ impl<'a> MethodCollector<'a> {
     /// qualified names. The functions of a resource always have its name before theirs, as in `account.deposit`.
     pub(super) fn collect(
         component: &'a Component,
-        functions: &'a [FunctionExport],
+        functions: &'a [FunctionExport<'a>],
     ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
         let mut collector = Self {
             component,
@@ -120,7 +122,7 @@ impl<'a> MethodCollector<'a> {
         Ok(collector.methods)
     }
 
-    fn add_function(&mut self, name: &str, function: &FunctionExport) -> Result<(), Problem> {
+    fn add_function(&mut self, name: &str, function: &FunctionExport<'_>) -> Result<(), Problem> {
         let signature = convert_signature(name, &function.func)?;
         let bytes_to_bytes =
             signature.accepts_raw_body() && signature.result == Some(WitType::Bytes);
@@ -134,7 +136,11 @@ impl<'a> MethodCollector<'a> {
         self.add(name, export)
     }
 
-    fn add_resource_method(&mut self, name: &str, method: &FunctionExport) -> Result<(), Problem> {
+    fn add_resource_method(
+        &mut self,
+        name: &str,
+        method: &FunctionExport<'_>,
+    ) -> Result<(), Problem> {
         if method.func.async_() {
             let detail =
                 format!("the method `{name}` of a resource is async, which is not supported");
@@ -172,12 +178,12 @@ impl<'a> MethodCollector<'a> {
     fn constructor_of(
         &self,
         name: &str,
-        method: &FunctionExport,
-    ) -> Result<&'a FunctionExport, Problem> {
+        method: &FunctionExport<'_>,
+    ) -> Result<&'a FunctionExport<'a>, Problem> {
         let resource = name.split('.').next().unwrap_or(name);
         let wanted = format!("[constructor]{resource}");
         let mut functions = self.functions.iter();
-        let found = functions.find(|it| it.name == wanted && it.interface == method.interface);
+        let found = functions.find(|it| it.parent == method.parent && it.name == wanted);
         found.ok_or_else(|| {
             invalid(format!(
                 "the resource `{resource}` has no constructor, so no call could reach `{name}`"
@@ -186,12 +192,10 @@ impl<'a> MethodCollector<'a> {
         })
     }
 
-    fn index_of(&self, function: &FunctionExport) -> Result<ComponentExportIndex, Problem> {
-        let interface = function.interface.as_deref();
-        let interface =
-            interface.and_then(|interface| self.component.get_export_index(None, interface));
+    fn index_of(&self, function: &FunctionExport<'_>) -> Result<ComponentExportIndex, Problem> {
+        let parent = function.parent.as_ref();
         let name = &function.name;
-        let index = self.component.get_export_index(interface.as_ref(), name);
+        let index = self.component.get_export_index(parent, name);
         index.ok_or_else(|| {
             Problem::new(Code::Internal, format!("the export `{name}` has no index"))
         })

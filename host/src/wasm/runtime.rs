@@ -15,6 +15,7 @@ use super::call_context::ClassRevision;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{Compiler, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
+use super::component_interface::check_names;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
 use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
@@ -243,7 +244,7 @@ impl Runtime {
         let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
             let _lock = task_lock;
-            shared.load_stored(digest, share, rights)
+            shared.load_stored(digest, share, rights, purpose)
         });
         if let Some(component) = stored.await? {
             return Ok(component);
@@ -254,7 +255,7 @@ impl Runtime {
         let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
             let _lock = lock;
-            shared.load_new(digest, &code, share, rights)
+            shared.load_new(digest, &code, share, rights, purpose)
         });
         new.await
     }
@@ -369,6 +370,7 @@ impl Shared {
         digest: &Digest,
         mut share: Share,
         rights: EngineRights,
+        purpose: LoadPurpose,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         self.loaded.remove(digest); // from a retired engine
         let Some(code) = self.compiled.get(digest) else {
@@ -380,7 +382,8 @@ impl Shared {
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, component, &code, linker, share).map(Some)
+                self.link(digest, component, &code, linker, share, purpose)
+                    .map(Some)
             }
             Err(error) => {
                 let reason = error_mapping::error_chain(&error);
@@ -397,6 +400,7 @@ impl Shared {
         code: &CompiledCode,
         mut share: Share,
         rights: EngineRights,
+        purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
         let linker = self.linker(code.footprint, rights)?;
@@ -407,7 +411,7 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, component, code, linker, share)
+        self.link(digest, component, code, linker, share, purpose)
     }
 
     /// Returns the linker of the engine for the code with this footprint.
@@ -435,7 +439,11 @@ impl Shared {
         code: &CompiledCode,
         mut linker: &'a Linker<StoreData>,
         mut share: Share,
+        purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
+        if purpose == LoadPurpose::Deployment {
+            check_names(&component)?;
+        }
         if !self.limits.kept_pages.admits(&component) {
             linker = self.linker(code.footprint, EngineRights::TEAM_ENGINE_ONLY)?;
             component = code.load(linker.engine()).map_err(|error| {

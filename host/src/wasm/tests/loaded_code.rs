@@ -10,6 +10,7 @@ use oprc_types::id::Digest;
 use oprc_types::limits::{KIB, MIB};
 
 use super::{Fixture, call_json, class, compiler_in_this_process, upload};
+use crate::wasm::component_interface::NAME_BYTES_MAX;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
 
 /// A component whose method `last` returns the byte at `address`, which is `value`. It has `items` besides.
@@ -181,4 +182,39 @@ async fn loaded_code_is_a_mapping_of_its_file() {
     let file = fs::canonicalize(file).unwrap();
     let maps = fs::read_to_string("/proc/self/maps").unwrap();
     assert!(maps.contains(file.to_str().unwrap()));
+}
+
+#[tokio::test]
+async fn name_past_the_limit_is_rejected_only_in_a_deployment() {
+    let fixture = Fixture::new();
+    let with_names = |import: usize, export: usize, item: usize| {
+        let import = format!("spin:a/{}", "a".repeat(import - "spin:a/".len()));
+        let export = "b".repeat(export);
+        let item = "c".repeat(item);
+        let text = format!(
+            r#"(component
+                (import "{import}" (instance (export "{item}" (func))))
+                (core module $m (func (export "f") (result i32) (i32.const 7)))
+                (core instance $i (instantiate $m))
+                (func $f (result u32) (canon lift (core func $i "f")))
+                (instance $x (export "get" (func $f)))
+                (export "{export}" (instance $x)))"#
+        );
+        wat::parse_str(text).unwrap()
+    };
+    let max = NAME_BYTES_MAX;
+    fixture.load(&with_names(max, max, max)).await.unwrap();
+    for component in [
+        with_names(max + 1, max, max),
+        with_names(max, max + 1, max),
+        with_names(max, max, max + 1),
+    ] {
+        let problem = fixture.load(&component).await.err().unwrap();
+        assert_eq!(problem.kind(), Code::InvalidComponent);
+        assert!(problem.detail.contains("1024 bytes"), "{problem}");
+        let digest = Digest::of(&component);
+        let holder = class("Old");
+        let deployed = fixture.runtime.load(&digest, &holder, LoadPurpose::Calls);
+        assert_eq!(call_json(&deployed.await.unwrap(), "get", "").await, "7");
+    }
 }

@@ -7,7 +7,7 @@
 //! The engine maps the files, so the kernel can reclaim their pages. Therefore a file never changes: it is renamed into place.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt, FileExt as _, OpenOptionsExt, PermissionsExt};
@@ -41,6 +41,8 @@ pub(super) struct CompiledCache {
     undeployed_bytes_max: u64,
     /// The components of the deployed classes. `None` until they are known.
     deployed: Mutex<Option<BTreeSet<Digest>>>,
+    /// The footprints of the files that [`Self::get`] has verified.
+    footprints: Mutex<HashMap<Digest, Footprint>>,
 }
 
 /// The compiled code of a component.
@@ -82,6 +84,7 @@ impl CompiledCache {
             code_version: code_version(engine),
             undeployed_bytes_max,
             deployed: Mutex::default(),
+            footprints: Mutex::default(),
         };
         for entry in fs::read_dir(dir).map_err(io_error)?.flatten() {
             let name = entry.file_name();
@@ -107,15 +110,23 @@ impl CompiledCache {
         fs::metadata(self.path(digest)).map_or(0, |file| file.len())
     }
 
+    /// Returns the footprint from an earlier [`Self::get`]. That in the file could be damaged, and then prevent every load.
+    pub(super) fn known_footprint(&self, digest: &Digest) -> Option<Footprint> {
+        self.footprints.lock().get(digest).copied()
+    }
+
     /// Finds and verifies the code of a component. Returns `None` if there is none, and deletes damaged code.
     pub(super) fn get(&self, digest: &Digest) -> Option<CompiledCode> {
         let path = self.path(digest);
         match verify(&File::open(&path).ok()?) {
-            Ok(footprint) => Some(CompiledCode {
-                footprint,
-                path: Some(path),
-                output: None,
-            }),
+            Ok(footprint) => {
+                self.footprints.lock().insert(*digest, footprint);
+                Some(CompiledCode {
+                    footprint,
+                    path: Some(path),
+                    output: None,
+                })
+            }
             Err(error) => {
                 self.remove_unusable(digest, &error.to_string());
                 None
@@ -173,6 +184,7 @@ impl CompiledCache {
 
     /// Deletes the code of a component. Errors are ignored, because an unused file does no harm.
     pub(super) fn remove(&self, digest: &Digest) {
+        self.footprints.lock().remove(digest);
         let _ = fs::remove_file(self.path(digest));
     }
 

@@ -12,10 +12,14 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::OwnedMutexGuard;
 
 use super::component::LoadedComponent;
-use crate::fairness::{FairPool, PoolSize, PoolUsage, Share, ShareReached, Shareholder};
+use crate::fairness::{
+    FairPool, PoolSize, PoolUsage, Share, ShareReached, Shareholder, runtime_threads,
+};
 
 /// One class alone can use three quarters of the bytes; see [`PoolSize::factor`].
 const SHARE_FACTOR: usize = 3;
+/// With fewer threads for loads, one class or team would leave none for others.
+const LOAD_THREADS_MIN: usize = 2;
 
 /// The loaded components.
 pub(super) struct LoadedComponents {
@@ -27,6 +31,10 @@ pub(super) struct LoadedComponents {
     clock: AtomicU64,
     /// A lock for each component that is being loaded.
     loads: Mutex<HashMap<Digest, Arc<tokio::sync::Mutex<()>>>>,
+    /// A place for each thread that loads code from disk. The thread keeps it, because it goes on if the caller leaves.
+    pub(super) disk_loads: FairPool,
+    /// The same for code that was just compiled. That code is in memory, so it must not wait behind the loads from disk.
+    pub(super) new_loads: FairPool,
 }
 
 struct Entry {
@@ -44,6 +52,7 @@ impl Entry {
 
 impl LoadedComponents {
     pub(super) fn new(bytes_max: usize, components_max: usize) -> Self {
+        let threads = runtime_threads().max(LOAD_THREADS_MIN);
         Self {
             entries: RwLock::default(),
             memory: FairPool::with_size(PoolSize {
@@ -54,6 +63,8 @@ impl LoadedComponents {
             components_max,
             clock: AtomicU64::new(0),
             loads: Mutex::default(),
+            disk_loads: FairPool::new(threads),
+            new_loads: FairPool::new(threads),
         }
     }
 

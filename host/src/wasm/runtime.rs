@@ -210,7 +210,7 @@ impl Runtime {
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
-    /// for one digest share one load. The compilation and the memory count for `holder`.
+    /// for one digest share one load. The compilation, the thread and the memory count for `holder`.
     ///
     /// # Errors
     /// `not-found` if the host does not store the component, `invalid-component` if it cannot run, `overloaded` if
@@ -240,10 +240,11 @@ impl Runtime {
             self.0.loads.memory.increment();
             return Ok(component);
         }
+        let place = self.0.loaded.disk_loads.wait_in_task(holder.clone()).await;
         let task_lock = Arc::clone(&lock);
         let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
-            let _lock = task_lock;
+            let _held = (task_lock, place);
             shared.load_stored(digest, share, rights, purpose)
         });
         if let Some(component) = stored.await? {
@@ -252,9 +253,10 @@ impl Runtime {
         let code = self.0.compiler.compile(&digest, holder, purpose).await?;
         self.0.loads.compiled.increment();
         rights.check(code.footprint.is_async)?;
+        let place = self.0.loaded.new_loads.wait_in_task(holder.clone()).await;
         let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
-            let _lock = lock;
+            let _held = (lock, place);
             shared.load_new(digest, &code, share, rights, purpose)
         });
         new.await
@@ -311,6 +313,12 @@ impl Runtime {
     #[cfg(test)]
     pub(super) async fn pause_compiler(&self) -> Vec<crate::fairness::Share> {
         self.0.compiler.pause().await
+    }
+
+    /// The places for loads from disk.
+    #[cfg(test)]
+    pub(super) fn disk_loads(&self) -> &FairPool {
+        &self.0.loaded.disk_loads
     }
 
     async fn blocking<T: Send + 'static>(
@@ -373,11 +381,19 @@ impl Shared {
         purpose: LoadPurpose,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         self.loaded.remove(digest); // from a retired engine
+        // Callers retry a rejected load, which must not read the whole file each time.
+        if let Some(footprint) = self.compiled.known_footprint(digest) {
+            rights.check(footprint.is_async)?;
+            self.reserve(&mut share, footprint.loaded_bytes)?;
+        }
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
         rights.check(code.footprint.is_async)?;
-        self.reserve(&mut share, code.footprint.loaded_bytes)?;
+        let missing = code.footprint.loaded_bytes.saturating_sub(share.units());
+        if missing > 0 {
+            self.reserve(&mut share, missing)?;
+        }
         let linker = self.linker(code.footprint, rights)?;
         match code.load(linker.engine()) {
             Ok(component) => {

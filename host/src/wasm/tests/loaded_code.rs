@@ -218,3 +218,43 @@ async fn name_past_the_limit_is_rejected_only_in_a_deployment() {
         assert_eq!(call_json(&deployed.await.unwrap(), "get", "").await, "7");
     }
 }
+
+#[tokio::test]
+async fn load_past_the_share_of_threads_waits_and_other_classes_go_on() {
+    let fixture = Fixture::new();
+    let first = component(0, 1, "");
+    let digest = upload(&fixture.runtime, &first).await.unwrap();
+    let holder = class("Evil");
+    fixture.runtime.compile(&digest, &holder).await.unwrap();
+    let places = fixture.runtime.disk_loads();
+    let mut taken: Vec<_> = std::iter::from_fn(|| places.take(&holder).ok()).collect();
+    let runtime = fixture.runtime.clone();
+    let waiting =
+        tokio::spawn(async move { runtime.load(&digest, &holder, LoadPurpose::Calls).await });
+    load(&fixture, "Other", &component(0, 2, "")).await.unwrap();
+    assert!(!is_loaded(&fixture, &first));
+    drop(taken.pop());
+    waiting.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn repeated_load_without_memory_does_not_read_the_code() {
+    let fixture = small_memory();
+    let _first = load(&fixture, "Evil", &one_mib(1)).await.unwrap();
+    let _second = load(&fixture, "Evil", &one_mib(2)).await.unwrap();
+    let third = one_mib(3);
+    let assert_rejected = async || {
+        let problem = load(&fixture, "Evil", &third).await.err().unwrap();
+        assert_eq!(problem.kind(), Code::Overloaded);
+    };
+    assert_rejected().await; // just compiled
+    assert_rejected().await; // from disk
+    let name = Digest::of(&third).to_string();
+    let mut files = code_files(&fixture).into_iter();
+    let file = files.find(|file| file.to_string_lossy().contains(&name));
+    let file = file.unwrap();
+    // a load that read this would replace it
+    fs::write(&file, "damaged").unwrap();
+    assert_rejected().await;
+    assert_eq!(fs::read(&file).unwrap(), b"damaged");
+}

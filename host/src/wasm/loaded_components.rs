@@ -3,6 +3,7 @@
 //! Only this cache and the calls in progress refer to a component. A component without calls is idle. The cache evicts only idle
 //! ones, so every component in memory counts for the class that loaded it.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -106,7 +107,9 @@ impl LoadedComponents {
             let Err(reached) = share.grow(bytes) else {
                 return Ok(());
             };
-            if !self.fits_without_idle(&reached, bytes) || !self.evict(Some(share.holder())) {
+            // its own go first, so that a class with many deployments replaces them
+            let is_other = |holder: &Shareholder| holder != share.holder();
+            if !self.fits_without_idle(&reached, bytes) || !self.evict(is_other) {
                 return Err(reached);
             }
         }
@@ -120,7 +123,7 @@ impl LoadedComponents {
             used_at: AtomicU64::new(self.clock.fetch_add(1, Ordering::Relaxed)),
         };
         self.entries.write().insert(digest, entry);
-        while self.len() > self.components_max && self.evict(None) {}
+        while self.len() > self.components_max && self.evict_from_largest_holder() {}
     }
 
     /// Removes a component that no class uses.
@@ -150,14 +153,23 @@ impl LoadedComponents {
             .is_some_and(|free| held + bytes <= SHARE_FACTOR * (free + 1))
     }
 
-    /// Evicts the idle component that was unused for the longest time. Those of `holder` go first, so that a class with many
-    /// deployments replaces its own. Returns `false` if none is idle.
-    fn evict(&self, holder: Option<&Shareholder>) -> bool {
+    /// Evicts an idle component. Those of the shareholder with the most components go first.
+    fn evict_from_largest_holder(&self) -> bool {
+        let mut counts: HashMap<Shareholder, usize> = HashMap::new();
+        for entry in self.entries.read().values() {
+            *counts.entry(entry.share.holder().clone()).or_default() += 1;
+        }
+        self.evict(|holder| Reverse(counts.get(holder).copied()))
+    }
+
+    /// Evicts the idle component whose holder has the lowest `rank`, and among those the one that was unused for the longest
+    /// time. Returns `false` if none is idle.
+    fn evict<R: Ord>(&self, rank: impl Fn(&Shareholder) -> R) -> bool {
         let mut entries = self.entries.write();
         let idle = entries.iter().filter(|(_, entry)| entry.is_idle());
         let oldest = idle.min_by_key(|(_, entry)| {
-            let is_of_other_holder = Some(entry.share.holder()) != holder;
-            (is_of_other_holder, entry.used_at.load(Ordering::Relaxed))
+            let used_at = entry.used_at.load(Ordering::Relaxed);
+            (rank(entry.share.holder()), used_at)
         });
         let digest = oldest.map(|(digest, _)| *digest);
         let evicted = digest.and_then(|digest| entries.remove(&digest));

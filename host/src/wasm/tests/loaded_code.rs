@@ -151,6 +151,17 @@ async fn component_past_the_number_evicts_an_idle_one() {
 }
 
 #[tokio::test]
+async fn component_past_the_number_evicts_from_the_class_with_the_most() {
+    let fixture = fixture(|config| config.components_max = 3);
+    let components = [1, 2, 3, 4].map(|value| component(0, value, ""));
+    for (name, component) in ["A", "Evil", "Evil", "B"].into_iter().zip(&components) {
+        load(&fixture, name, component).await.unwrap();
+    }
+    let loaded = components.each_ref().map(|c| is_loaded(&fixture, c));
+    assert_eq!(loaded, [true, false, true, true]);
+}
+
+#[tokio::test]
 async fn code_that_no_class_runs_is_limited_on_disk() {
     let fixture = fixture(|config| config.undeployed_code_bytes_max = 2 * MIB as u64);
     let deployed = component(0, 1, "");

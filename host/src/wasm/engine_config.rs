@@ -54,20 +54,20 @@ const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
 const CODE_FORMAT: u32 = 5;
 
-/// Creates the engine for concurrent turns that have up to `places` places; see [`places_of`].
+/// Creates the engine for concurrent turns that have up to `places` places; see [`places_of`] and [`keeps_pages`].
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
+pub(super) fn new_engine(places: u32, keeps_pages: bool) -> wasmtime::Result<Engine> {
     let mut pool = pool(places);
-    if keeps_pages() {
+    if keeps_pages {
         pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
             .pagemap_scan(Enabled::Auto);
     }
     Engine::new(&host_config(pool))
 }
 
-/// Returns whether the main engine keeps changed pages on this system.
+/// Returns whether the main engine may keep changed pages on this system.
 pub(super) fn keeps_pages() -> bool {
     // The scan skips pages in swap space, which the next guest could then read.
     let has_no_swap = fs::read_to_string("/proc/swaps").is_ok_and(|swaps| lists_no_swap(&swaps));

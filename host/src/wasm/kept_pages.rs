@@ -12,10 +12,11 @@ use std::io::{self, Read as _, Seek as _};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use oprc_types::limits::{KIB, MIB};
+use wasmtime::Engine;
 use wasmtime::component::Component;
-use wasmtime::{Engine, PoolingAllocationConfig};
 
 use super::engine_config::MEMORY_RESIDENT_BYTES;
 
@@ -23,12 +24,15 @@ use super::engine_config::MEMORY_RESIDENT_BYTES;
 const INSTANCES_PER_CHECK: usize = 128;
 /// The thread measures when the pages can have grown by one part in this many of the limit. A measurement takes milliseconds.
 const GROWTH_DIVISOR: usize = 4;
+/// After a measurement, the thread pauses for this many times its duration, unless the pages can be beyond the limit.
+const PAUSE_FACTOR: u32 = 50;
 /// A page of WebAssembly.
 const WASM_PAGE_BYTES: usize = 64 * KIB;
 
 /// Decides which components may run in the main engine. Dropping it ends the thread.
 pub(super) struct KeptPages {
     main_engine: Engine,
+    keeps_pages: bool,
     bytes_max: usize,
     /// Instances in the main engine since the start.
     instances: AtomicUsize,
@@ -37,20 +41,25 @@ pub(super) struct KeptPages {
 }
 
 impl KeptPages {
-    /// Starts the thread, if the pool can keep pages on this system.
+    /// Starts the thread, if the pool of the main engine keeps pages.
     ///
     /// # Errors
     /// If the thread does not start, or a file in `/proc` cannot be opened.
-    pub(super) fn start(main_engine: &Engine, bytes_max: usize) -> io::Result<Arc<Self>> {
+    pub(super) fn start(
+        main_engine: &Engine,
+        keeps_pages: bool,
+        bytes_max: usize,
+    ) -> io::Result<Arc<Self>> {
         let (checks, receiver) = mpsc::sync_channel(1);
         let pages = Arc::new(Self {
             main_engine: main_engine.clone(),
+            keeps_pages,
             bytes_max,
             instances: AtomicUsize::new(0),
             is_retired: AtomicBool::new(false),
             checks,
         });
-        if PoolingAllocationConfig::is_pagemap_scan_available() {
+        if keeps_pages {
             let meter = Meter::open()?;
             let pages = Arc::downgrade(&pages);
             std::thread::Builder::new()
@@ -72,15 +81,21 @@ impl KeptPages {
         }
     }
 
-    /// Returns whether new calls must not use the components in `engine`.
-    pub(super) fn is_retired(&self, engine: &Engine) -> bool {
-        self.is_retired.load(Ordering::Relaxed) && Engine::same(engine, &self.main_engine)
+    /// Returns whether the host has retired the main engine.
+    pub(super) fn is_main_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a component may stay in its engine. The main engine runs only those with [`sole_memory_bytes`].
+    /// Returns whether new calls must not use the components in `engine`.
+    pub(super) fn is_retired(&self, engine: &Engine) -> bool {
+        self.is_main_retired() && Engine::same(engine, &self.main_engine)
+    }
+
+    /// Returns whether a component may stay in its engine. A main engine that keeps pages runs only those with [`sole_memory_bytes`].
     pub(super) fn admits(&self, component: &Component) -> bool {
         let engine = component.engine();
-        !Engine::same(engine, &self.main_engine)
+        !self.keeps_pages
+            || !Engine::same(engine, &self.main_engine)
             || (!self.is_retired(engine) && sole_memory_bytes(component).is_some())
     }
 }
@@ -118,6 +133,9 @@ struct Meter {
     smaps: File,
     /// The counters before the last measurement.
     measured_at: Option<Counters>,
+    /// The result of the last measurement.
+    kept_bytes: usize,
+    pause_end: Instant,
     page_bytes: usize,
 }
 
@@ -127,19 +145,24 @@ impl Meter {
             stat: File::open("/proc/self/stat")?,
             smaps: File::open("/proc/self/smaps")?,
             measured_at: None,
+            kept_bytes: 0,
+            pause_end: Instant::now(),
             page_bytes: 0,
         })
     }
 
-    /// Returns the bytes of the kept pages; `None` if they cannot have grown much since the last measurement.
+    /// Returns the bytes of the kept pages; `None` if no measurement is due.
     fn measure_if_grown(&mut self, pages: &KeptPages) -> io::Result<Option<usize>> {
         let instances = pages.instances.load(Ordering::Relaxed);
         let now = Counters::parse(instances, &read_again(&mut self.stat)?);
         let now = now.ok_or(io::ErrorKind::InvalidData)?;
-        if let Some(before) = &self.measured_at
-            && now.growth_bytes_max(before, self.page_bytes) < pages.bytes_max / GROWTH_DIVISOR
-        {
-            return Ok(None);
+        let start = Instant::now();
+        if let Some(before) = &self.measured_at {
+            let growth = now.growth_bytes_max(before, self.page_bytes);
+            let is_paused = start < self.pause_end;
+            if growth < due_growth_bytes(self.kept_bytes, pages.bytes_max, is_paused) {
+                return Ok(None);
+            }
         }
         self.measured_at = Some(now);
         let smaps = read_again(&mut self.smaps)?;
@@ -149,7 +172,19 @@ impl Meter {
         self.page_bytes = page_bytes.ok_or(io::ErrorKind::InvalidData)?;
         let metrics = pages.main_engine.pooling_allocator_metrics();
         let known = metrics.map_or(0, |metrics| metrics.unused_memory_bytes_resident());
-        Ok(Some(known + inaccessible_bytes(&smaps)))
+        self.kept_bytes = known + inaccessible_bytes(&smaps);
+        self.pause_end = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+        Ok(Some(self.kept_bytes))
+    }
+}
+
+/// Returns the growth at which the next measurement is due. A pause skips only those that could not find too many pages.
+fn due_growth_bytes(kept_bytes: usize, bytes_max: usize, is_paused: bool) -> usize {
+    let part = bytes_max / GROWTH_DIVISOR;
+    if is_paused {
+        part.max(bytes_max.saturating_sub(kept_bytes))
+    } else {
+        part
     }
 }
 
@@ -235,6 +270,13 @@ mod tests {
             resident_pages: 24,
         };
         assert_eq!(Counters::parse(1, stat), Some(expected));
+    }
+
+    #[test]
+    fn pause_ends_when_the_pages_can_have_reached_the_limit() {
+        assert_eq!(due_growth_bytes(10, 100, false), 25);
+        assert_eq!(due_growth_bytes(10, 100, true), 90);
+        assert_eq!(due_growth_bytes(90, 100, true), 25);
     }
 
     #[test]

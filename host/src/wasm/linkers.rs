@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn only_a_class_without_a_team_gets_the_main_engine() {
-        let main = engine_config::new_engine(1).unwrap();
+        let main = engine_config::new_engine(1, false).unwrap();
         let ticker = EpochTicker::start(&main).unwrap();
         let linkers = Linkers::new(&main, 1).unwrap();
         let is_main = |holder| {

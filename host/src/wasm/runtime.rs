@@ -92,11 +92,12 @@ impl Runtime {
             nested,
         });
         let all_places = config.turns_max + nested as u32;
-        let engine = engine_config::new_engine(all_places).map_err(engine_error)?;
+        let keeps_pages = engine_config::keeps_pages();
+        let engine = engine_config::new_engine(all_places, keeps_pages).map_err(engine_error)?;
         let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
-        let kept_pages = KeptPages::start(&engine, config.kept_bytes_max)
+        let kept_pages = KeptPages::start(&engine, keeps_pages, config.kept_bytes_max)
             .map_err(|error| RuntimeError::Engine(format!("cannot watch its pages: {error}")))?;
         let memory = guest_memory();
         let long_steps = Arc::new(LongSteps::new());
@@ -434,8 +435,11 @@ impl Shared {
     fn linker(
         &self,
         footprint: Footprint,
-        rights: EngineRights,
+        mut rights: EngineRights,
     ) -> Result<&Linker<StoreData>, Problem> {
+        if self.limits.kept_pages.is_main_retired() {
+            rights = EngineRights::TEAM_ENGINE_ONLY; // async code still gets its engine
+        }
         let linker = self
             .linkers
             .select(footprint.is_async, rights, &self.limits.ticker);

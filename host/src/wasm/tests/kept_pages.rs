@@ -63,10 +63,10 @@ async fn turns_with_ever_smaller_memories_retire_the_main_engine() {
 }
 
 #[tokio::test]
-async fn component_with_two_memories_stays_out_of_the_main_engine() {
+async fn component_with_two_memories_stays_out_of_an_engine_that_keeps_pages() {
     let fixture = Fixture::new();
     let one = fixture.load(&component("")).await.unwrap();
     let two = fixture.load(&component("(memory 1)")).await.unwrap();
-    assert!(!Engine::same(&one.engine, &two.engine));
+    assert_eq!(Engine::same(&one.engine, &two.engine), !keeps_pages());
     assert_eq!(call_json(&two, "grow", r#"{"pages":1}"#).await, "9");
 }

@@ -18,11 +18,14 @@ use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use super::error::RuntimeError;
+use crate::fairness::{FairPool, Shareholder};
 
 /// Concurrent uploads of one [`Uploader`]. A further one replaces an idle upload, or is rejected with `overloaded`.
 const UPLOADS_MAX: usize = 16;
 /// Concurrent uploads of all teams. A team gets another one while it has fewer than are free.
 const TEAM_UPLOADS_MAX: usize = 2 * UPLOADS_MAX;
+/// Threads that store the chunks of teams; half of them can be of one team. Further chunks wait.
+const TEAM_THREADS_MAX: usize = 8;
 /// An upload is idle after this time without a chunk.
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
 /// When a rejected uploader may retry.
@@ -41,6 +44,7 @@ pub(crate) struct ComponentStore(Arc<Shared>);
 struct Shared {
     dir: PathBuf,
     uploads: Mutex<Uploads>,
+    team_threads: FairPool,
     /// Damaged components that were removed since the start.
     damaged: Mutex<HashSet<Digest>>,
     /// When a component was first seen to be unused. [`ComponentStore::renew`] removes the entry.
@@ -122,6 +126,7 @@ impl ComponentStore {
         Ok(Self(Arc::new(Shared {
             dir: dir.to_owned(),
             uploads: Mutex::default(),
+            team_threads: FairPool::new(TEAM_THREADS_MAX),
             damaged: Mutex::default(),
             unused_since: Mutex::default(),
             next_upload: AtomicU64::new(0),
@@ -132,6 +137,12 @@ impl ComponentStore {
     #[cfg(test)]
     pub(crate) fn contains(&self, digest: &Digest) -> bool {
         self.0.path(digest).is_file()
+    }
+
+    /// The places for the chunks of teams.
+    #[cfg(test)]
+    pub(super) fn team_threads(&self) -> &FairPool {
+        &self.0.team_threads
     }
 
     /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`], so that it can be deployed.
@@ -158,8 +169,16 @@ impl ComponentStore {
 
     async fn put_as(&self, uploader: Uploader, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let shared = Arc::clone(&self.0);
-        let stored = tokio::task::spawn_blocking(move || shared.put(uploader, &chunk)).await;
-        stored.map_err(|error| {
+        let mut place = None;
+        if let Uploader::Team(team) = uploader {
+            let holder = Shareholder::Team(team);
+            place = Some(shared.team_threads.wait_in_task(holder).await);
+        }
+        let stored = tokio::task::spawn_blocking(move || {
+            let _place = place; // the thread goes on if the client leaves
+            shared.put(uploader, &chunk)
+        });
+        stored.await.map_err(|error| {
             Problem::new(
                 Code::Internal,
                 format!("storing a component failed: {error}"),

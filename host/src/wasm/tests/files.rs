@@ -7,13 +7,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use oprc_types::access::ClassPatterns;
+use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::error::Code;
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
 use oprc_types::wire::PutChunk;
 
 use super::{Fixture, call_json, class, guest, runtime_in, upload};
+use crate::fairness::Shareholder;
 use crate::wasm::LoadPurpose;
 use crate::wasm::component_store::UNUSED_RETENTION;
 
@@ -137,6 +138,28 @@ async fn abandoned_uploads_use_only_the_share_of_their_uploader() {
     assert_eq!(begun, [16, 8, 4, 16]);
     let fetched = store.put_fetched(chunk(&[4, 5], 0, 2)).await;
     assert!(fetched.unwrap().complete);
+}
+
+#[tokio::test]
+async fn chunk_past_the_share_of_threads_waits_and_other_teams_go_on() {
+    let fixture = Fixture::new();
+    let store = fixture.runtime.components();
+    let of_team = |pattern: &str, byte: u8| PutChunk {
+        deployable: Some(ClassPatterns {
+            patterns: vec![pattern.to_owned()],
+        }),
+        ..chunk(&[byte], 0, 1)
+    };
+    let red = of_team("Red*", 1);
+    let holder = Shareholder::Team(Team::of(red.deployable.as_ref().unwrap()));
+    let threads = store.team_threads();
+    let mut taken: Vec<_> = std::iter::from_fn(|| threads.take(&holder).ok()).collect();
+    let red_store = store.clone();
+    let waiting = tokio::spawn(async move { red_store.put(red).await });
+    assert!(store.put(of_team("Blue*", 2)).await.unwrap().complete);
+    assert!(!store.contains(&Digest::of(&[1])));
+    drop(taken.pop());
+    assert!(waiting.await.unwrap().unwrap().complete);
 }
 
 #[tokio::test]

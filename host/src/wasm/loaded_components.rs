@@ -3,6 +3,7 @@
 //! Only this cache and the calls in progress refer to a component. A component without calls is idle. The cache evicts only idle
 //! ones, so every component in memory counts for the class that loaded it.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,10 +13,14 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::OwnedMutexGuard;
 
 use super::component::LoadedComponent;
-use crate::fairness::{FairPool, PoolSize, PoolUsage, Share, ShareReached, Shareholder};
+use crate::fairness::{
+    FairPool, PoolSize, PoolUsage, Share, ShareReached, Shareholder, runtime_threads,
+};
 
 /// One class alone can use three quarters of the bytes; see [`PoolSize::factor`].
 const SHARE_FACTOR: usize = 3;
+/// With fewer threads for loads, one class or team would leave none for others.
+const LOAD_THREADS_MIN: usize = 2;
 
 /// The loaded components.
 pub(super) struct LoadedComponents {
@@ -27,6 +32,10 @@ pub(super) struct LoadedComponents {
     clock: AtomicU64,
     /// A lock for each component that is being loaded.
     loads: Mutex<HashMap<Digest, Arc<tokio::sync::Mutex<()>>>>,
+    /// A place for each thread that loads code from disk. The thread keeps it, because it goes on if the caller leaves.
+    pub(super) disk_loads: FairPool,
+    /// The same for code that was just compiled. That code is in memory, so it must not wait behind the loads from disk.
+    pub(super) new_loads: FairPool,
 }
 
 struct Entry {
@@ -44,6 +53,7 @@ impl Entry {
 
 impl LoadedComponents {
     pub(super) fn new(bytes_max: usize, components_max: usize) -> Self {
+        let threads = runtime_threads().max(LOAD_THREADS_MIN);
         Self {
             entries: RwLock::default(),
             memory: FairPool::with_size(PoolSize {
@@ -54,6 +64,8 @@ impl LoadedComponents {
             components_max,
             clock: AtomicU64::new(0),
             loads: Mutex::default(),
+            disk_loads: FairPool::new(threads),
+            new_loads: FairPool::new(threads),
         }
     }
 
@@ -95,7 +107,9 @@ impl LoadedComponents {
             let Err(reached) = share.grow(bytes) else {
                 return Ok(());
             };
-            if !self.fits_without_idle(&reached, bytes) || !self.evict(Some(share.holder())) {
+            // its own go first, so that a class with many deployments replaces them
+            let is_other = |holder: &Shareholder| holder != share.holder();
+            if !self.fits_without_idle(&reached, bytes) || !self.evict(is_other) {
                 return Err(reached);
             }
         }
@@ -109,7 +123,7 @@ impl LoadedComponents {
             used_at: AtomicU64::new(self.clock.fetch_add(1, Ordering::Relaxed)),
         };
         self.entries.write().insert(digest, entry);
-        while self.len() > self.components_max && self.evict(None) {}
+        while self.len() > self.components_max && self.evict_from_largest_holder() {}
     }
 
     /// Removes a component that no class uses.
@@ -139,14 +153,23 @@ impl LoadedComponents {
             .is_some_and(|free| held + bytes <= SHARE_FACTOR * (free + 1))
     }
 
-    /// Evicts the idle component that was unused for the longest time. Those of `holder` go first, so that a class with many
-    /// deployments replaces its own. Returns `false` if none is idle.
-    fn evict(&self, holder: Option<&Shareholder>) -> bool {
+    /// Evicts an idle component. Those of the shareholder with the most components go first.
+    fn evict_from_largest_holder(&self) -> bool {
+        let mut counts: HashMap<Shareholder, usize> = HashMap::new();
+        for entry in self.entries.read().values() {
+            *counts.entry(entry.share.holder().clone()).or_default() += 1;
+        }
+        self.evict(|holder| Reverse(counts.get(holder).copied()))
+    }
+
+    /// Evicts the idle component whose holder has the lowest `rank`, and among those the one that was unused for the longest
+    /// time. Returns `false` if none is idle.
+    fn evict<R: Ord>(&self, rank: impl Fn(&Shareholder) -> R) -> bool {
         let mut entries = self.entries.write();
         let idle = entries.iter().filter(|(_, entry)| entry.is_idle());
         let oldest = idle.min_by_key(|(_, entry)| {
-            let is_of_other_holder = Some(entry.share.holder()) != holder;
-            (is_of_other_holder, entry.used_at.load(Ordering::Relaxed))
+            let used_at = entry.used_at.load(Ordering::Relaxed);
+            (rank(entry.share.holder()), used_at)
         });
         let digest = oldest.map(|(digest, _)| *digest);
         let evicted = digest.and_then(|digest| entries.remove(&digest));

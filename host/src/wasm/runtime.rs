@@ -15,6 +15,7 @@ use super::call_context::ClassRevision;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{Compiler, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
+use super::component_interface::check_names;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
 use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
@@ -91,11 +92,12 @@ impl Runtime {
             nested,
         });
         let all_places = config.turns_max + nested as u32;
-        let engine = engine_config::new_engine(all_places).map_err(engine_error)?;
+        let keeps_pages = engine_config::keeps_pages();
+        let engine = engine_config::new_engine(all_places, keeps_pages).map_err(engine_error)?;
         let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
-        let kept_pages = KeptPages::start(&engine, config.kept_bytes_max)
+        let kept_pages = KeptPages::start(&engine, keeps_pages, config.kept_bytes_max)
             .map_err(|error| RuntimeError::Engine(format!("cannot watch its pages: {error}")))?;
         let memory = guest_memory();
         let long_steps = Arc::new(LongSteps::new());
@@ -209,7 +211,7 @@ impl Runtime {
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
-    /// for one digest share one load. The compilation and the memory count for `holder`.
+    /// for one digest share one load. The compilation, the thread and the memory count for `holder`.
     ///
     /// # Errors
     /// `not-found` if the host does not store the component, `invalid-component` if it cannot run, `overloaded` if
@@ -239,11 +241,12 @@ impl Runtime {
             self.0.loads.memory.increment();
             return Ok(component);
         }
+        let place = self.0.loaded.disk_loads.wait_in_task(holder.clone()).await;
         let task_lock = Arc::clone(&lock);
         let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
-            let _lock = task_lock;
-            shared.load_stored(digest, share, rights)
+            let _held = (task_lock, place);
+            shared.load_stored(digest, share, rights, purpose)
         });
         if let Some(component) = stored.await? {
             return Ok(component);
@@ -251,10 +254,11 @@ impl Runtime {
         let code = self.0.compiler.compile(&digest, holder, purpose).await?;
         self.0.loads.compiled.increment();
         rights.check(code.footprint.is_async)?;
+        let place = self.0.loaded.new_loads.wait_in_task(holder.clone()).await;
         let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
-            let _lock = lock;
-            shared.load_new(digest, &code, share, rights)
+            let _held = (lock, place);
+            shared.load_new(digest, &code, share, rights, purpose)
         });
         new.await
     }
@@ -310,6 +314,12 @@ impl Runtime {
     #[cfg(test)]
     pub(super) async fn pause_compiler(&self) -> Vec<crate::fairness::Share> {
         self.0.compiler.pause().await
+    }
+
+    /// The places for loads from disk.
+    #[cfg(test)]
+    pub(super) fn disk_loads(&self) -> &FairPool {
+        &self.0.loaded.disk_loads
     }
 
     async fn blocking<T: Send + 'static>(
@@ -369,18 +379,28 @@ impl Shared {
         digest: &Digest,
         mut share: Share,
         rights: EngineRights,
+        purpose: LoadPurpose,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         self.loaded.remove(digest); // from a retired engine
+        // Callers retry a rejected load, which must not read the whole file each time.
+        if let Some(footprint) = self.compiled.known_footprint(digest) {
+            rights.check(footprint.is_async)?;
+            self.reserve(&mut share, footprint.loaded_bytes)?;
+        }
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
         rights.check(code.footprint.is_async)?;
-        self.reserve(&mut share, code.footprint.loaded_bytes)?;
+        let missing = code.footprint.loaded_bytes.saturating_sub(share.units());
+        if missing > 0 {
+            self.reserve(&mut share, missing)?;
+        }
         let linker = self.linker(code.footprint, rights)?;
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, component, &code, linker, share).map(Some)
+                self.link(digest, component, &code, linker, share, purpose)
+                    .map(Some)
             }
             Err(error) => {
                 let reason = error_mapping::error_chain(&error);
@@ -397,6 +417,7 @@ impl Shared {
         code: &CompiledCode,
         mut share: Share,
         rights: EngineRights,
+        purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
         let linker = self.linker(code.footprint, rights)?;
@@ -407,15 +428,18 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, component, code, linker, share)
+        self.link(digest, component, code, linker, share, purpose)
     }
 
     /// Returns the linker of the engine for the code with this footprint.
     fn linker(
         &self,
         footprint: Footprint,
-        rights: EngineRights,
+        mut rights: EngineRights,
     ) -> Result<&Linker<StoreData>, Problem> {
+        if self.limits.kept_pages.is_main_retired() {
+            rights = EngineRights::TEAM_ENGINE_ONLY; // async code still gets its engine
+        }
         let linker = self
             .linkers
             .select(footprint.is_async, rights, &self.limits.ticker);
@@ -435,7 +459,11 @@ impl Shared {
         code: &CompiledCode,
         mut linker: &'a Linker<StoreData>,
         mut share: Share,
+        purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
+        if purpose == LoadPurpose::Deployment {
+            check_names(&component)?;
+        }
         if !self.limits.kept_pages.admits(&component) {
             linker = self.linker(code.footprint, EngineRights::TEAM_ENGINE_ONLY)?;
             component = code.load(linker.engine()).map_err(|error| {

@@ -3,14 +3,16 @@
 //! Timers, outboxes and the ends of held turns become messages without a further check, and all of them can go to one host. So
 //! they count as if all hosts stored as many as this one: see [`Spread`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use oprc_types::access::{ClassPattern, Team};
 use oprc_types::catalog::{CatalogView, NodeState};
 use oprc_types::limits::MIB_U64;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::catalog::purged_classes::PurgedClasses;
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
 use crate::state_machine::holds::HeldTurns as _;
@@ -170,6 +172,55 @@ impl StoredPartition {
         }
         Ok(())
     }
+}
+
+/// What the timers of each team count for.
+pub(crate) fn timer_bytes(
+    teams: &[MeasuredTeam],
+    partitions: &[StoredPartition],
+) -> Result<BTreeMap<Team, u64>, OdgmError> {
+    let mut bytes_by_team = BTreeMap::new();
+    for team in teams {
+        let mut bytes = 0;
+        for partition in partitions {
+            for class in partition.classes(team) {
+                bytes += partition.spread.weigh(partition.state.timer_bytes(*class)?);
+            }
+        }
+        bytes_by_team.insert(team.id, bytes);
+    }
+    Ok(bytes_by_team)
+}
+
+/// Forgets the purged classes that have no counted records in any of the `partitions`. Their team stays while its account has
+/// messages. Otherwise it could send again after each purge.
+pub(crate) fn forget_purged(
+    purged: &PurgedClasses,
+    partitions: impl FnOnce() -> Vec<StoredPartition>,
+    senders: &Mutex<SenderBytes>,
+) -> Result<(), OdgmError> {
+    // Before the partitions are listed, so that these include all that the classes have used.
+    let classes = purged.numbers();
+    let partitions = if classes.is_empty() {
+        Vec::new()
+    } else {
+        partitions()
+    };
+    let mut deleted = BTreeSet::new();
+    'classes: for class in classes {
+        for partition in &partitions {
+            if partition.state.has_counted_records(class)? {
+                continue 'classes;
+            }
+        }
+        deleted.insert(class);
+    }
+    let senders = senders.lock();
+    purged.forget(&deleted, |deployable| {
+        let account = senders.of_team(deployable, &distinct_patterns(deployable));
+        account.bytes > 0
+    });
+    Ok(())
 }
 
 #[cfg(test)]

@@ -15,7 +15,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::catalog::teams::TeamClasses;
 use crate::error::OdgmError;
-use crate::measured_team::{MeasuredTeam, Spread, StoredPartition, host_count};
+use crate::measured_team::{
+    MeasuredTeam, Spread, StoredPartition, forget_purged, host_count, timer_bytes,
+};
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
 use crate::storage::guard_records::GUARD_RECORDS_VERSION;
@@ -197,6 +199,8 @@ impl Odgm {
         let uploads = db
             .teams
             .stored_uploads(|digest| component_bytes(digest) > 0);
+        let purged = self.catalog.purged_classes();
+        forget_purged(purged, || self.stored_partitions(), &db.teams.senders)?;
         let teams = self.teams(uploads);
         let stored_bytes = |digest: &Digest| match component_bytes(digest) {
             0 => 0,
@@ -366,7 +370,7 @@ impl Odgm {
         Ok(())
     }
 
-    /// The teams with classes or `uploads`. Those that exceed their quota stay, because messages outlast a purge.
+    /// The teams with classes, also purged ones, or `uploads`. Those that exceed their quota stay, because messages outlast a purge.
     fn teams(&self, uploads: BTreeMap<Team, TeamUploads>) -> Vec<MeasuredTeam> {
         let mut teams = self.catalog.teams();
         for (team, uploaded) in uploads {
@@ -450,24 +454,6 @@ impl CompactionBackoff {
             self.forced_skips_left = FORCED_SKIPS;
         }
     }
-}
-
-/// What the timers of each team count for.
-fn timer_bytes(
-    teams: &[MeasuredTeam],
-    partitions: &[StoredPartition],
-) -> Result<BTreeMap<Team, u64>, OdgmError> {
-    let mut bytes_by_team = BTreeMap::new();
-    for team in teams {
-        let mut bytes = 0;
-        for partition in partitions {
-            for class in partition.classes(team) {
-                bytes += partition.spread.weigh(partition.state.timer_bytes(*class)?);
-            }
-        }
-        bytes_by_team.insert(team.id, bytes);
-    }
-    Ok(bytes_by_team)
 }
 
 /// Runs `work` on a thread that may block, and returns the pause that it has earned.

@@ -37,6 +37,7 @@ mod old_copies;
 mod partitions;
 #[cfg(test)]
 mod partitions_tests;
+pub(crate) mod purged_classes;
 mod record_keys;
 mod rollback;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use super::apply_command::apply_change;
 use super::audit::record_of;
 use super::change_set::CatalogReply;
 use super::class_teams::ClassTeams;
+use super::purged_classes::PurgedClasses;
 use super::record_keys::CatalogWrite;
 use super::rollback;
 use super::state::{CatalogState, ClassEntry};
@@ -24,6 +25,8 @@ pub(crate) struct SharedCatalog {
     state: RwLock<CatalogState>,
     view: watch::Sender<Arc<CatalogView>>,
     teams: RwLock<Arc<ClassTeams>>,
+    /// Grows while `state` is locked, so that no reader misses a class.
+    pub(super) purged_classes: PurgedClasses,
 }
 
 /// What a log entry does to the catalog.
@@ -43,6 +46,7 @@ impl SharedCatalog {
             state: RwLock::default(),
             view: watch::Sender::new(Arc::default()),
             teams: RwLock::default(),
+            purged_classes: PurgedClasses::default(),
         }
     }
 
@@ -57,7 +61,11 @@ impl SharedCatalog {
         let view = Arc::new(state.view());
         let classes = state.classes.values();
         let teams = ClassTeams::new(classes.filter_map(ClassEntry::newest));
-        *self.state.write() = state;
+        let mut current = self.state.write();
+        let known = newest_versions(current.classes.values());
+        self.purged_classes.add(&known, &state);
+        *current = state;
+        drop(current);
         *self.teams.write() = Arc::new(teams);
         self.view.send_replace(view);
         Ok(())
@@ -104,6 +112,7 @@ impl SharedCatalog {
         let before = self.view();
         let mut state = self.state.write();
         let known = changed.iter().filter_map(|name| state.classes.get(name));
+        let newest = newest_versions(known.clone());
         let mut purged: Vec<_> = known
             .map(|entry| (entry.record.id, entry.record.name.clone()))
             .collect();
@@ -112,6 +121,7 @@ impl SharedCatalog {
         }
         let view = Arc::new(state.view_after(&before, &changed));
         purged.retain(|(class, _)| state.is_purged(*class));
+        self.purged_classes.add(&newest, &state);
         // first, so that a turn that sees a class also sees its team
         self.update_teams(&state, &changed, &purged);
         drop(state);
@@ -182,6 +192,11 @@ impl SharedCatalog {
     }
 }
 
+fn newest_versions<'c>(classes: impl Iterator<Item = &'c ClassEntry>) -> Vec<Arc<Class>> {
+    let newest = classes.filter_map(|entry| entry.versions.last());
+    newest.cloned().collect()
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -218,6 +233,24 @@ mod tests {
             keeps_suspended: false,
             drained_at: None,
         })
+    }
+
+    #[test]
+    fn team_of_a_purged_class_is_remembered_until_nothing_counts_for_it() {
+        let catalog = SharedCatalog::new();
+        run(&catalog, deploy("Red1", "Red*"));
+        run(&catalog, remove("Red1", false));
+        let purged = &catalog.purged_classes;
+        assert!(purged.by_team().is_empty());
+        run(&catalog, remove("Red1", true));
+        let left_after = |deleted: &[u64], is_needed: bool| {
+            purged.forget(&deleted.iter().copied().collect(), |_| is_needed);
+            (purged.numbers().len(), purged.by_team().len())
+        };
+        assert_eq!(left_after(&[], false), (1, 1));
+        assert_eq!(left_after(&[1], false), (0, 1));
+        assert_eq!(left_after(&[], true), (0, 1));
+        assert_eq!(left_after(&[], false), (0, 0));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::id::Digest;
 
 use super::client::Catalog;
+use super::purged_classes::PurgedClasses;
 use super::state::CatalogState;
 
 /// What the catalog has of one team.
@@ -30,14 +31,27 @@ impl TeamClasses {
 }
 
 impl Catalog {
-    /// The teams with classes. Removed classes count, because their data stays until a purge.
+    /// The teams with classes. Removed classes count, because their data stays until a purge. So do [`Self::purged_classes`].
     pub(crate) fn teams(&self) -> BTreeMap<Team, TeamClasses> {
-        self.shared.with(teams)
+        self.shared
+            .with(|state| teams(state, self.purged_classes()))
+    }
+
+    /// The purged classes that still count for their teams on this host.
+    pub(crate) fn purged_classes(&self) -> &PurgedClasses {
+        &self.shared.purged_classes
     }
 }
 
-fn teams(state: &CatalogState) -> BTreeMap<Team, TeamClasses> {
+fn teams(state: &CatalogState, purged: &PurgedClasses) -> BTreeMap<Team, TeamClasses> {
     let mut teams: BTreeMap<Team, TeamClasses> = BTreeMap::new();
+    for (team, former) in purged.by_team() {
+        let mut classes = TeamClasses::new(former.deployable);
+        for (class, grid) in former.grids {
+            classes.by_grid.entry(grid).or_default().push(class);
+        }
+        teams.insert(team, classes);
+    }
     for entry in state.classes.values() {
         let Some(newest) = entry.versions.last() else {
             continue;

@@ -4,6 +4,7 @@
 //! stores of it. See `storage/class_purge.rs` for what the entries do.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oprc_types::catalog::CatalogView;
@@ -18,7 +19,7 @@ use crate::state_machine::messaging::{
     ChangeDeadLetters, DeadLetterAction, DeadLetterKey, ReadyKey,
 };
 use crate::storage::PageRange;
-use crate::storage::records::PurgeClass;
+use crate::storage::records::{PurgeClass, PurgeState};
 
 /// The version of log entries that purges need; see [`crate::raft::LOG_VERSION`].
 const PURGE_LOG_VERSION: u32 = 1;
@@ -150,8 +151,8 @@ async fn purge_all(
     for class in catalog.purged(state.classes_with_invocations()?) {
         delete_dead_invocations(partition, class).await?;
     }
-    let state = state.clone();
-    let classes = catalog.purged(blocking(move || state.unpurged_classes()).await?);
+    let purges = catalog.purged_count();
+    let classes = pending_classes(partition, catalog).await?;
     let view = catalog.view();
     if classes.is_empty() {
         return Ok(());
@@ -167,15 +168,58 @@ async fn purge_all(
         }
         return Ok(());
     }
+    begin_purges(partition, &classes, &view).await?;
+    let mut searched = BTreeSet::new();
     for class in classes {
-        if waiting.contains(&class)
-            && !(has_room(partition, class)? && end_holds(partition, class, &view).await?)
-        {
+        if waiting.contains(&class) && !has_room(partition, class)? {
             continue;
         }
-        waiting.remove(&class);
-        if !purge_class(partition, class, &view).await? {
-            waiting.insert(class);
+        if end_holds(partition, class, &view).await? {
+            waiting.remove(&class);
+        } else if !waiting.insert(class) {
+            continue;
+        }
+        searched.insert(class);
+    }
+    // Without holds no commit takes effect, so no timer is added during the search. With holds it is repeated later.
+    let searched = Arc::new(searched);
+    delete_timers(partition, catalog, &searched, purges).await?;
+    for &class in searched.difference(waiting) {
+        let last = PurgeClass {
+            is_last: true,
+            repeats_deletion: view.log_version() >= REPEATED_DELETION_VERSION,
+            ..empty_step(class, &view)
+        };
+        partition.run_command(Command::Purge(last.into())).await?;
+        tracing::info!(group = partition.group(), class, "purged a class");
+    }
+    Ok(())
+}
+
+/// The classes that the catalog has purged, and the partition not completely.
+async fn pending_classes(
+    partition: &Partition,
+    catalog: &SharedCatalog,
+) -> Result<BTreeSet<u64>, Problem> {
+    let state = partition.state().clone();
+    let stored =
+        blocking(move || Ok([state.unpurged_classes()?, state.classes_with_schedules()?].concat()));
+    let stored = stored.await?;
+    Ok(catalog.purged(stored).into_iter().collect())
+}
+
+/// Deletes the objects of those classes whose purge has not begun. From then on, only turns that hold their objects can still
+/// commit to them. The catalog `view` does not have the classes.
+async fn begin_purges(
+    partition: &Partition,
+    classes: &BTreeSet<u64>,
+    view: &CatalogView,
+) -> Result<(), Problem> {
+    for &class in classes {
+        let before = partition.state().purge_state(class)?;
+        if matches!(before, None | Some(PurgeState::None)) {
+            let first = empty_step(class, view);
+            partition.run_command(Command::Purge(first.into())).await?;
         }
     }
     Ok(())
@@ -229,49 +273,42 @@ async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Res
     }
 }
 
-/// Deletes everything that the partition stores of a class. The catalog `view` does not have the class. Returns `false` if
-/// held turns remain; see [`end_holds`].
-async fn purge_class(
+/// Deletes the timers of purged classes. Those that are due are messages that have been sent, and belong to their receivers.
+///
+/// One search serves all classes, because it reads the timers of all teams. If the catalog has more than `purges` meanwhile, the
+/// objects of these classes do not wait for its end.
+async fn delete_timers(
     partition: &Partition,
-    class: u64,
-    view: &CatalogView,
-) -> Result<bool, Problem> {
-    let step = empty_step(class, view);
-    // From this entry on, only turns that hold their objects can still commit to the class.
-    partition
-        .run_command(Command::Purge(step.clone().into()))
-        .await?;
-    let has_no_holds = end_holds(partition, class, view).await?;
-    // Without holds no commit takes effect, so no timer is added during the search. With holds it is repeated later. Timers that are
-    // due are messages that have been sent, and belong to their receivers.
+    catalog: &SharedCatalog,
+    classes: &Arc<BTreeSet<u64>>,
+    mut purges: u64,
+) -> Result<(), Problem> {
+    if classes.is_empty() {
+        return Ok(());
+    }
     let mut next = Some(ReadyKey::first_at(partition.now_ms()));
     while let Some(from) = next {
+        if catalog.purged_count() != purges {
+            purges = catalog.purged_count();
+            let pending = pending_classes(partition, catalog).await?;
+            begin_purges(partition, &pending, &catalog.view()).await?;
+        }
         let state = partition.state().clone();
-        let scan =
-            blocking(move || state.timers_of_class(class, from, TIMERS_PER_ENTRY, BYTES_PER_ENTRY))
-                .await?;
+        let classes = classes.clone();
+        let scan = blocking(move || {
+            state.timers_of_classes(&classes, from, TIMERS_PER_ENTRY, BYTES_PER_ENTRY)
+        })
+        .await?;
         next = scan.next;
-        if !scan.found.is_empty() {
-            let timers: Vec<ReadyKey> = scan.found;
+        for (class, timers) in scan.found {
             let step = PurgeClass {
                 timers,
-                ..step.clone()
+                ..empty_step(class, &catalog.view())
             };
             partition.run_command(Command::Purge(step.into())).await?;
         }
     }
-    if !has_no_holds {
-        return Ok(false);
-    }
-    let repeats_deletion = view.log_version() >= REPEATED_DELETION_VERSION;
-    let last = PurgeClass {
-        is_last: true,
-        repeats_deletion,
-        ..step
-    };
-    partition.run_command(Command::Purge(last.into())).await?;
-    tracing::info!(group = partition.group(), class, "purged a class");
-    Ok(true)
+    Ok(())
 }
 
 /// Deletes the dead letters of a class's asynchronous calls. Waiting calls end when they are due to run.

@@ -3,6 +3,8 @@
 //! Replicas may apply an entry again after a crash, on the state as it was before the entry. So nothing but
 //! entries may delete this data: a commit that is replayed without it would have another result.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
@@ -24,8 +26,8 @@ const CLASS_REVISION: &str = "a class's revision";
 
 /// A part of a partition's timers.
 pub(crate) struct TimerScan {
-    /// The timers of the class.
-    pub(crate) found: Vec<ReadyKey>,
+    /// The timers of the searched classes, by class.
+    pub(crate) found: BTreeMap<u64, Vec<ReadyKey>>,
     /// Where to continue; `None` at the end.
     pub(crate) next: Option<ReadyKey>,
 }
@@ -135,6 +137,34 @@ impl GroupState {
         Ok(classes)
     }
 
+    /// How far a class is purged; `None` if no commit was applied for it.
+    pub(crate) fn purge_state(&self, class: u64) -> Result<Option<PurgeState>, OdgmError> {
+        let key = self.space().class_revision(class);
+        let record: Option<ClassRevisionRecord> = get(&self.db, &key, CLASS_REVISION)?;
+        Ok(record.map(|record| record.purge()))
+    }
+
+    /// Whether a class has records that count for a storage quota, or can still get some. Due timers and waiting asynchronous
+    /// calls outlast a complete purge. Blocks.
+    pub(crate) fn has_counted_records(&self, class: u64) -> Result<bool, OdgmError> {
+        // In this order, because commits can add holds, and the end of a hold can add timers.
+        if self.purge_state(class)? == Some(PurgeState::None)
+            || !self.held_objects(class, 1, usize::MAX)?.is_empty()
+        {
+            return Ok(true);
+        }
+        for prefix in [
+            message_keys::class_timer_totals_prefix(class),
+            message_keys::class_invocations_prefix(class),
+            message_keys::class_schedules_prefix(class),
+        ] {
+            if !self.scan(&prefix, &prefix, 1)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
     /// `bytes` together, unless there is only one.
     pub(crate) fn held_objects(
@@ -159,35 +189,50 @@ impl GroupState {
         Ok(objects)
     }
 
-    /// Searches a page of [`Self::timer_entries`], from `from` on, for the timers that objects of `class` have set.
-    pub(crate) fn timers_of_class(
+    /// Searches a page of [`Self::timer_entries`], from `from` on, for the timers that objects of `classes` have set.
+    pub(crate) fn timers_of_classes(
         &self,
-        class: u64,
+        classes: &BTreeSet<u64>,
         from: ReadyKey,
         items: usize,
         bytes: usize,
     ) -> Result<TimerScan, OdgmError> {
         let timers = self.timer_entries(from..ReadyKey::END, items, bytes)?;
-        let of_class = timers.iter().filter(|timer| timer.class == class);
+        let mut found = BTreeMap::<u64, Vec<ReadyKey>>::new();
+        for timer in timers.iter().filter(|timer| classes.contains(&timer.class)) {
+            found.entry(timer.class).or_default().push(timer.key);
+        }
         Ok(TimerScan {
-            found: of_class.map(|timer| timer.key).collect(),
+            found,
             next: timers.last().map(|last| last.key.successor()),
         })
     }
 
     /// The classes with asynchronous calls that wait or are dead letters.
     pub(crate) fn classes_with_invocations(&self) -> Result<Vec<u64>, OdgmError> {
-        let prefix = message_keys::invocations_prefix();
+        self.classes_with(message_keys::class_invocations_prefix)
+    }
+
+    /// The classes whose schedules have run. A class may have no commit in the partition of its schedule.
+    pub(crate) fn classes_with_schedules(&self) -> Result<Vec<u64>, OdgmError> {
+        self.classes_with(message_keys::class_schedules_prefix)
+    }
+
+    /// The classes with message records below `class_prefix`, which must end with the number of the class.
+    fn classes_with(&self, class_prefix: fn(u64) -> Vec<u8>) -> Result<Vec<u64>, OdgmError> {
+        let mut from = class_prefix(0);
+        let prefix = from[..from.len() - size_of::<u64>()].to_vec();
         let mut classes = Vec::new();
-        let mut from = prefix.clone();
         while let Some((key, _)) = self.scan(&from, &prefix, 1)?.pop() {
-            let class = message_keys::parse_class_of_invocation(&key)
-                .ok_or_else(|| OdgmError::corrupt("an asynchronous call", "its key"))?;
+            let number = key[prefix.len()..]
+                .first_chunk()
+                .ok_or_else(|| OdgmError::corrupt("a message record", "its key"))?;
+            let class = u64::from_be_bytes(*number);
             classes.push(class);
             let Some(next) = class.checked_add(1) else {
                 break;
             };
-            from = message_keys::class_invocations_prefix(next);
+            from = class_prefix(next);
         }
         Ok(classes)
     }

@@ -163,23 +163,30 @@ fn only_timers_of_the_class_are_deleted() {
             send(messages, 1 + n % 2, &outgoing).unwrap();
         }
     });
+    let search = |classes: &[u64], from, items, bytes| {
+        let classes: BTreeSet<u64> = classes.iter().copied().collect();
+        group
+            .timers_of_classes(&classes, from, items, bytes)
+            .unwrap()
+    };
+    let both = search(&[1, 2], ReadyKey::default(), 99, usize::MAX).found;
+    assert_eq!([both[&1].len(), both[&2].len()], [5, 5]);
     let mut found = Vec::new();
     let mut next = Some(ReadyKey::default());
     while let Some(from) = next {
-        let scan = group.timers_of_class(2, from, 3, usize::MAX).unwrap();
-        assert!(scan.found.len() <= 3);
-        found.extend(scan.found);
+        let scan = search(&[2], from, 3, usize::MAX);
+        assert!(scan.found.values().flatten().count() <= 3);
+        found.extend(scan.found.into_values().flatten());
         next = scan.next;
     }
-    assert_eq!(found.len(), 5);
-    let first = group
-        .timers_of_class(2, ReadyKey::default(), 99, 1)
-        .unwrap();
-    assert_eq!(first.found, [], "a timer of class 1 uses up the size");
-    let second = group
-        .timers_of_class(2, first.next.unwrap(), 99, 1)
-        .unwrap();
-    assert_eq!(second.found, found[..1]);
+    assert_eq!(found, both[&2]);
+    let first = search(&[2], ReadyKey::default(), 99, 1);
+    assert!(
+        first.found.is_empty(),
+        "a timer of class 1 uses up the size"
+    );
+    let second = search(&[2], first.next.unwrap(), 99, 1);
+    assert_eq!(second.found[&2], found[..1]);
     let all = group
         .scan(
             &message_keys::timers_prefix(),
@@ -204,13 +211,56 @@ fn only_timers_of_the_class_are_deleted() {
         5,
         "those of class 1 remain"
     );
-    assert_eq!(
-        group
-            .timers_of_class(2, ReadyKey::default(), 99, usize::MAX)
-            .unwrap()
-            .found,
-        []
+    let left = search(&[2], ReadyKey::default(), 99, usize::MAX);
+    assert!(left.found.is_empty());
+}
+
+#[test]
+fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for class in [1, 2] {
+        applied(&group, class, create(class, "a"));
+    }
+    message_entry(&group, 3, 1_000, |messages| {
+        messages.log_version = crate::raft::LOG_VERSION;
+        send(messages, 2, &OutgoingMessage::expiry("C", "a", 1, 9_000)).unwrap();
+    });
+    let counted = || [1, 2, 3].map(|class| group.has_counted_records(class).unwrap());
+    assert_eq!(counted(), [true, true, false]);
+    let step = |class, is_last| PurgeClass {
+        class,
+        revision: 9,
+        is_last,
+        ..PurgeClass::default()
+    };
+    purge(&group, 4, &step(1, false));
+    purge(&group, 5, &step(2, true));
+    assert_eq!(counted(), [false, true, false]);
+    let timer = group.first_timer_in(ReadyKey::default()..ReadyKey::END);
+    let timers = vec![timer.unwrap().unwrap().key];
+    purge(
+        &group,
+        6,
+        &PurgeClass {
+            timers,
+            ..step(2, true)
+        },
     );
+    assert_eq!(counted(), [false; 3]);
+}
+
+#[test]
+fn class_with_only_a_schedule_is_found() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for (class, name) in [(2, "a"), (2, "b"), (300, "a")] {
+        let key = message_keys::schedule(class, name);
+        let key = group.space().message_record(&key);
+        group.db.db.put(key, [8, 1]).unwrap();
+    }
+    assert_eq!(group.classes_with_schedules().unwrap(), [2, 300]);
+    assert!(group.has_counted_records(2).unwrap());
 }
 
 #[test]

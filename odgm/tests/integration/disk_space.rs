@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, Message, NewInputs,
-    NewRevision, Odgm, OdgmConfig, Partition, ReadyKey, SettleAction, SettleMessage,
+    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, LOG_VERSION, Message,
+    NewInputs, NewRevision, Odgm, OdgmConfig, OutgoingMessage, Partition, ReadyKey, SettleAction,
+    SettleMessage,
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
@@ -180,6 +181,72 @@ async fn messages_and_calls_for_a_name_without_a_team_count_for_their_sender() {
     assert!(partition.check_receiver_quotas(&send(2)).is_ok());
     assert_eq!(call("red", "c").await, Err(Code::DiskFull));
     assert_eq!(call("blue", "d").await, Ok(()));
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_frees_the_quota_of_a_team_but_not_its_account() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig {
+        team_quota_bytes: Some(MIB_U64 / 4),
+        ..OdgmConfig::new(dir.path())
+    };
+    let host = Odgm::open(config).await.unwrap();
+    let partition = host.partitions().remove(0);
+    for name in ["S", "T"] {
+        let class = NewRevision {
+            settings: ClassSettings::of_team(name),
+            ..revision(name, "one")
+        };
+        host.catalog().deploy(class, &operation()).await.unwrap();
+    }
+    let mut views = host.catalog().watch();
+    let counts_timers = views.wait_for(|view| view.log_version() == LOG_VERSION);
+    timeout(TIMEOUT, counts_timers).await.unwrap().unwrap();
+    let random = |number: u32| Digest::of(&number.to_be_bytes()).as_bytes().to_vec();
+    let payload: Vec<u8> = (0..12_800).flat_map(random).collect();
+    let mut large = outgoing("s", "r", partition.group(), "");
+    large.message.payload = payload.into();
+    let timer = OutgoingMessage {
+        due_ms: 1 << 60,
+        ..large.clone()
+    };
+    committed(
+        &partition,
+        with(&partition, "s", sending(vec![large, timer])),
+    )
+    .await;
+
+    // After the purge, each measurement asks only for the component of `T`.
+    let measurements = Arc::new(AtomicU64::new(0));
+    let counter = measurements.clone();
+    let component_bytes = move |_: &Digest| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        0
+    };
+    let stop = CancellationToken::new();
+    let watch = tokio::spawn(
+        host.clone()
+            .watch_team_storage(component_bytes, stop.clone()),
+    );
+    wait_for_team(&host, "S", true).await;
+    wait_for_team(&host, "(none) from S", true).await;
+    host.catalog()
+        .purge(&class("S"), false, None, &operation())
+        .await
+        .unwrap();
+    wait_for_team(&host, "S", false).await;
+    let before = measurements.load(Ordering::Relaxed);
+    let measured = async {
+        while measurements.load(Ordering::Relaxed) < before + 3 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, measured).await.unwrap();
+    let exceeded = host.exceeded_teams();
+    assert!(exceeded.iter().any(|used| used.team == "(none) from S"));
+    stop.cancel();
+    watch.await.unwrap();
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

@@ -12,6 +12,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Tag;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
@@ -220,6 +221,15 @@ async fn purge_does_not_fill_an_outbox_with_parked_timers_or_delay_other_purges(
     let held = || partition.held_ids(None, 9);
     wait_until(|| held().iter().all(|(id, _)| *id == red.id)).await;
     assert_eq!(held(), [(red.id, "c".to_owned())], "two windows are sent");
+
+    // The remaining timers count for the team, although no measurement has seen their class.
+    deploy(&host, "Red2", "Red*").await;
+    let stop = CancellationToken::new();
+    let watch = tokio::spawn(host.clone().watch_team_storage(|_| 0, stop.clone()));
+    wait_until(|| host.team_storage("Red2").is_some()).await;
+    assert!(host.team_storage("Red2").unwrap().used_bytes >= 4 << 20);
+    stop.cancel();
+    watch.await.unwrap();
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 

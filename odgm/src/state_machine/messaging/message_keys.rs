@@ -259,21 +259,9 @@ pub(crate) fn parse_ready_message(key: &[u8]) -> Option<ReadyKey> {
     parse_ready_key(key.strip_prefix(&READY_MESSAGE)?)
 }
 
-/// The beginning of the keys of all asynchronous calls.
-pub(crate) fn invocations_prefix() -> Vec<u8> {
-    INVOCATION.to_vec()
-}
-
 /// The beginning of the keys of a class's asynchronous calls.
 pub(crate) fn class_invocations_prefix(class: u64) -> Vec<u8> {
     with_numbers(&INVOCATION, &[class])
-}
-
-/// The number of the class in the key of an asynchronous call.
-pub(crate) fn parse_class_of_invocation(key: &[u8]) -> Option<u64> {
-    Some(u64::from_be_bytes(
-        *key.strip_prefix(&INVOCATION)?.first_chunk::<8>()?,
-    ))
 }
 
 /// The entry that finds an asynchronous call by its invocation id.
@@ -367,7 +355,6 @@ mod tests {
         assert_eq!(parse_dead_letter(&dead_letter("C", dead)), Some(dead));
         assert_eq!(parse_outbox(&outbox(77)), Some(77));
         assert_eq!(parse_ready_message(&timer(key)), None);
-        assert_eq!(parse_class_of_invocation(&invocation(9, "o", "i")), Some(9));
         let queue = queue_of(&Message {
             class: "R".into(),
             from_class: "S".into(),

@@ -91,7 +91,8 @@ impl PlaceClaim {
         }
     }
 
-    fn take(&self, caller: Arc<str>, is_admin: bool) -> Result<(), ApiError> {
+    /// As [`Self::take_for`], for the name of a caller.
+    pub(crate) fn take(&self, caller: Arc<str>, is_admin: bool) -> Result<(), ApiError> {
         let mut table = self.places.table.lock();
         let place = table.by_id.get(&self.id);
         if place.is_some_and(|place| place.caller == caller) {
@@ -119,6 +120,12 @@ impl PlaceClaim {
         });
         self.set_authenticated();
         Ok(())
+    }
+
+    /// The caller for which the connection counts; `None` if it has no place.
+    pub(crate) fn caller(&self) -> Option<Arc<str>> {
+        let table = self.places.table.lock();
+        table.by_id.get(&self.id).map(|place| place.caller.clone())
     }
 
     /// Records whether the connection is idle. An idle one loses its place to any caller.

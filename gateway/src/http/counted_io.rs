@@ -1,4 +1,4 @@
-//! Counts the bytes of a connection as they pass, detects HTTP/2, and passes its costly frames on in batches.
+//! Counts the bytes of a connection as they pass, detects HTTP/2, and passes its frames on in batches.
 
 use std::io;
 use std::pin::Pin;
@@ -13,8 +13,6 @@ use crate::http::frame_scanner::FrameScanner;
 
 /// The client connection preface of HTTP/2 (RFC 9113, section 3.4). No HTTP/1 request starts with it.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Costly frames that h2 gets before other tasks run. It must exceed the limit on pending resets, or h2 never reaches that limit.
-const BATCH_FRAMES_MAX: usize = 32;
 
 /// Byte counts of one connection.
 #[derive(Debug, Default)]
@@ -29,8 +27,8 @@ pub(crate) struct ByteCounts {
     is_http2: AtomicBool,
     resets: AtomicUsize,
     headers_and_settings: AtomicU64,
-    /// Costly frames since the last call of [`Self::start_batch`].
-    batch_frames: AtomicUsize,
+    /// The cost of the frames that h2 can still get in this batch.
+    batch_cost_left: AtomicUsize,
 }
 
 impl ByteCounts {
@@ -56,9 +54,14 @@ impl ByteCounts {
         self.headers_and_settings.load(Ordering::Relaxed)
     }
 
-    /// Allows the next batch of costly frames. After a full batch, each read yields until this is called.
-    pub(crate) fn start_batch(&self) {
-        self.batch_frames.store(0, Ordering::Relaxed);
+    /// Allows HTTP/2 frames up to `cost_max`. After these, each read is pending, and does not wake its task.
+    pub(crate) fn start_batch(&self, cost_max: usize) {
+        self.batch_cost_left.store(cost_max, Ordering::Relaxed);
+    }
+
+    /// Returns the unused part of the batch. At 0, the task has to arrange its next poll itself.
+    pub(crate) fn batch_cost_left(&self) -> usize {
+        self.batch_cost_left.load(Ordering::Relaxed)
     }
 
     /// Returns whether the last flush is complete, and no write has followed it.
@@ -149,16 +152,15 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let frames_left = BATCH_FRAMES_MAX - self.counts.batch_frames.load(Ordering::Relaxed);
-        if frames_left == 0 {
-            cx.waker().wake_by_ref();
+        let cost_left = self.counts.batch_cost_left();
+        if cost_left == 0 {
             return Poll::Pending;
         }
         let scanned = if self.held_bytes.is_empty() {
             let before = buffer.filled().len();
             ready!(self.poll_stream(cx, buffer))?;
             let bytes = &buffer.filled()[before..];
-            let scanned = self.frame_scanner.scan(bytes, frames_left);
+            let scanned = self.frame_scanner.scan(bytes, cost_left);
             self.held_bytes = Bytes::copy_from_slice(&bytes[scanned.bytes..]);
             buffer.set_filled(before + scanned.bytes);
             scanned
@@ -166,7 +168,7 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
             let length = self.held_bytes.len().min(buffer.remaining());
             let scanned = self
                 .frame_scanner
-                .scan(&self.held_bytes[..length], frames_left);
+                .scan(&self.held_bytes[..length], cost_left);
             buffer.put_slice(&self.held_bytes.split_to(scanned.bytes));
             scanned
         };
@@ -176,8 +178,8 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
             .headers_and_settings
             .fetch_add(scanned.headers_and_settings, Ordering::Relaxed);
         counts
-            .batch_frames
-            .fetch_add(scanned.costly_frames, Ordering::Relaxed);
+            .batch_cost_left
+            .store(cost_left.saturating_sub(scanned.cost), Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
 }
@@ -242,6 +244,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CountedIo<S> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::http::frame_scanner::COSTLY_FRAME_COST;
     use tokio::io::{AsyncWriteExt as _, duplex};
 
     #[tokio::test]
@@ -280,10 +283,10 @@ mod tests {
         assert!(stream.detect_http2().await.unwrap());
         let mut received = Vec::new();
         let mut reading = Box::pin(stream.read_to_end(&mut received));
-        for frames in [32, 64] {
+        for frames in [0, 32, 64] {
             assert!(futures::poll!(&mut reading).is_pending());
             assert_eq!(counts.headers_and_settings(), frames);
-            counts.start_batch();
+            counts.start_batch(32 * COSTLY_FRAME_COST);
         }
         reading.await.unwrap();
         assert_eq!(received, sent);
@@ -304,6 +307,7 @@ mod tests {
                 let pieces = sent[..split].chain(&sent[split..]);
                 let mut stream = CountedIo::new(pieces, Arc::default());
                 assert_eq!(stream.detect_http2().await.unwrap(), is_http2);
+                stream.counts().start_batch(usize::MAX);
                 let mut received = Vec::new();
                 stream.read_to_end(&mut received).await.unwrap();
                 assert_eq!(received, sent);

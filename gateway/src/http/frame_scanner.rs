@@ -2,10 +2,14 @@
 
 /// Length (3 bytes), type, flags and stream id (RFC 9113, section 4.1).
 const FRAME_HEADER_BYTES: usize = 9;
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
+const GOAWAY: u8 = 7;
 const CONTINUATION: u8 = 9;
+/// The cost of a frame that can take h2 much time for few bytes: it decodes headers, or visits all streams.
+pub(crate) const COSTLY_FRAME_COST: usize = 8;
 
 /// What one scan has passed. A frame counts as soon as its type is known.
 #[derive(Debug, Default)]
@@ -13,8 +17,8 @@ pub(super) struct Scanned {
     pub(super) bytes: usize,
     pub(super) resets: usize,
     pub(super) headers_and_settings: u64,
-    /// Frames that can take h2 much time for few bytes: `HEADERS`, `CONTINUATION` and `SETTINGS`.
-    pub(super) costly_frames: usize,
+    /// The sum of [`frame_cost`].
+    pub(super) cost: usize,
 }
 
 /// Follows the frames after the connection preface.
@@ -28,10 +32,10 @@ pub(super) struct FrameScanner {
 }
 
 impl FrameScanner {
-    /// Scans the next `bytes` of the connection, but stops after the type of costly frame number `costly_frames_max`.
-    pub(super) fn scan(&mut self, bytes: &[u8], costly_frames_max: usize) -> Scanned {
+    /// Scans the next `bytes` of the connection, but stops after the type of the frame that reaches `cost_max`.
+    pub(super) fn scan(&mut self, bytes: &[u8], cost_max: usize) -> Scanned {
         let mut scanned = Scanned::default();
-        while scanned.costly_frames < costly_frames_max {
+        while scanned.cost < cost_max {
             let skipped = self.skip_bytes.min(bytes.len() - scanned.bytes);
             self.skip_bytes -= skipped;
             scanned.bytes += skipped;
@@ -48,17 +52,36 @@ impl FrameScanner {
                 self.prefix_bytes = 0;
                 scanned.resets += usize::from(kind == RST_STREAM);
                 scanned.headers_and_settings += u64::from(matches!(kind, HEADERS | SETTINGS));
-                scanned.costly_frames +=
-                    usize::from(matches!(kind, HEADERS | SETTINGS | CONTINUATION));
+                scanned.cost += frame_cost(kind);
             }
         }
         scanned
     }
 }
 
+/// Estimates the work for a frame of type `kind`.
+fn frame_cost(kind: u8) -> usize {
+    match kind {
+        DATA => 0, // h2 limits tiny ones itself
+        HEADERS | CONTINUATION | SETTINGS | GOAWAY => COSTLY_FRAME_COST,
+        _ => 1,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_frames_but_data_end_a_batch() {
+        let window_update = 8;
+        let unknown = 0xee;
+        for (kind, frames) in [(GOAWAY, 2), (window_update, 16), (unknown, 16), (DATA, 20)] {
+            let bytes = [0, 0, 0, kind, 0, 0, 0, 0, 0].repeat(20);
+            let scanned = FrameScanner::default().scan(&bytes, 16);
+            assert_eq!(scanned.bytes.div_ceil(FRAME_HEADER_BYTES), frames, "{kind}");
+        }
+    }
 
     #[test]
     fn resets_are_found_in_pieces_of_any_size_but_not_in_payloads() {

@@ -8,7 +8,7 @@ pub(crate) mod cors;
 pub(crate) mod counted_io;
 pub(crate) mod csrf_protection;
 pub(crate) mod dispatch;
-mod frame_scanner;
+pub(crate) mod frame_scanner;
 pub(crate) mod request;
 pub(crate) mod request_context;
 pub(crate) mod request_spans;

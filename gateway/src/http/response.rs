@@ -81,6 +81,11 @@ impl ResponseContent {
         self.caller = caller;
     }
 
+    /// Returns whether the request had valid credentials.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.caller.as_ref().is_some_and(|name| !name.is_empty())
+    }
+
     /// If the body has no caller, counts its bytes in the share of all clients without valid credentials.
     pub(crate) fn count_unauthenticated(&mut self) {
         self.caller.get_or_insert_default();

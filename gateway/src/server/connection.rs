@@ -114,6 +114,7 @@ impl ConnectionHandler {
             activity,
             ends,
             claim: claim.clone(),
+            outcomes: Arc::default(),
         };
         let stream = CountedIo::new(stream, byte_counts);
         let close = self.state.shutdown.child_token();

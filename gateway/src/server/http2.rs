@@ -18,11 +18,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::auth::Access;
 use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::request::http2_body::OpenBodies;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::response_buffer::STREAM;
 use crate::server::http2_frame_allowance::FrameAllowance;
+use crate::server::http2_frame_pacer::{FramePacer, Pacing};
 use crate::server::http2_response;
 use crate::server::http2_retained_streams::{RetainedStreams, TrackedBytes};
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
@@ -72,6 +74,7 @@ impl Http2Server {
         let mut bodies = OpenBodies::default();
         let mut retained = RetainedStreams::new(byte_counts.clone());
         let mut allowance = FrameAllowance::new(byte_counts.clone());
+        let mut pacer = FramePacer::new(byte_counts.clone(), self.pacing());
         let mut silence = pin!(silence(connection.ping_pong(), &byte_counts));
         let mut is_closing = false;
         loop {
@@ -81,13 +84,28 @@ impl Http2Server {
                     is_closing = true;
                     connection.graceful_shutdown();
                 }
-                result = poll_fn(|cx| self.poll_connection(&mut connection, &mut bodies, &mut retained, &mut allowance, close, cx)) => return result,
+                result = poll_fn(|cx| pacer.run_batch(cx, |cx| {
+                    self.poll_connection(&mut connection, &mut bodies, &mut retained, &mut allowance, close, cx)
+                })) => return result,
                 () = &mut silence => {
                     tracing::debug!("connection closed: the client does not answer pings");
                     return Ok(());
                 }
             }
         }
+    }
+
+    /// Returns `None` on a gateway without authentication, which has no other callers to protect.
+    fn pacing(&self) -> Option<Pacing> {
+        let responder = &self.responder;
+        let is_open = matches!(responder.state.config.access, Access::Open);
+        (!is_open).then(|| {
+            Pacing::new(
+                responder.state.hubs.clone(),
+                responder.claim.clone(),
+                responder.outcomes.clone(),
+            )
+        })
     }
 
     /// Reads and writes frames. Afterwards, h2 has no part of a request left.
@@ -100,7 +118,6 @@ impl Http2Server {
         close: &CancellationToken,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), h2::Error>> {
-        allowance.start_batch();
         loop {
             let polled = connection.poll_accept(cx);
             let retained_streams = retained.estimate();

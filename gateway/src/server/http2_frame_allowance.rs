@@ -30,11 +30,6 @@ impl FrameAllowance {
         }
     }
 
-    /// Lets h2 read the next batch of frames. Call this once per poll of the task.
-    pub(super) fn start_batch(&self) {
-        self.byte_counts.start_batch();
-    }
-
     pub(super) fn add_request(&mut self) {
         self.requests += 1;
     }

@@ -6,6 +6,7 @@ mod connection_timeouts;
 mod eviction;
 mod http2;
 mod http2_frame_allowance;
+mod http2_frame_pacer;
 mod http2_response;
 mod http2_retained_streams;
 pub(crate) mod listener;

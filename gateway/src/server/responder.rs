@@ -12,6 +12,7 @@ use crate::http::response::{ApiResponse, BodySource};
 use crate::http::{cors, request_spans};
 use crate::response_buffer::BufferFull;
 use crate::server::connection_monitor::ConnectionActivity;
+use crate::server::http2_frame_pacer::Outcomes;
 use crate::shared_state::GatewayState;
 
 /// Largest request head (request line and headers). A larger one gets 431, or 414 if the request line alone
@@ -25,6 +26,7 @@ pub(super) struct Responder {
     pub(super) activity: Arc<ConnectionActivity>,
     pub(super) ends: ConnectionEnds,
     pub(super) claim: Arc<PlaceClaim>,
+    pub(super) outcomes: Arc<Outcomes>,
 }
 
 impl Responder {
@@ -47,6 +49,9 @@ impl Responder {
         let guard = self.activity.begin_request();
         let handler = |request| request_spans::handle_traced(state, ends, request);
         let mut response = cors::apply(state.cors.as_ref(), request, handler).await;
+        if !is_open {
+            self.outcomes.record(&response);
+        }
         let content = response.body_mut();
         content.count_in(guard.buffer().clone());
         if !is_open {

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use http_body_util::Empty;
 use hyper::Request;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use oprc_gateway::{CorsOrigins, GatewayConfig};
+use oprc_gateway::{Access, CorsOrigins, GatewayConfig};
+use oprc_types::access::Token;
 use reqwest::Method;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
@@ -84,6 +86,42 @@ async fn large_head_no_longer_counts_after_it_is_sent() {
     let response = response.await.unwrap();
     assert_eq!(response.headers()["x-own"], value);
     assert!(buffered_bytes(&server).await < 1.0);
+}
+
+/// These requests earn no credit, so their connections wait at the pacers: that of unauthenticated ones, and that of the key.
+#[tokio::test]
+async fn paced_connections_get_all_their_responses() {
+    let token = Token::new(1, [1; 32]);
+    let server = start_with(GatewayConfig {
+        access: Access::Keys {
+            root: Some(token.hash()),
+            jwt: None,
+        },
+        ..GatewayConfig::default()
+    })
+    .await;
+    let url = format!("http://{}/api/v1/classes/Unknown", server.address);
+    let mut responses = Vec::new();
+    let mut senders = Vec::new();
+    for has_key in [false, true].repeat(6) {
+        let stream = TcpStream::connect(server.address).await.unwrap();
+        let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
+        let (mut sender, connection) = handshake.await.unwrap();
+        tokio::spawn(connection);
+        for _ in 0..80 {
+            let mut request = Request::head(&url);
+            if has_key {
+                request = request.header("authorization", format!("Bearer {}", token.reveal()));
+            }
+            responses.push(sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()));
+        }
+        senders.push(sender);
+    }
+    let responses = timeout(Duration::from_mins(1), join_all(responses)).await;
+    for response in responses.unwrap() {
+        assert!(response.unwrap().status().is_client_error());
+    }
+    drop(senders);
 }
 
 /// The HTTP/2 frame of a preflight request. Its response has no body, and repeats 15,000 bytes that HPACK inflates.

@@ -5,6 +5,8 @@
 //! first waits for a permit of its caller. Its socket reads nothing meanwhile, which slows the client down.
 //!
 //! A message keeps its permit only until other tasks have run. So a client that does not read delays no other socket.
+//!
+//! HTTP/2 connections without credit wait for the same permits before each batch of frames.
 
 use std::sync::Arc;
 
@@ -13,6 +15,8 @@ use super::queue_memory::{CallerAccount, MESSAGE_PERMITS_MAX};
 
 /// A message takes a further permit for each multiple of this size, because it can consist of empty frames.
 const PERMIT_BYTES: u64 = 4 * 1024;
+/// Four batches of HTTP/2 frames pass at a time. They start up to 128 tasks, half of a worker's run queue in Tokio.
+const FRAME_BATCH_PERMITS: u32 = MESSAGE_PERMITS_MAX / 4;
 
 /// Lets the messages of one caller pass in batches, in the order of their arrival.
 pub(crate) struct MessagePacer {
@@ -27,11 +31,19 @@ impl MessagePacer {
 
     /// Waits until a socket may handle a message, for which it has read `read_bytes` from its connection.
     pub(crate) async fn wait(&self, read_bytes: u64) {
+        let permits = u32::try_from(1 + read_bytes / PERMIT_BYTES).unwrap_or(u32::MAX);
+        self.pass(permits.min(MESSAGE_PERMITS_MAX)).await;
+    }
+
+    /// Waits until an HTTP/2 connection may read a batch of frames.
+    pub(crate) async fn wait_for_frames(&self) {
+        self.pass(FRAME_BATCH_PERMITS).await;
+    }
+
+    async fn pass(&self, permits: u32) {
         let Some(account) = &self.account else {
             return;
         };
-        let permits = u32::try_from(1 + read_bytes / PERMIT_BYTES).unwrap_or(u32::MAX);
-        let permits = permits.min(MESSAGE_PERMITS_MAX);
         let _permits = account.messages.acquire_many(permits).await; // the semaphore is never closed
         move_to_end_of_run_queue().await;
     }

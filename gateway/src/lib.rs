@@ -22,6 +22,7 @@ mod admission;
 mod auth;
 mod config;
 mod event_stream;
+mod fair_share;
 mod file_watcher;
 #[cfg(test)]
 mod fuzz_tests;

@@ -7,7 +7,7 @@
 //! progress.
 //!
 //! The number of slots adapts to the latency of the cluster ([`adaptive_limit`], [`latency_monitor`]). Once
-//! more than half are in use, each caller and class gets a fair share ([`fair_share`], [`tenant_limits`]).
+//! more than half are in use, each caller and class gets a fair share ([`crate::fair_share`], [`tenant_limits`]).
 //! Places for other requests, and the memory of bodies, are shared by another rule ([`caller_share_pool`]).
 //! That rule also applies to a caller when it takes a slot ([`call_shares`]), because the first check can be long ago.
 //! An HTTP handler can outlive its call, so each caller has a limit for these ([`handler_limits`]).
@@ -22,7 +22,6 @@ mod adaptive_limit_tests;
 mod call_shares;
 mod caller_share_pool;
 mod cpu_work_queue;
-mod fair_share;
 mod handler_limits;
 mod latency_monitor;
 mod load_metrics;

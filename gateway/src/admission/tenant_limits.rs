@@ -10,8 +10,8 @@ use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX, Team};
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
 
-use super::fair_share;
 use super::rate_limiter::RateLimiter;
+use crate::fair_share;
 
 /// For this time after a rejection, a tenant counts as wanting more than it has.
 const UNSATISFIED_MS: u64 = 1_000;

@@ -83,7 +83,7 @@ impl ConnectionBuffer {
         };
         let own_bytes = memory_bytes.saturating_sub(overhead);
         let charge = self.charge(own_bytes, memory_bytes, caller)?;
-        Ok(self.add_piece(bytes, charge, previous))
+        Ok(self.add_piece(bytes, charge, caller, previous))
     }
 
     /// Counts large headers or trailers as [`Self::add`] counts a piece, until the connection has encoded them. HTTP/2 queues
@@ -111,7 +111,7 @@ impl ConnectionBuffer {
             .as_deref()
             .map(HeaderValue::as_bytes)
             .unwrap_or_default();
-        let piece = self.add_piece(Bytes::copy_from_slice(text), charge, previous);
+        let piece = self.add_piece(Bytes::copy_from_slice(text), charge, caller, previous);
         if let Some(value) = value
             && let Ok(counted) = HeaderValue::from_maybe_shared(Bytes::from_owner(piece))
         {
@@ -125,13 +125,19 @@ impl ConnectionBuffer {
         self: &Arc<Self>,
         bytes: Bytes,
         charge: Charge,
+        caller: Option<&Arc<str>>,
         previous: Option<&Arc<ResponseProgress>>,
     ) -> CountedBytes {
         let stream = || STREAM.try_with(AbortHandle::clone).ok();
         let now_ms = self.memory.now_ms();
-        let progress =
-            self.pending
-                .add_piece(bytes.len(), charge.buffer_bytes, previous, stream, now_ms);
+        let progress = self.pending.add_piece(
+            bytes.len(),
+            charge.buffer_bytes,
+            caller,
+            previous,
+            stream,
+            now_ms,
+        );
         CountedBytes::new(bytes, charge, self, &progress)
     }
 

@@ -6,7 +6,11 @@
 //! use three quarters of the ceiling. The rest remains for other callers.
 //!
 //! With authentication, all clients without valid credentials are one caller with the empty name and a small share.
+//!
+//! Above half of the limit, the callers divide that half by max-min fairness. Only a caller that holds more than its
+//! part loses slow responses. The parts add up to the half, so any number of callers can keep no more in slow responses.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -14,7 +18,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::pending_responses::{AbortCounters, PendingResponses, ResponseState};
+use super::pending_responses::{AbortCounters, PendingResponses};
+use crate::fair_share;
 
 /// Slow responses are aborted once more than 1/2 of the limit is in use.
 const PRESSURE_DIVISOR: usize = 2;
@@ -80,12 +85,42 @@ struct Registry {
     next_search_ms: u64,
 }
 
+/// The responses of one caller that are not aborted.
+#[derive(Default)]
+struct CallerResponses {
+    /// Includes responses that are not slow, or too new to tell.
+    held_bytes: usize,
+    slow: Vec<SlowResponse>,
+}
+
 /// A candidate for being aborted.
 struct SlowResponse {
     remaining_ms: u64,
     memory_bytes: usize,
     connection: Arc<PendingResponses>,
     key: usize,
+}
+
+impl Registry {
+    /// The responses of all connections, grouped by their caller.
+    fn responses_by_caller(&self, now_ms: u64) -> Vec<CallerResponses> {
+        let mut callers: HashMap<Option<Arc<str>>, CallerResponses> = HashMap::new();
+        for connection in self.connections.iter().filter_map(Weak::upgrade) {
+            connection.for_each_abortable(|key, response| {
+                let caller = callers.entry(response.caller.clone()).or_default();
+                caller.held_bytes += response.memory_bytes;
+                if let Some(remaining_ms) = response.slow_ms(now_ms) {
+                    caller.slow.push(SlowResponse {
+                        remaining_ms,
+                        memory_bytes: response.memory_bytes,
+                        connection: connection.clone(),
+                        key,
+                    });
+                }
+            });
+        }
+        callers.into_values().collect()
+    }
 }
 
 impl BufferMemory {
@@ -225,7 +260,8 @@ impl BufferMemory {
         }
     }
 
-    /// Aborts slow responses while memory is short. The response with the longest remaining time goes first.
+    /// Aborts slow responses while memory is short, but only of callers above their fair share. The caller that holds
+    /// the most goes first, and of its responses the one with the longest remaining time.
     pub(super) fn relieve(&self) {
         let target_bytes = self.bytes_max / PRESSURE_DIVISOR;
         if self.bytes() <= target_bytes {
@@ -240,35 +276,27 @@ impl BufferMemory {
             return; // another task is searching, or has just done so
         };
         registry.next_search_ms = now_ms + RELIEF_INTERVAL_MS;
-        let mut slow = Vec::new();
-        let mut aborted_bytes = 0;
-        for connection in registry.connections.iter().filter_map(Weak::upgrade) {
-            connection.for_each(now_ms, |key, memory_bytes, state| match state {
-                ResponseState::Aborted => aborted_bytes += memory_bytes,
-                ResponseState::Slow(remaining_ms) => {
-                    slow.push(SlowResponse {
-                        remaining_ms,
-                        memory_bytes,
-                        connection: connection.clone(),
-                        key,
-                    });
-                }
-                ResponseState::Moving => {}
-            });
-        }
+        let mut callers = registry.responses_by_caller(now_ms);
         drop(registry);
-        slow.sort_unstable_by_key(|response| {
-            std::cmp::Reverse((response.remaining_ms, response.memory_bytes))
-        });
-        let mut remaining_bytes = self.bytes().saturating_sub(aborted_bytes);
-        for response in slow {
-            if remaining_bytes <= target_bytes {
-                return;
+        let mut demands: Vec<usize> = callers.iter().map(|caller| caller.held_bytes).collect();
+        let mut total_bytes: usize = demands.iter().sum();
+        // not the target divided by the callers: many callers with one small response each would make that tiny
+        let fair_bytes = fair_share::max_share(target_bytes, &mut demands);
+        callers.sort_unstable_by_key(|caller| Reverse(caller.held_bytes));
+        for mut caller in callers {
+            caller.slow.sort_unstable_by_key(|response| {
+                Reverse((response.remaining_ms, response.memory_bytes))
+            });
+            for response in caller.slow {
+                if total_bytes <= target_bytes || caller.held_bytes <= fair_bytes {
+                    break;
+                }
+                response
+                    .connection
+                    .abort_slow(response.key, now_ms, &self.aborted);
+                caller.held_bytes -= response.memory_bytes;
+                total_bytes -= response.memory_bytes;
             }
-            response
-                .connection
-                .abort_slow(response.key, now_ms, &self.aborted);
-            remaining_bytes = remaining_bytes.saturating_sub(response.memory_bytes);
         }
     }
 }

@@ -26,7 +26,9 @@ pub(super) struct PendingResponses {
 
 /// One pending response.
 pub(super) struct PendingResponse {
-    memory_bytes: usize,
+    pub(super) memory_bytes: usize,
+    /// The caller for which the memory counts; `None` on a gateway without authentication.
+    pub(super) caller: Option<Arc<str>>,
     /// Pieces of its body that are still referenced.
     pieces: usize,
     speed: ReadSpeed,
@@ -42,15 +44,6 @@ struct AbortedResponse {
     quiet_since_ms: u64,
     /// Bytes that the connection had written at `quiet_since_ms`.
     written_bytes: Option<u64>,
-}
-
-/// State of a pending response, for choosing the one to abort if memory runs short.
-pub(super) enum ResponseState {
-    /// Aborted already; its memory will be free soon.
-    Aborted,
-    /// Slow. The client needs this many milliseconds for the rest.
-    Slow(u64),
-    Moving,
 }
 
 /// Responses aborted since start, by reason.
@@ -78,11 +71,12 @@ impl PendingResponses {
 
     /// Adds a piece of `bytes` that occupies `memory_bytes`. If `previous` is still pending, the piece
     /// extends that response: a piece that waits behind another one is not to blame for the delay. Otherwise
-    /// it starts a new response, which `stream` aborts.
+    /// it starts a new response of `caller`, which `stream` aborts.
     pub(super) fn add_piece(
         &self,
         bytes: usize,
         memory_bytes: usize,
+        caller: Option<&Arc<str>>,
         previous: Option<&Arc<ResponseProgress>>,
         stream: impl FnOnce() -> Option<AbortHandle>,
         now_ms: u64,
@@ -102,6 +96,7 @@ impl PendingResponses {
         let progress = Arc::new(ResponseProgress::new(entry.key(), bytes));
         entry.insert(PendingResponse {
             memory_bytes,
+            caller: caller.cloned(),
             pieces: 1,
             speed: ReadSpeed::new(now_ms),
             progress: progress.clone(),
@@ -186,23 +181,20 @@ impl PendingResponses {
         }
     }
 
-    /// Calls `visit` with the key, the memory and the state of each response.
-    pub(super) fn for_each(&self, now_ms: u64, mut visit: impl FnMut(usize, usize, ResponseState)) {
+    /// Calls `visit` with each response whose abort would free memory, and with its key. The memory of a response that
+    /// is aborted already will be free soon.
+    pub(super) fn for_each_abortable(&self, mut visit: impl FnMut(usize, &PendingResponse)) {
         for (key, response) in self.responses.lock().iter() {
-            let state = match response.slow_ms(now_ms) {
-                _ if response.aborted.is_some() => ResponseState::Aborted,
-                // aborting it would free no memory
-                _ if response.memory_bytes == 0 => ResponseState::Moving,
-                Some(remaining_ms) => ResponseState::Slow(remaining_ms),
-                None => ResponseState::Moving,
-            };
-            visit(key, response.memory_bytes, state);
+            if response.aborted.is_none() && response.memory_bytes > 0 {
+                visit(key, response);
+            }
         }
     }
 }
 
 impl PendingResponse {
-    fn slow_ms(&self, now_ms: u64) -> Option<u64> {
+    /// See [`ReadSpeed::slow_ms`].
+    pub(super) fn slow_ms(&self, now_ms: u64) -> Option<u64> {
         self.speed.slow_ms(
             self.progress.sent_bytes(),
             self.progress.unsent_bytes(),

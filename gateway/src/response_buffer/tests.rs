@@ -268,6 +268,72 @@ fn add_as(
     buffer.add(bytes, MemoryOwner::Response, Some(&caller.into()), None)
 }
 
+/// A new response of `caller` on a connection of its own. Its client reads nothing.
+fn stalled(
+    memory: &Arc<BufferMemory>,
+    caller: &str,
+    memory_bytes: usize,
+) -> (StreamTask, CountedBytes) {
+    let buffer = ConnectionBuffer::new(memory);
+    let task = StreamTask::new();
+    let piece = STREAM.sync_scope(task.0.clone(), || add_as(&buffer, caller, memory_bytes));
+    (task, piece.unwrap())
+}
+
+#[test]
+fn new_responses_of_one_caller_abort_no_slow_response_within_its_fair_share() {
+    // the small callers leave 400 KiB of the 500 KiB to the other two
+    for (slow_bytes, is_aborted) in [(200 * KIB, false), (200 * KIB + 1, true)] {
+        let memory = BufferMemory::new(1_000 * KIB);
+        let mut slow = stalled(&memory, "key:slow", slow_bytes);
+        let _small: Vec<_> = (0..20)
+            .map(|n| stalled(&memory, &format!("key:{n}"), 5 * KIB))
+            .collect();
+        advance_clock(&memory, 3_000);
+        let _new = stalled(&memory, "key:new", 900 * KIB);
+        memory.relieve();
+        assert_eq!(slow.0.is_aborted(), is_aborted);
+        assert_eq!(memory.aborted.slow.get(), u64::from(is_aborted));
+    }
+}
+
+#[test]
+fn caller_loses_slow_responses_only_down_to_its_fair_share() {
+    let memory = BufferMemory::new(1_000 * KIB);
+    let _slow = [(); 4].map(|()| stalled(&memory, "key:slow", 100 * KIB));
+    advance_clock(&memory, 3_000);
+    let _new = stalled(&memory, "key:new", 900 * KIB);
+    for _ in 0..2 {
+        memory.relieve();
+        assert_eq!(memory.aborted.slow.get(), 2);
+        advance_clock(&memory, 500);
+    }
+}
+
+#[test]
+fn caller_that_holds_the_most_loses_its_slow_responses_first() {
+    let memory = BufferMemory::new(1_000 * KIB);
+    let mut smaller = stalled(&memory, "key:a", 300 * KIB);
+    let _larger = [(); 2].map(|()| stalled(&memory, "key:b", 200 * KIB));
+    advance_clock(&memory, 3_000);
+    memory.relieve();
+    assert!(!smaller.0.is_aborted());
+    assert_eq!(memory.aborted.slow.get(), 1);
+}
+
+#[test]
+fn many_callers_with_one_stalled_response_each_keep_half_of_the_memory() {
+    let memory = BufferMemory::new(1_000 * KIB);
+    let mut responses: Vec<_> = (0..200)
+        .map(|n| stalled(&memory, &format!("jwt:{n}"), 5 * KIB))
+        .collect();
+    responses.extend((0..20).map(|_| stalled(&memory, "", 5 * KIB)));
+    advance_clock(&memory, 3_000);
+    assert!(memory.is_full());
+    responses.retain_mut(|(task, _)| !task.is_aborted());
+    assert_eq!(memory.bytes(), 500 * KIB);
+}
+
 #[test]
 fn unread_responses_reject_only_requests_of_their_caller() {
     let memory = BufferMemory::new(1_000 * KIB);

@@ -1,16 +1,16 @@
 //! Max-min fairness: how much of a limited capacity each tenant may use. Pure.
 
 /// Demand of a tenant that wants as much as possible; also the share if capacity is not scarce.
-pub(super) const UNLIMITED: usize = usize::MAX;
+pub(crate) const UNLIMITED: usize = usize::MAX;
 
 /// Returns whether more than half of the capacity is in use. Below that, shares do not matter.
-pub(super) const fn is_crowded(in_use: usize, total: usize) -> bool {
+pub(crate) const fn is_crowded(in_use: usize, total: usize) -> bool {
     in_use.saturating_mul(2) > total
 }
 
 /// Returns the largest share of `total` that one tenant may use. A tenant that demands less than an equal
 /// part gets its demand, and the others divide the rest equally. No share is less than one.
-pub(super) fn max_share(total: usize, demands: &mut [usize]) -> usize {
+pub(crate) fn max_share(total: usize, demands: &mut [usize]) -> usize {
     demands.sort_unstable();
     let mut rest = total;
     for (index, &demand) in demands.iter().enumerate() {

@@ -157,7 +157,7 @@ pub(crate) const LIVE_QUERY_PARTITIONS_MAX: usize = 1_024;
 pub(crate) const REFLECTION_STREAMS_MAX: usize = 256;
 
 /// Maximum of each kind of wait without credentials: health requests without their message, health watches, and bodies that the
-/// gateway discards. One more ends the oldest of its kind.
+/// gateway discards. One more ends the oldest of the largest source.
 pub(crate) const KEYLESS_WAITS_MAX: usize = 1_024;
 
 // the largest request body must fit

@@ -59,7 +59,8 @@ pub(crate) async fn handle_request(
 ) -> ApiResponse {
     let (parts, body) = request.into_parts();
     let bytes_per_s_min = state.config.bytes_per_s_min;
-    let body = RequestBody::new(body, &parts, &state.body_discarder, bytes_per_s_min);
+    let source = state.config.trusted_proxies.source(ends, &parts.headers);
+    let body = RequestBody::new(body, &parts, source, &state.body_discarder, bytes_per_s_min);
     let path = parts.uri.path().to_owned();
     let start = Instant::now();
     let service = path
@@ -67,7 +68,6 @@ pub(crate) async fn handle_request(
         .and_then(|path| path.split_once('/'))
         .map_or("", |(name, _)| name);
     let mut caller_name = None;
-    let source = state.config.trusted_proxies.source(ends, &parts.headers);
     let handled = AssertUnwindSafe(dispatch(
         state,
         service,

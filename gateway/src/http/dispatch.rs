@@ -55,7 +55,8 @@ pub(crate) async fn handle_request(
     }
     let (parts, body) = request.into_parts();
     let bytes_per_s_min = state.config.bytes_per_s_min;
-    let body = RequestBody::new(body, &parts, &state.body_discarder, bytes_per_s_min);
+    let source = state.config.trusted_proxies.source(ends, &parts.headers);
+    let body = RequestBody::new(body, &parts, source, &state.body_discarder, bytes_per_s_min);
     let start = Instant::now();
     let mut operation = OVERFLOW;
     let mut caller_name = None;

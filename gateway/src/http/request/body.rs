@@ -37,17 +37,17 @@ pub(crate) struct BodyDiscarder {
 }
 
 impl BodyDiscarder {
-    /// Discards up to `bodies_max` bodies at a time, in `tasks`. With one more, it gives up the oldest.
+    /// Discards up to `bodies_max` bodies at a time, in `tasks`. With one more, it gives up the oldest of the largest source.
     pub(crate) fn new(tasks: TaskTracker, bodies_max: usize) -> Arc<Self> {
         let room = WaitingRoom::new(bodies_max);
         Arc::new(Self { tasks, room })
     }
 
-    fn start(&self, body: IncomingBody) {
+    fn start(&self, body: IncomingBody, source: ClientSource) {
         let room = self.room.clone();
         let discarded = timeout(Duration::from_millis(DISCARD_MS), discard(body));
         self.tasks
-            .spawn(async move { room.wait(ClientSource::default(), discarded).await });
+            .spawn(async move { room.wait(source, discarded).await });
     }
 }
 
@@ -56,21 +56,24 @@ pub(crate) struct RequestBody {
     body: Option<IncomingBody>,
     /// The client waits for `100 Continue`, and sends no body if it gets an error instead.
     expects_continue: bool,
+    source: ClientSource,
     discarder: Arc<BodyDiscarder>,
     pub(crate) data_rate: DataRateCheck,
 }
 
 impl RequestBody {
-    /// Wraps the body of a request with this head. `discarder` gets what remains unread.
+    /// Wraps the body of a request from `source` with this head. `discarder` gets what remains unread.
     pub(crate) fn new(
         body: IncomingBody,
         head: &Parts,
+        source: ClientSource,
         discarder: &Arc<BodyDiscarder>,
         bytes_per_s_min: u64,
     ) -> Self {
         Self {
             body: Some(body),
             expects_continue: head.headers.contains_key(EXPECT),
+            source,
             discarder: discarder.clone(),
             data_rate: DataRateCheck::new(bytes_per_s_min, Instant::now()),
         }
@@ -82,7 +85,7 @@ impl RequestBody {
             && !body.is_end_stream()
             && !self.expects_continue
         {
-            self.discarder.start(body);
+            self.discarder.start(body, self.source);
         }
     }
 

@@ -8,8 +8,12 @@ use h2::{SendStream, client, server};
 use hyper::Request;
 use tokio::io::{DuplexStream, duplex};
 use tokio::task::yield_now;
+use tokio_util::task::TaskTracker;
 
 use super::*;
+use crate::http::client_address::ClientSource;
+use crate::http::request::body::{BodyDiscarder, RequestBody};
+use crate::http::request::incoming_body::IncomingBody;
 
 /// The initial window of RFC 9113.
 const WINDOW_BYTES: usize = 65_535;
@@ -125,4 +129,22 @@ async fn end_of_the_connection_wakes_the_reader() {
     yield_now().await;
     drop(exchange.bodies);
     assert_eq!(reader.await.unwrap(), Some(Err(Reason::CANCEL)));
+}
+
+#[tokio::test]
+async fn full_discarder_gives_up_a_body_of_the_largest_source() {
+    let tasks = TaskTracker::new();
+    let discarder = BodyDiscarder::new(tasks.clone(), 2);
+    let (head, ()) = Request::new(()).into_parts();
+    let mut exchanges = Vec::new();
+    for (peer, expected) in [("192.0.2.1:1", 1), ("192.0.2.2:1", 2), ("192.0.2.2:1", 2)] {
+        let (mut exchange, body) = Exchange::start().await;
+        let source = ClientSource::of_peer(peer.parse().unwrap());
+        RequestBody::new(IncomingBody::Http2(body), &head, source, &discarder, 0).discard();
+        exchange.transfer().await;
+        assert_eq!(tasks.len(), expected);
+        exchanges.push(exchange);
+    }
+    exchanges[0].send(0, true).await;
+    assert_eq!(tasks.len(), 1, "the oldest body was read to its end");
 }

@@ -21,6 +21,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{MultipartReader, SLICE_BYTES, UNPARSED_BYTES_MAX, has_long_boundary};
 use crate::http::api_error::ApiError;
+use crate::http::client_address::ClientSource;
 use crate::http::request::body::BodyDiscarder;
 use crate::http::request::body::RequestBody;
 use crate::http::request::incoming_body::IncomingBody;
@@ -74,7 +75,8 @@ fn receive(body: &[u8], chunk_bytes: usize) -> Result<Vec<ReceivedPart>, Code> {
 async fn read_parts(request: Request<Incoming>) -> Result<Vec<ReceivedPart>, ApiError> {
     let (head, body) = request.into_parts();
     let discarder = BodyDiscarder::new(TaskTracker::new(), 1);
-    let body = RequestBody::new(IncomingBody::Http1(body), &head, &discarder, 0);
+    let source = ClientSource::default();
+    let body = RequestBody::new(IncomingBody::Http1(body), &head, source, &discarder, 0);
     let deadline = Instant::now() + Duration::from_secs(10);
     let mut reader = MultipartReader::new(&head.headers, body, deadline).await?;
     let mut parts = Vec::new();

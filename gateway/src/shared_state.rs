@@ -1,11 +1,12 @@
 //! The state that all requests of a gateway share, and the handlers' access to the cluster.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use hyper::HeaderMap;
-use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
+use oprc_mesh::{Mesh, for_caller};
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::id::{ClassName, NodeId};
@@ -202,7 +203,7 @@ impl GatewayState {
 
     /// Sends an operation to the host that can serve it; see [`ClusterClient::call`]. `op` gets the revision
     /// of the target's class that this gateway knows, so that the host waits until it knows that revision
-    /// too. The call slot counts for the caller with the name `caller`.
+    /// too. The call slot and the waiting reply count for the caller with the name `caller`.
     ///
     /// # Errors
     /// Those of [`ClusterClient::call`]; `overloaded` if admission control rejects the call.
@@ -215,7 +216,8 @@ impl GatewayState {
         op: impl Fn(u64) -> Op,
     ) -> Result<Answer, ApiError> {
         let _permit = self.admit_call(caller, target)?;
-        self.call_admitted(target, deadline, idempotency, op).await
+        let call = pin!(self.call_admitted(target, deadline, idempotency, op));
+        for_caller(caller, call).await
     }
 
     /// As [`Self::call`], without admission control: for a caller that holds a permit, or an operation that
@@ -252,7 +254,8 @@ impl GatewayState {
         request: impl Fn(&CatalogView) -> ClusterRequest,
     ) -> Result<Answer, ApiError> {
         let _permit = self.admit_call(caller, target)?;
-        Ok(self.cluster.call(target, deadline, request).await?)
+        let call = pin!(self.cluster.call(target, deadline, request));
+        Ok(for_caller(caller, call).await?)
     }
 
     /// Admits a call of the caller with this name, if the request is for a class.

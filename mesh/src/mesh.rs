@@ -227,7 +227,7 @@ impl Mesh {
             return;
         };
         let Some(node) = self.node.id else { return };
-        if let Err(error) = session.send(route(node), Owner::NONE, message) {
+        if let Err(error) = session.send(&route(node), Owner::NONE, message) {
             tracing::warn!(%error, "an announcement was lost; others learn of the change later");
         }
     }
@@ -270,7 +270,7 @@ impl PeerNetwork for Mesh {
             .peer_routes
             .get(to)
             .apply(Route::Datagrams(to, priority));
-        session.send(route, Owner::NONE, message)
+        session.send(&route, Owner::NONE, message)
     }
 
     fn call(

@@ -2,11 +2,13 @@
 //! panic of the handler, becomes an error response that names the operation and its subject.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode, Uri};
+use oprc_mesh::for_caller;
 use oprc_telemetry::metrics::OVERFLOW;
 use oprc_types::error::{Code, Execution};
 use tokio::time::Instant;
@@ -201,7 +203,8 @@ async fn admit(
         .admission
         .admit_request(kind, caller.name(), caller.rate_limits())?;
     if let Resource::Invocation(id) = resource {
-        return Box::pin(async_invocations::read(state, parts, &caller, id)).await;
+        let read = Box::pin(async_invocations::read(state, parts, &caller, id));
+        return for_caller(caller.name(), read).await;
     }
     // the handler of a class gets the body as it is, with its headers
     if !matches!(resource, Resource::Http(..)) {
@@ -217,7 +220,9 @@ async fn admit(
         kind,
         deadline,
     };
-    run_handler(&context, body, resource, verb).await
+    // also for the replies to requests without a call slot, such as those of listings
+    let response = pin!(run_handler(&context, body, resource, verb));
+    for_caller(caller.name(), response).await
 }
 
 /// Decides which limits apply to a request.

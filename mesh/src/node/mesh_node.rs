@@ -13,6 +13,8 @@ use tokio_util::task::TaskTracker;
 use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
 use crate::error::MeshError;
+use crate::node::current_caller::current_caller;
+use crate::node::lost_replies::LostReplies;
 use crate::node::pending_calls::{PendingCalls, decode_reply};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, Priority};
@@ -37,6 +39,7 @@ pub(crate) struct MeshNode {
     /// Cancelled when the process leaves the mesh.
     pub(crate) shutdown: CancellationToken,
     pub(crate) pending_calls: PendingCalls,
+    pub(crate) lost_replies: LostReplies,
     /// The random name under which this process receives replies.
     pub(crate) inbox: String,
     pub(crate) peer_routes: PeerRoutes,
@@ -74,6 +77,7 @@ impl MeshNode {
             tasks: TaskTracker::new(),
             shutdown: CancellationToken::new(),
             pending_calls: PendingCalls::default(),
+            lost_replies: LostReplies::default(),
             inbox: uuid::Uuid::new_v4().simple().to_string(),
             peer_routes: PeerRoutes::default(),
             route_to_same_id: RwLock::new(None),
@@ -266,9 +270,10 @@ impl MeshNode {
             trace: Span::current().to_wire(),
             op,
             cancelled: false,
+            caller: current_caller(),
         };
         let route = peer_route.apply(Route::Requests(node));
-        if let Err(error) = session.send(route.clone(), owner, request.encode_to_vec()) {
+        if let Err(error) = session.send(&route, owner, request.encode_to_vec()) {
             return Err(Problem::new(Code::Unavailable, error.to_string())
                 .with_execution(Execution::NotRun));
         }
@@ -311,7 +316,7 @@ impl Drop for CancelGuard<'_> {
         };
         if let Some(session) = &self.node.session {
             // the message may be lost: the request also ends at its deadline
-            let _ = session.send(route, self.owner, cancellation.encode_to_vec());
+            let _ = session.send(&route, self.owner, cancellation.encode_to_vec());
         }
     }
 }

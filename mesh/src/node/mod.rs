@@ -1,10 +1,13 @@
 //! This process as a node of the mesh: its calls to others, the requests that it serves, and the liveness of
 //! other nodes.
 
+pub(crate) mod current_caller;
 pub(crate) mod directory_updates;
 mod failure_detector;
+mod lost_replies;
 pub(crate) mod mesh_node;
 mod peer_processes;
 mod pending_calls;
 pub(crate) mod reachability_logging;
+mod reply_route;
 pub(crate) mod request_server;

@@ -16,14 +16,15 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::node::mesh_node::{MeshNode, deadline_passed};
+use crate::node::reply_route::ReplyRoute;
 use crate::operation_handler::OperationHandler;
 use crate::routing::peer_routes::PeerRoute;
+use crate::transport::backlogs::Recipient;
 use crate::transport::frame::FrameSender;
-use crate::transport::key_expressions::Route;
 use crate::transport::owner::Owner;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{Answer, Op, Reply, Request, UNKNOWN_OPERATION, VERSION};
+use oprc_types::wire::{Answer, Op, Request, UNKNOWN_OPERATION, VERSION};
 
 /// Concurrent requests of one owner; one more is `overloaded`. Nested calls have a limit of their own with
 /// the same value, because the requests that wait for them must not keep them out.
@@ -154,7 +155,8 @@ tokio::task_local! {
 /// Returns a future that completes when the caller cancels the request that this task serves, even after the reply.
 ///
 /// A cancellation can cross the reply. The caller then never learns of what the operation has left running for it.
-/// This cannot happen to a call within one process, for which the future never completes.
+/// The same holds if the send queue rejects the reply, so the future completes then too.
+/// Neither can happen to a call within one process, for which the future never completes.
 pub fn request_cancelled() -> impl Future<Output = ()> + Send + 'static {
     let request = CURRENT_REQUEST.try_with(Arc::clone).ok();
     async move {
@@ -191,8 +193,13 @@ impl RequestServer {
             Err(error) => return tracing::warn!(%error, bytes, "dropped a malformed request"),
         };
         let owner = Owner::of(request.op.as_ref(), &node.directory.catalog());
+        let timeout = Duration::from_millis(request.timeout_ms);
         let reply_route = ReplyRoute {
             owner,
+            recipient: Recipient {
+                caller: request.caller,
+                deadline: std::time::Instant::now().checked_add(timeout),
+            },
             peer_route: PeerRoute::from_router(sender.router),
             inbox: request.reply_to,
             correlation: request.correlation,
@@ -200,13 +207,15 @@ impl RequestServer {
         if node.shutdown.is_cancelled() {
             let problem = Problem::new(Code::Unavailable, "the host is stopping")
                 .with_execution(Execution::NotRun);
-            return reply_route.reply(&node, Err(problem));
+            reply_route.reply(&node, Err(problem));
+            return;
         }
         let Some(permit) = self.permits.try_acquire(request.op.as_ref(), owner) else {
             let problem = Problem::new(Code::Overloaded, "too many requests from the mesh")
                 .with_execution(Execution::NotRun)
                 .retry_after_ms(100);
-            return reply_route.reply(&node, Err(problem));
+            reply_route.reply(&node, Err(problem));
+            return;
         };
         let key = (reply_route.inbox.clone(), reply_route.correlation);
         let guard = Arc::new(RequestGuard::register(&self.running, key));
@@ -218,8 +227,11 @@ impl RequestServer {
             // a panic of the handler still leads to a reply
             let work = AssertUnwindSafe(span.within(work)).catch_unwind();
             let work = CURRENT_REQUEST.scope(guard.clone(), work);
-            if let Some(result) = guard.cancellation.run_until_cancelled(work).await {
-                reply_route.reply(&node, result.unwrap_or_else(|_| Err(panicked())));
+            if let Some(result) = guard.cancellation.run_until_cancelled(work).await
+                && !reply_route.reply(&node, result.unwrap_or_else(|_| Err(panicked())))
+            {
+                // the caller never learns of what the operation has left running for it
+                guard.cancellation.cancel();
             }
             drop(guard);
             drop(permit);
@@ -263,34 +275,6 @@ fn no_operation() -> Problem {
 fn panicked() -> Problem {
     Problem::new(Code::Internal, "the host panicked; its log has details")
         .with_execution(Execution::Unknown)
-}
-
-/// Where to send a reply.
-struct ReplyRoute {
-    owner: Owner,
-    peer_route: PeerRoute,
-    inbox: String,
-    correlation: u64,
-}
-
-impl ReplyRoute {
-    fn reply(self, node: &MeshNode, result: Result<Answer, Problem>) {
-        let mut reply = Reply {
-            version: VERSION,
-            correlation: self.correlation,
-            ..Reply::default()
-        };
-        match result {
-            Ok(answer) => reply.answer = Some(answer),
-            Err(problem) => reply.problem = Some(problem),
-        }
-        let route = self.peer_route.apply(Route::Replies(self.inbox));
-        if let Some(session) = &node.session
-            && let Err(error) = session.send(route, self.owner, reply.encode_to_vec())
-        {
-            tracing::warn!(%error, "a reply was lost");
-        }
-    }
 }
 
 #[cfg(test)]

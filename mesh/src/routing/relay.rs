@@ -105,7 +105,7 @@ async fn forward(
         let route = Route::Forwarded(Box::new(route));
         for message in frame.messages {
             // the sender notices a lost message as on a broken link
-            if let Err(error) = send_queues.push(route.clone(), Owner::NONE, message) {
+            if let Err(error) = send_queues.push(&route, Owner::NONE, message) {
                 tracing::debug!(%error, "dropped a message that was to be forwarded");
             }
         }

@@ -1,5 +1,6 @@
 //! Messages over Zenoh: the session, what it sends and how it is configured.
 
+pub(crate) mod backlogs;
 pub(crate) mod frame;
 pub(crate) mod key_expressions;
 pub(crate) mod open_endpoints;

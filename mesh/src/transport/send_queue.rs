@@ -6,9 +6,9 @@
 //! queue was empty for a while.
 //!
 //! If more than a frame waits, each [`Owner`] has a backlog with a share of the queue, and the backlogs send in
-//! rotation. The messages of one owner keep their order.
+//! rotation. The callers of an owner divide its backlog in the same way. The messages of one owner and caller keep their order.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -18,6 +18,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
 use crate::error::MeshError;
+use crate::transport::backlogs::{Amount, Backlogs, NextFrame, Recipient};
 use crate::transport::frame;
 use crate::transport::frame::{FRAME_BYTES_MAX, FrameSender};
 use crate::transport::key_expressions::Route;
@@ -32,12 +33,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_FRAME_DIVISOR: usize = 8;
 
 /// Limits of the send queues. Several owners together can have up to twice as much in a queue as one alone.
+/// Several callers of one owner can have up to a third more than one alone.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
     /// Messages of one owner in one queue.
     pub(crate) messages: usize,
     /// Size of these messages. A single message may be larger.
     pub(crate) bytes: usize,
+    /// Only `messages` limits messages of up to this size. So an error can replace a reply that has no room.
+    pub(crate) small_bytes: usize,
     /// Open queues. Beyond it, empty ones are closed early.
     pub(crate) queues: usize,
 }
@@ -45,6 +49,7 @@ pub(crate) struct QueueLimits {
 pub(crate) const QUEUE_LIMITS: QueueLimits = QueueLimits {
     messages: 16_384,
     bytes: 64 * FRAME_BYTES_MAX,
+    small_bytes: 256,
     queues: 1_024,
 };
 
@@ -90,10 +95,8 @@ struct SendQueue {
 struct QueueState {
     /// Messages that arrived while there were no backlogs. They begin the next frame, whatever their owners.
     first_frame: Vec<Bytes>,
-    /// The other messages. No backlog is empty.
-    backlogs: HashMap<Owner, Backlog>,
-    /// The owners of the backlogs, in the order in which they send.
-    rotation: VecDeque<Owner>,
+    /// The other messages.
+    backlogs: Backlogs,
     /// Number and size of all messages.
     messages: usize,
     bytes: usize,
@@ -103,71 +106,50 @@ struct QueueState {
     closed: bool,
 }
 
-/// The waiting messages of one owner.
-struct Backlog {
-    messages: VecDeque<Bytes>,
-    bytes: usize,
-}
-
 impl QueueState {
-    /// Adds a message. Returns `false` if its owner has its share.
-    fn add(&mut self, owner: Owner, message: Bytes, limits: QueueLimits) -> bool {
+    /// Adds a message. Returns `false` if its owner or caller has its share.
+    fn add(
+        &mut self,
+        owner: Owner,
+        recipient: Recipient,
+        message: Bytes,
+        limits: QueueLimits,
+    ) -> bool {
         let bytes = message.len();
-        let fits_first_frame = self.backlogs.is_empty()
-            && self.messages < limits.messages / FIRST_FRAME_DIVISOR
-            && self.bytes + bytes <= FRAME_BYTES_MAX;
-        let backlog = self.backlogs.get_mut(&owner);
-        let own_messages = backlog.as_ref().map_or(0, |backlog| backlog.messages.len());
-        let own_bytes = backlog.as_ref().map_or(0, |backlog| backlog.bytes);
-        // The messages of other owners count half. So no owner can use up the room of the others.
-        let is_full = own_messages.midpoint(self.messages) >= limits.messages
-            || (self.bytes > 0 && own_bytes.midpoint(self.bytes) + bytes > limits.bytes);
+        let all = Amount {
+            messages: self.messages,
+            bytes: self.bytes,
+        };
+        // The messages of other owners count half, and those of the owner's other callers three quarters.
+        // So neither an owner nor a caller can use up the room of the others.
+        let used = self.backlogs.used_by(owner, recipient.caller).midpoint(all);
+        let is_full = used.messages >= limits.messages
+            || (bytes > limits.small_bytes && self.bytes > 0 && used.bytes + bytes > limits.bytes);
         if is_full {
             return false;
         }
-        match backlog {
-            Some(backlog) => {
-                backlog.messages.push_back(message);
-                backlog.bytes += bytes;
-            }
-            None if fits_first_frame => self.first_frame.push(message),
-            None => {
-                let messages = [message].into();
-                self.backlogs.insert(owner, Backlog { messages, bytes });
-                self.rotation.push_back(owner);
-            }
+        let fits_first_frame = self.backlogs.is_empty()
+            && self.messages < limits.messages / FIRST_FRAME_DIVISOR
+            && self.bytes + bytes <= FRAME_BYTES_MAX;
+        if fits_first_frame {
+            self.first_frame.push(message);
+        } else {
+            self.backlogs.add(owner, recipient, message);
         }
         self.messages += 1;
         self.bytes += bytes;
         true
     }
 
-    /// Removes the messages of the next frame.
+    /// Removes the messages of the next frame. It is empty if all waiting messages were past their deadline.
     fn take_frame(&mut self) -> Vec<Bytes> {
-        let mut frame = std::mem::take(&mut self.first_frame);
-        let mut bytes: usize = frame.iter().map(Bytes::len).sum();
-        while let Some(&owner) = self.rotation.front()
-            && let Some(backlog) = self.backlogs.get_mut(&owner)
-        {
-            let begins_frame = frame.is_empty();
-            while let Some(next) = backlog.messages.front().map(Bytes::len)
-                && (frame.is_empty() || bytes + next <= FRAME_BYTES_MAX)
-            {
-                bytes += next;
-                backlog.bytes -= next;
-                frame.extend(backlog.messages.pop_front());
-            }
-            if !backlog.messages.is_empty() {
-                // A backlog that got only the rest of a frame begins the next one. Otherwise its large message might never fit.
-                self.rotation.rotate_left(usize::from(begins_frame));
-                break;
-            }
-            self.backlogs.remove(&owner);
-            self.rotation.pop_front();
+        let mut frame = NextFrame::beginning_with(std::mem::take(&mut self.first_frame));
+        if !self.backlogs.is_empty() {
+            self.backlogs.fill(&mut frame, Instant::now());
         }
-        self.messages -= frame.len();
-        self.bytes -= bytes;
-        frame
+        self.messages -= frame.removed.messages;
+        self.bytes -= frame.removed.bytes;
+        frame.messages
     }
 }
 
@@ -191,15 +173,31 @@ impl SendQueues {
     ///
     /// # Errors
     /// [`MeshError::Congested`], [`MeshError::Thread`] or [`MeshError::Closed`]. The message was not sent.
-    pub(crate) fn push(&self, route: Route, owner: Owner, message: Bytes) -> Result<(), MeshError> {
-        let queue = self.queue(&route)?;
+    pub(crate) fn push(
+        &self,
+        route: &Route,
+        owner: Owner,
+        message: Bytes,
+    ) -> Result<(), MeshError> {
+        self.push_for(route, owner, Recipient::default(), message)
+    }
+
+    /// As [`Self::push`], for a reply.
+    pub(crate) fn push_for(
+        &self,
+        route: &Route,
+        owner: Owner,
+        recipient: Recipient,
+        message: Bytes,
+    ) -> Result<(), MeshError> {
+        let queue = self.queue(route)?;
         let mut state = queue.state.lock();
         if state.closed {
             drop(state); // it was closed just now, with nothing left to send: open another one
-            return self.push(route, owner, message);
+            return self.push_for(route, owner, recipient, message);
         }
-        if !state.add(owner, message, self.limits) {
-            return Err(self.congested(&route));
+        if !state.add(owner, recipient, message, self.limits) {
+            return Err(self.congested(route));
         }
         if state.messages == 1 {
             queue.filled.notify_one();
@@ -322,14 +320,19 @@ impl SendQueue {
     fn next_frame(&self) -> Option<Vec<Bytes>> {
         let mut state = self.state.lock();
         state.sending = false;
-        while state.messages == 0 && !state.closed {
+        loop {
+            let frame = state.take_frame();
+            if !frame.is_empty() {
+                state.sending = true;
+                return Some(frame);
+            }
+            if state.closed {
+                return None;
+            }
             if self.filled.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.messages == 0 {
                 state.closed = true;
             }
         }
-        let frame = state.take_frame();
-        state.sending = !frame.is_empty();
-        (!frame.is_empty()).then_some(frame)
     }
 
     fn close(&self) {

@@ -16,6 +16,7 @@ use zenoh::{Session, Wait as _};
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
+use crate::transport::backlogs::Recipient;
 use crate::transport::frame;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
@@ -89,11 +90,23 @@ impl MeshSession {
     /// See [`SendQueues::push`].
     pub(crate) fn send(
         &self,
-        route: Route,
+        route: &Route,
         owner: Owner,
         message: impl Into<Bytes>,
     ) -> Result<(), MeshError> {
         self.send_queues.push(route, owner, message.into())
+    }
+
+    /// As [`Self::send`], for a reply.
+    pub(crate) fn send_reply(
+        &self,
+        route: &Route,
+        owner: Owner,
+        recipient: Recipient,
+        reply: Vec<u8>,
+    ) -> Result<(), MeshError> {
+        self.send_queues
+            .push_for(route, owner, recipient, reply.into())
     }
 
     pub(crate) fn queue_load(&self) -> QueueLoad {

@@ -1,0 +1,133 @@
+//! Sends the reply to a request. If the send queue has no room for it, the caller gets a small error instead.
+
+use prost::Message as _;
+
+use crate::error::MeshError;
+use crate::node::mesh_node::MeshNode;
+use crate::routing::peer_routes::PeerRoute;
+use crate::transport::backlogs::Recipient;
+use crate::transport::key_expressions::Route;
+use crate::transport::owner::Owner;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::wire::{Answer, Reply, VERSION};
+
+/// The pause before a caller repeats a request whose reply had no room.
+const RETRY_AFTER_MS: u64 = 100;
+
+/// Where to send a reply.
+pub(super) struct ReplyRoute {
+    pub(super) owner: Owner,
+    pub(super) recipient: Recipient,
+    pub(super) peer_route: PeerRoute,
+    pub(super) inbox: String,
+    pub(super) correlation: u64,
+}
+
+impl ReplyRoute {
+    /// Queues the reply. Returns `false` if the caller does not get `result`.
+    pub(super) fn reply(self, node: &MeshNode, result: Result<Answer, Problem>) -> bool {
+        let Some(session) = &node.session else {
+            return false;
+        };
+        let route = self.peer_route.apply(Route::Replies(self.inbox));
+        let send = |reply| session.send_reply(&route, self.owner, self.recipient, reply);
+        send_or_replace(self.correlation, result, send)
+            .inspect_err(|error| node.lost_replies.record(error))
+            .is_ok()
+    }
+}
+
+/// Sends `result`, or otherwise an error in its place.
+///
+/// # Errors
+/// `result` was not sent.
+fn send_or_replace(
+    correlation: u64,
+    result: Result<Answer, Problem>,
+    send: impl Fn(Vec<u8>) -> Result<(), MeshError>,
+) -> Result<(), MeshError> {
+    let execution = match &result {
+        Err(problem) if problem.execution() == Execution::NotRun => Execution::NotRun,
+        _ => Execution::Unknown,
+    };
+    send(encode(correlation, result)).inspect_err(|_| {
+        // if the queue rejects this too, the call ends at its deadline
+        let _ = send(encode(correlation, Err(no_room(execution))));
+    })
+}
+
+/// `unavailable`, as for a connection that is lost during a call: callers repeat only what may run twice.
+fn no_room(execution: Execution) -> Problem {
+    let detail = "the host dropped the response, because too many responses wait to be sent";
+    Problem::new(Code::Unavailable, detail)
+        .with_execution(execution)
+        .retry_after_ms(RETRY_AFTER_MS)
+}
+
+fn encode(correlation: u64, result: Result<Answer, Problem>) -> Vec<u8> {
+    let mut reply = Reply {
+        version: VERSION,
+        correlation,
+        ..Reply::default()
+    };
+    match result {
+        Ok(answer) => reply.answer = Some(answer),
+        Err(problem) => reply.problem = Some(problem),
+    }
+    reply.encode_to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use oprc_types::wire::NodeStatus;
+
+    use super::*;
+    use crate::transport::send_queue::QUEUE_LIMITS;
+
+    /// The replies that a queue gets which has room only for small messages.
+    fn sent_by_full_queue(result: Result<Answer, Problem>) -> Vec<Reply> {
+        let sent = RefCell::new(Vec::new());
+        let _ = send_or_replace(u64::MAX, result, |reply| {
+            if reply.len() > QUEUE_LIMITS.small_bytes {
+                return Err(MeshError::Congested { peer: "p".into() });
+            }
+            let reply = Reply::decode(reply.as_slice()).unwrap();
+            sent.borrow_mut().push(reply);
+            Ok(())
+        });
+        sent.into_inner()
+    }
+
+    #[test]
+    fn reply_without_room_becomes_an_error_that_says_whether_the_operation_may_have_run() {
+        let text = "x".repeat(QUEUE_LIMITS.small_bytes);
+        let answer = Answer::Status(NodeStatus {
+            poisoned_by: text.clone(),
+            ..NodeStatus::default()
+        });
+        let failure = Problem::new(Code::FunctionError, text.clone());
+        let rejection = Problem::new(Code::Invalid, text).with_execution(Execution::NotRun);
+        for (result, execution) in [
+            (Ok(answer), Execution::Unknown),
+            (Err(failure), Execution::Unknown),
+            (Err(rejection), Execution::NotRun),
+        ] {
+            let sent = sent_by_full_queue(result);
+            assert_eq!(sent.len(), 1);
+            assert_eq!(sent[0].correlation, u64::MAX);
+            let problem = sent[0].problem.as_ref().unwrap();
+            assert_eq!(problem.kind(), Code::Unavailable);
+            assert_eq!(problem.execution(), execution);
+        }
+    }
+
+    #[test]
+    fn reply_with_room_is_sent_once_and_unchanged() {
+        let problem = Problem::new(Code::NotFound, "no such field");
+        let sent = sent_by_full_queue(Err(problem.clone()));
+        assert_eq!(sent.len(), 1);
+        assert_eq!(sent[0].problem, Some(problem));
+    }
+}

@@ -149,6 +149,9 @@ const REQUEST_BUFFER_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
 /// host.
 pub(crate) const LOG_STREAMS_MAX: usize = 128;
 
+/// Maximum of reads of log lines in progress, without streams; beyond it, `overloaded` (429). Each gets a page from every host.
+pub(crate) const LOG_READS_MAX: usize = 64;
+
 /// Maximum of partitions in all live queries together; beyond it, `overloaded` (429). Each query can have a request waiting
 /// at each partition. It allows 64 queries of classes with 16 partitions.
 pub(crate) const LIVE_QUERY_PARTITIONS_MAX: usize = 1_024;

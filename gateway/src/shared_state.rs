@@ -23,7 +23,7 @@ use crate::admission::{
 };
 use crate::auth::{Authenticator, Caller, Permission, RejectionLog};
 use crate::config::{
-    GatewayConfig, KEYLESS_WAITS_MAX, LIVE_QUERY_PARTITIONS_MAX, LOG_STREAMS_MAX,
+    GatewayConfig, KEYLESS_WAITS_MAX, LIVE_QUERY_PARTITIONS_MAX, LOG_READS_MAX, LOG_STREAMS_MAX,
     REFLECTION_STREAMS_MAX,
 };
 use crate::event_stream::hubs::HubRegistry;
@@ -62,6 +62,8 @@ pub(crate) struct GatewayState {
     pub(crate) stream_buffers: Arc<CallerPool>,
     /// Limits open log streams.
     pub(crate) log_streams: Arc<CallerPool>,
+    /// Limits reads of log lines in progress, without streams.
+    pub(crate) log_reads: Arc<CallerPool>,
     /// Limits the partitions that live queries follow.
     pub(crate) live_queries: Arc<CallerPool>,
     /// Limits open gRPC reflection streams, which need no credentials.
@@ -119,6 +121,7 @@ impl GatewayState {
             // as much as unsent responses can use at their ceiling
             stream_buffers: CallerPool::new(config.response_buffer_bytes_max.saturating_mul(2)),
             log_streams: CallerPool::new(LOG_STREAMS_MAX),
+            log_reads: CallerPool::new(LOG_READS_MAX),
             live_queries: CallerPool::new(LIVE_QUERY_PARTITIONS_MAX),
             reflection_streams: WaitingRoom::new(REFLECTION_STREAMS_MAX),
             health_requests: WaitingRoom::new(KEYLESS_WAITS_MAX),

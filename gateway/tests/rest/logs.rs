@@ -1,8 +1,9 @@
-//! Log lines: reads from hosts, and the limit on log streams.
+//! Log lines: reads from hosts, and the limits on reads and log streams.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use oprc_gateway::{Access, GatewayConfig};
 use oprc_types::access::{ApiKey, Token};
 use oprc_types::error::{Code, Problem};
@@ -13,7 +14,8 @@ use tokio::time::sleep;
 
 use crate::test_gateway::{TestGateway, check_problem, json, problem, start, start_with};
 
-/// The gateway's limit.
+/// The gateway's limits.
+const LOG_READS_MAX: usize = 64;
 const LOG_STREAMS_MAX: usize = 128;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -117,4 +119,24 @@ async fn log_streams_past_the_limit_are_rejected() {
         );
         sleep(PAUSE).await;
     }
+}
+
+#[tokio::test]
+async fn reads_past_the_limit_are_rejected() {
+    let server = start().await;
+    let path = format!("{PATH}?object=hang");
+    let start = Instant::now();
+    // on a slow machine, the first read can time out before the last one arrives
+    loop {
+        let reads = (0..=LOG_READS_MAX).map(|_| server.get(&path).send());
+        let responses = join_all(reads).await.into_iter().map(Result::unwrap);
+        let mut rejected: Vec<_> = responses.filter(|read| read.status() != 200).collect();
+        if let Some(response) = rejected.pop() {
+            assert!(rejected.is_empty(), "reads up to the limit succeed");
+            check_problem(response, 429, "overloaded").await;
+            break;
+        }
+        assert!(start.elapsed() < TIMEOUT, "no read is rejected");
+    }
+    json(server.get(PATH), 200).await;
 }

@@ -41,7 +41,10 @@ pub(crate) async fn add_output(
         .deadline
         .at
         .min(Instant::now() + Duration::from_millis(READ_MS));
-    let hosts = read_hosts(context.state, address.class, &query, deadline).await;
+    let caller = context.caller.name();
+    let Ok(hosts) = read_hosts(context.state, caller, address.class, &query, deadline).await else {
+        return error; // `overloaded` would hide that the call has run
+    };
     let lines = hosts.pages.into_iter().flat_map(|(_, page)| page.items);
     error.output(printed_by(&invocation, lines))
 }

@@ -6,6 +6,7 @@ use oprc_types::limits::{LOG_TAIL_DEFAULT, LOG_TAIL_MAX};
 use oprc_types::wire::{Answer, LogPage, Op, ReadLogs};
 use tokio::time::Instant;
 
+use crate::admission::CallerShare;
 use crate::http::api_error::ApiError;
 use crate::http::request::query_params::Query;
 use crate::shared_state::GatewayState;
@@ -57,15 +58,23 @@ pub(super) struct HostPages {
     pub(super) pages: Vec<(NodeId, LogPage)>,
     /// Hosts that did not respond in time.
     pub(super) missing: Vec<NodeId>,
+    /// Counts the read for its caller while the pages are in memory.
+    pub(super) place: CallerShare,
 }
 
-/// Reads the lines of a class from all hosts.
+/// Reads the lines of a class from all hosts, for the caller with this name.
+///
+/// # Errors
+/// `overloaded` if the gateway has the maximum number of these reads, or the caller its share.
 pub(super) async fn read_hosts(
     state: &GatewayState,
+    caller: &str,
     class: &ClassName,
     query: &LogQuery,
     deadline: Instant,
-) -> HostPages {
+) -> Result<HostPages, ApiError> {
+    let place = state.log_reads.take(caller, 1);
+    let place = place.map_err(|reached| reached.error("reads of log lines in progress"))?;
     let reads = state.live_hosts().into_iter().map(|node| {
         let page = read_host(state, node, query.to_message(class), deadline);
         async move { (node, page.await) }
@@ -73,6 +82,7 @@ pub(super) async fn read_hosts(
     let mut hosts = HostPages {
         pages: Vec::new(),
         missing: Vec::new(),
+        place,
     };
     for (node, page) in join_all(reads).await {
         match page {
@@ -80,7 +90,7 @@ pub(super) async fn read_hosts(
             None => hosts.missing.push(node),
         }
     }
-    hosts
+    Ok(hosts)
 }
 
 /// Reads lines from a host; `None` if the host does not return them before `deadline`.

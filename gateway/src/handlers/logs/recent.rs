@@ -44,14 +44,20 @@ pub(crate) async fn read(
         .deadline
         .at
         .min(Instant::now() + Duration::from_millis(READ_MS));
-    let HostPages { pages, missing } = read_hosts(context.state, class, &query, deadline).await;
+    let caller = context.caller.name();
+    let HostPages {
+        pages,
+        missing,
+        place,
+    } = read_hosts(context.state, caller, class, &query, deadline).await?;
     let missing = missing.iter().map(ToString::to_string).collect();
     let bytes: usize = pages.iter().map(|(_, page)| page.encoded_len()).sum();
-    let lines = LogLineList {
-        items: merge_newest(class, pages, query.tail),
-        missing,
+    let class = class.clone();
+    let encode = move || {
+        let _place = place;
+        let items = merge_newest(&class, pages, query.tail);
+        Ok(json(StatusCode::OK, &LogLineList { items, missing })?)
     };
-    let encode = move || Ok(json(StatusCode::OK, &lines)?);
     let mut response = context.encode(bytes, encode).await?;
     // log lines may contain secrets
     response

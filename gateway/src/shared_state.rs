@@ -18,8 +18,8 @@ use tokio_util::task::TaskTracker;
 use tower_http::cors::CorsLayer;
 
 use crate::admission::{
-    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender,
-    ResponseEncoder, UnauthenticatedConnections, WaitingRoom,
+    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, InvocationWaits,
+    MeasuredSender, ResponseEncoder, UnauthenticatedConnections, WaitingRoom,
 };
 use crate::auth::{Authenticator, Caller, Permission, RejectionLog};
 use crate::config::{
@@ -60,6 +60,8 @@ pub(crate) struct GatewayState {
     pub(crate) event_readers: Arc<CallerPool>,
     /// Limits the bytes in the buffers of WebSockets and gRPC event streams.
     pub(crate) stream_buffers: Arc<CallerPool>,
+    /// Limits the results that waits for asynchronous calls fetch at once.
+    pub(crate) invocation_waits: InvocationWaits,
     /// Limits open log streams.
     pub(crate) log_streams: Arc<CallerPool>,
     /// Limits reads of log lines in progress, without streams.
@@ -120,6 +122,7 @@ impl GatewayState {
             event_readers: CallerPool::new(config.event_readers_max),
             // as much as unsent responses can use at their ceiling
             stream_buffers: CallerPool::new(config.response_buffer_bytes_max.saturating_mul(2)),
+            invocation_waits: InvocationWaits::new(),
             log_streams: CallerPool::new(LOG_STREAMS_MAX),
             log_reads: CallerPool::new(LOG_READS_MAX),
             live_queries: CallerPool::new(LIVE_QUERY_PARTITIONS_MAX),

@@ -3,22 +3,20 @@
 //! Callers take turns: the work of one caller waits behind its own work first. The queue has no limit of its own, so each user
 //! holds a permit for its request.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution};
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
+use super::keyed_semaphores::KeyedSemaphores;
 use crate::http::api_error::ApiError;
 
 /// Work that waits for a thread.
 pub(crate) struct BlockingQueue {
-    threads_per_caller: usize,
     threads: Arc<Semaphore>,
     /// For each caller with work, limits how much of it runs or competes for `threads`.
-    callers: Mutex<HashMap<String, Weak<Semaphore>>>,
+    callers: KeyedSemaphores,
 }
 
 impl BlockingQueue {
@@ -29,9 +27,8 @@ impl BlockingQueue {
     /// A queue in which one caller can use only `threads_per_caller` of the threads.
     pub(super) fn with_share(threads_max: usize, threads_per_caller: usize) -> Self {
         Self {
-            threads_per_caller,
             threads: Arc::new(Semaphore::new(threads_max)),
-            callers: Mutex::default(),
+            callers: KeyedSemaphores::new(threads_per_caller),
         }
     }
 
@@ -45,7 +42,7 @@ impl BlockingQueue {
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
         // the semaphores are never closed
-        let own = self.semaphore_of(caller).acquire_owned().await;
+        let own = self.callers.get(caller).acquire_owned().await;
         let thread = self.threads.clone().acquire_owned().await;
         // the thread holds the permits, because it continues if the client leaves
         let result = spawn_blocking(move || {
@@ -69,20 +66,9 @@ impl BlockingQueue {
         member: &str,
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let own = self.semaphore_of(&format!("{caller} {member}"));
+        let own = self.callers.get(&format!("{caller} {member}"));
         let _own = own.acquire_owned().await;
         self.run(caller, work).await
-    }
-
-    fn semaphore_of(&self, caller: &str) -> Arc<Semaphore> {
-        let mut callers = self.callers.lock();
-        if let Some(semaphore) = callers.get(caller).and_then(Weak::upgrade) {
-            return semaphore;
-        }
-        callers.retain(|_, semaphore| semaphore.strong_count() > 0);
-        let semaphore = Arc::new(Semaphore::new(self.threads_per_caller));
-        callers.insert(caller.to_owned(), Arc::downgrade(&semaphore));
-        semaphore
     }
 }
 
@@ -93,6 +79,7 @@ mod tests {
 
     use futures::FutureExt as _;
     use futures::future::try_join_all;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -119,8 +106,6 @@ mod tests {
         finish.send(()).unwrap();
         waiting.await.unwrap();
         assert_eq!(*order.lock(), ["b", "a", "a"]);
-        queue.run("c", || Ok(())).await.unwrap();
-        assert_eq!(queue.callers.lock().len(), 1);
     }
 
     #[tokio::test]

@@ -15,6 +15,7 @@
 //!
 //! Long computations wait for a thread ([`cpu_work_queue`], [`response_encoder`]). Waits that need no credentials are bounded by
 //! [`unauthenticated_waits`]. A full gateway evicts [`unauthenticated_connections`] first.
+//! Waits for asynchronous calls have no slot, so they queue for their results ([`invocation_waits`]).
 
 mod adaptive_limit;
 #[cfg(test)]
@@ -24,6 +25,8 @@ mod caller_share_pool;
 mod cpu_work_queue;
 mod fair_share;
 mod handler_limits;
+mod invocation_waits;
+mod keyed_semaphores;
 mod latency_monitor;
 mod load_metrics;
 mod load_shedding;
@@ -39,6 +42,7 @@ mod unauthenticated_waits;
 
 pub(crate) use self::caller_share_pool::{CallerPool, CallerShare, NoUnits};
 pub(crate) use self::cpu_work_queue::BlockingQueue;
+pub(crate) use self::invocation_waits::{InvocationWait, InvocationWaits};
 pub(crate) use self::load_shedding::{
     Admission, AdmissionLimits, CallPermit, RequestKind, RequestPermit,
 };

@@ -23,6 +23,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json as json_value};
 use tokio::time::Instant;
 
+use crate::admission::InvocationWait;
 use crate::auth::{Caller, Permission};
 use crate::handlers::async_invocation_id::AsyncInvocationId;
 use crate::handlers::audit::record;
@@ -226,11 +227,22 @@ pub(crate) async fn wait_until_finished(
         &id.class,
         state.mesh.directory(),
     );
+    let id_text = id.to_string();
+    let run_until = |until| {
+        let wait = InvocationWait {
+            caller: caller.name(),
+            id: &id_text,
+            until,
+            deadline,
+        };
+        let read = move |until| read_state(state, id, deadline, until);
+        state.invocation_waits.run(wait, read)
+    };
     tokio::select! {
-        result = read_state(state, id, deadline, wait_until) => result,
+        result = run_until(wait_until) => result,
         error = permission_lost => Err(error),
         // the gateway shuts down: respond with the present state
-        () = state.shutdown.cancelled() => read_state(state, id, deadline, Instant::now()).await,
+        () = state.shutdown.cancelled() => run_until(Instant::now()).await,
     }
 }
 

@@ -2,15 +2,18 @@
 //! configuration. No response contains a secret.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use hyper::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::catalog::{ConfigEntry, ConfigValue};
+use oprc_types::error::Code;
 use oprc_types::id::ClassName;
-use oprc_types::limits::CONFIG_BYTES_MAX;
+use oprc_types::limits::{CONFIG_BYTES_MAX, CONFIG_VALUES_MAX};
 use oprc_types::wire::{Answer, ChangeConfig, ClassAddress, Op, Revision};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserializer as _, Serialize};
 
 use crate::handlers::audit::change_catalog;
 use crate::handlers::page_json::Listing;
@@ -22,6 +25,8 @@ use crate::http::response::{ApiResponse, empty, json};
 
 /// Maximum size of a request body. JSON can need several bytes for a character.
 const BODY_BYTES_MAX: usize = 8 * CONFIG_BYTES_MAX;
+/// Maximum of entries in a request body. A change can remove all values, and set as many others.
+const ENTRIES_MAX: usize = 2 * CONFIG_VALUES_MAX;
 
 /// A value that is not secret.
 #[derive(Serialize, JsonSchema)]
@@ -193,14 +198,50 @@ async fn change(
 
 /// The new values by name; `None` removes one.
 fn parse(body: &[u8]) -> Result<BTreeMap<String, Option<String>>, ApiError> {
-    serde_json::from_slice(body).map_err(|error| {
+    let mut changes = ChangeCollector::default();
+    let mut parser = serde_json::Deserializer::from_slice(body);
+    let parsed = parser.deserialize_map(&mut changes);
+    if changes.entries > ENTRIES_MAX {
+        let detail = format!("the request changes more than {ENTRIES_MAX} names");
+        return Err(ApiError::new(Code::PayloadTooLarge, detail));
+    }
+    parsed.and_then(|()| parser.end()).map_err(|error| {
         // the parser's message can contain a secret
         let place = format!("line {}, column {}", error.line(), error.column());
         ApiError::invalid(format!(
             "the request body is not an object of texts: {place}"
         ))
         .hint("send {\"NAME\": \"value\", ...}; null removes a name")
-    })
+    })?;
+    Ok(changes.by_name)
+}
+
+/// Collects the entries of a body, and stops after the first one beyond [`ENTRIES_MAX`]. A body has room for 50,000, which
+/// would occupy a worker for tens of milliseconds.
+#[derive(Default)]
+struct ChangeCollector {
+    by_name: BTreeMap<String, Option<String>>,
+    /// Includes repeated names.
+    entries: usize,
+}
+
+impl<'de> Visitor<'de> for &mut ChangeCollector {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object of texts")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some((name, value)) = map.next_entry()? {
+            self.entries += 1;
+            if self.entries > ENTRIES_MAX {
+                return Err(A::Error::custom("too many entries"));
+            }
+            self.by_name.insert(name, value);
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -218,6 +259,20 @@ mod tests {
     }
 
     #[test]
+    fn parsing_stops_past_the_limit_on_entries() {
+        let body = |count: usize, end: &str| {
+            let entries: Vec<_> = (0..count).map(|n| format!("\"A{n}\": null")).collect();
+            format!("{{{}{end}", entries.join(","))
+        };
+        let changes = parse(body(ENTRIES_MAX, "}").as_bytes()).unwrap();
+        assert_eq!(changes.len(), ENTRIES_MAX);
+        for end in ["}", ", not parsed"] {
+            let error = parse(body(ENTRIES_MAX + 1, end).as_bytes()).unwrap_err();
+            assert_eq!(error.problem().kind(), Code::PayloadTooLarge);
+        }
+    }
+
+    #[test]
     fn error_does_not_repeat_a_value() {
         for body in [
             r#"{"A": 12345}"#,
@@ -225,6 +280,7 @@ mod tests {
             r#""12345""#,
             "12345",
             r#"{"A": "12345"#,
+            "{} 12345",
         ] {
             let error = parse(body.as_bytes()).unwrap_err();
             assert!(

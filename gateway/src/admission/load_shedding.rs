@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use oprc_types::access::{KEY_CALLER_PREFIX, Team};
 use oprc_types::error::{Code, Execution};
 use oprc_types::rate_limits::RateLimits;
+use tokio::time::sleep;
 
 use super::call_shares::CallShares;
 use super::caller_share_pool::{CallerPool, CallerShare};
 use super::handler_limits::HandlerLimits;
+use super::keyed_semaphores::KeyedSemaphores;
 use super::latency_monitor::LatencyMonitor;
 use super::load_metrics::{AdmissionLoad, RejectionCounters};
 use super::tenant_limits::{Capacity, LimitReached, TenantLimits, TenantPermit};
@@ -51,6 +53,8 @@ pub(crate) struct Admission {
     body_memory: Arc<CallerPool>,
     rejected: RejectionCounters,
     callers: TenantLimits,
+    /// By caller. Only one request watches the rate; otherwise all of them would wake for each permitted call.
+    rate_waits: KeyedSemaphores,
     classes: TenantLimits,
     handlers: HandlerLimits,
     /// Measures calls, and adapts the number of call slots.
@@ -114,6 +118,7 @@ impl Admission {
             body_memory: CallerPool::new(limits.body_bytes_max / UNIT_BYTES),
             rejected: RejectionCounters::default(),
             callers: TenantLimits::new(),
+            rate_waits: KeyedSemaphores::new(1),
             classes: TenantLimits::new(),
             handlers: HandlerLimits::new(),
             latency: Arc::new(LatencyMonitor::new(
@@ -180,6 +185,20 @@ impl Admission {
             _place: place,
             _caller: caller,
         })
+    }
+
+    /// Waits until the rate of `caller` permits a call, and counts one. For further pages of a stream, which a rejection would end.
+    pub(crate) async fn wait_for_rate(&self, caller: &str, rates: RateLimits) {
+        if caller.is_empty() || rates.calls_per_s == 0 {
+            return;
+        }
+        let _first_in_line = self.rate_waits.get(caller).acquire_owned().await;
+        while let Err(wait) = self
+            .callers
+            .check_rate(caller, &rates, self.latency.now_ms())
+        {
+            sleep(wait).await;
+        }
     }
 
     /// Checks that there is memory for the response to an HTTP request of `caller`; see [`BufferMemory::admit`].

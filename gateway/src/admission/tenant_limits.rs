@@ -118,6 +118,23 @@ impl TenantLimits {
         Ok(permit)
     }
 
+    /// Counts further work of an admitted request against the rate of the caller `name`.
+    ///
+    /// # Errors
+    /// The time until the rate permits it.
+    pub(super) fn check_rate(
+        &self,
+        name: &str,
+        rates: &RateLimits,
+        now_ms: u64,
+    ) -> Result<(), Duration> {
+        let tenant = self.record_request(name, None, now_ms);
+        if tenant.has_many_subjects {
+            return Ok(());
+        }
+        tenant.rate_limiter.check(rates)
+    }
+
     /// Records that a request of `name` was rejected for lack of capacity, so that other tenants leave it its
     /// share.
     pub(super) fn record_rejection(&self, name: &str, team: Option<Team>, now_ms: u64) {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt as _;
 use futures::stream::{BoxStream, Stream, StreamExt as _, try_unfold};
 use oprc_types::access::Action;
 use oprc_types::error::Code;
@@ -158,6 +157,8 @@ struct PageCursor {
     class: ClassName,
     /// The page to fetch next.
     page: Page,
+    /// The request itself has counted for the rate of the caller, so its first page does not.
+    is_first_page: bool,
     _permit: CallerShare,
 }
 
@@ -177,6 +178,7 @@ impl PageCursor {
             deadline,
             class,
             page,
+            is_first_page: true,
             _permit: permit,
         })
     }
@@ -199,10 +201,14 @@ impl PageCursor {
                 let Some(cursor) = cursor else {
                     return Ok(None);
                 };
-                let permit = cursor.admit_page()?;
-                // A client can keep the stream from being polled. A task frees the slot of its call anyway.
+                // A client can keep the stream from being polled. A task leaves the queue for the rate, and frees its slot, anyway.
                 let tasks = cursor.state.background_tasks.clone();
-                let page = fetch(cursor).inspect(|_| drop(permit));
+                let page = async move {
+                    cursor.wait_for_rate().await?;
+                    let _permit = cursor.admit_page()?;
+                    let page = fetch(cursor);
+                    page.await
+                };
                 let fetched = AbortOnDropHandle::new(tasks.spawn(page)).await;
                 fetched.map_err(|_| shutting_down())?.map(Some)
             }
@@ -221,8 +227,20 @@ impl PageCursor {
         self.deadline.with_default_ms(DEADLINE_MS_DEFAULT)
     }
 
-    /// Checks that the key has not been revoked, and counts the page as one of its concurrent calls. Its rate counts the whole listing
-    /// once.
+    /// Waits until the rate of the caller permits the page. Fails if the gateway shuts down meanwhile.
+    async fn wait_for_rate(&self) -> Result<(), ApiError> {
+        if self.is_first_page {
+            return Ok(());
+        }
+        let Self { state, caller, .. } = self;
+        tokio::select! {
+            () = state.admission.wait_for_rate(caller.name(), caller.rate_limits()) => Ok(()),
+            () = state.shutdown.cancelled() => Err(shutting_down()),
+        }
+    }
+
+    /// Checks that the key has not been revoked, and counts the page as one of its concurrent calls. Its rate has counted the page
+    /// already.
     fn admit_page(&self) -> Result<RequestPermit, ApiError> {
         let Self { state, class, .. } = self;
         let caller = state
@@ -244,6 +262,7 @@ impl PageCursor {
             return Err(shutting_down());
         }
         self.page.after = last;
+        self.is_first_page = false;
         Ok(self)
     }
 }

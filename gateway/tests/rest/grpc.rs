@@ -12,13 +12,16 @@ use hyper::body::{Body, Frame};
 use hyper::client::conn::http2;
 use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use oprc_gateway::GatewayConfig;
+use oprc_gateway::{Access, GatewayConfig};
+use oprc_types::access::{ApiKey, Token};
+use oprc_types::rate_limits::RateLimits;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::test_gateway::{TestGateway, start, start_with, until};
 
 const INVOKE: &str = "/oprc.v1.InvocationService/Invoke";
+const LIST_FIELDS: &str = "/oprc.v1.ObjectService/ListFields";
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const WATCH: &str = "/grpc.health.v1.Health/Watch";
 /// Health requests that may wait for their messages, and open health watches.
@@ -135,7 +138,6 @@ async fn event_stream_ends_without_memory_for_its_send_buffer() {
 
 #[tokio::test]
 async fn listing_needs_memory_for_its_send_buffer() {
-    const LIST_FIELDS: &str = "/oprc.v1.ObjectService/ListFields";
     let large = vec![b'7'; 250_000];
     let fields: [(&str, &[u8]); 2] = [("a", &large), ("b", b"1")];
     let pages_of_one = [field(1, b"Counter"), field(2, b"alice"), vec![5 << 3, 1]].concat();
@@ -150,6 +152,55 @@ async fn listing_needs_memory_for_its_send_buffer() {
         assert_eq!(response.status, status);
         assert_eq!(response.body.len() > large.len(), status == "0");
     }
+}
+
+#[tokio::test]
+async fn pages_of_a_listing_wait_for_the_rate_of_their_key() {
+    let server = start_with(GatewayConfig {
+        access: Access::Keys {
+            root: None,
+            jwt: None,
+        },
+        ..GatewayConfig::default()
+    })
+    .await;
+    let fields: [(&str, &[u8]); 4] = [("a", b"1"), ("b", b"1"), ("c", b"1"), ("d", b"1")];
+    server.host.put_object("Counter", "alice", &fields);
+    let pages_of_one = [field(1, b"Counter"), field(2, b"alice"), vec![5 << 3, 1]].concat();
+    // on a slow machine, the burst can refill before the request after the listing
+    for id in 1..=20 {
+        let token = Token::new(id, [1; 32]);
+        server.host.add_key(ApiKey {
+            name: format!("key{id}"),
+            scopes: vec!["read".into()],
+            tokens: vec![token.hash()],
+            rates: Some(RateLimits {
+                calls_per_s: 1,
+                burst: 3,
+                ..RateLimits::default()
+            }),
+            ..ApiKey::default()
+        });
+        let mut list = request(&server, LIST_FIELDS, Full::new(framed(&pages_of_one)));
+        let bearer = format!("Bearer {}", token.reveal()).parse().unwrap();
+        list.headers_mut().insert("authorization", bearer);
+        let mut sender = connect(&server).await;
+        let response = sender.send_request(list).await.unwrap();
+        let pages = response.into_body().collect().await.unwrap();
+        assert_eq!(pages.trailers().unwrap()["grpc-status"], "0");
+        let read = server.get("/classes/Counter/objects/alice");
+        if read
+            .bearer_auth(token.reveal())
+            .send()
+            .await
+            .unwrap()
+            .status()
+            == 429
+        {
+            return;
+        }
+    }
+    panic!("the pages do not count");
 }
 
 #[tokio::test]

@@ -19,12 +19,12 @@ use tokio_util::task::TaskTracker;
 use tower_http::cors::CorsLayer;
 
 use crate::admission::{
-    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, MeasuredSender,
-    ResponseEncoder, UnauthenticatedConnections, WaitingRoom,
+    Admission, AdmissionLimits, BlockingQueue, CallPermit, CallerPool, InvocationWaits,
+    MeasuredSender, ResponseEncoder, UnauthenticatedConnections, WaitingRoom,
 };
 use crate::auth::{Authenticator, Caller, Permission, RejectionLog};
 use crate::config::{
-    GatewayConfig, KEYLESS_WAITS_MAX, LIVE_QUERY_PARTITIONS_MAX, LOG_STREAMS_MAX,
+    GatewayConfig, KEYLESS_WAITS_MAX, LIVE_QUERY_PARTITIONS_MAX, LOG_READS_MAX, LOG_STREAMS_MAX,
     REFLECTION_STREAMS_MAX,
 };
 use crate::event_stream::hubs::HubRegistry;
@@ -61,8 +61,12 @@ pub(crate) struct GatewayState {
     pub(crate) event_readers: Arc<CallerPool>,
     /// Limits the bytes in the buffers of WebSockets and gRPC event streams.
     pub(crate) stream_buffers: Arc<CallerPool>,
+    /// Limits the results that waits for asynchronous calls fetch at once.
+    pub(crate) invocation_waits: InvocationWaits,
     /// Limits open log streams.
     pub(crate) log_streams: Arc<CallerPool>,
+    /// Limits reads of log lines in progress, without streams.
+    pub(crate) log_reads: Arc<CallerPool>,
     /// Limits the partitions that live queries follow.
     pub(crate) live_queries: Arc<CallerPool>,
     /// Limits open gRPC reflection streams, which need no credentials.
@@ -119,7 +123,9 @@ impl GatewayState {
             event_readers: CallerPool::new(config.event_readers_max),
             // as much as unsent responses can use at their ceiling
             stream_buffers: CallerPool::new(config.response_buffer_bytes_max.saturating_mul(2)),
+            invocation_waits: InvocationWaits::new(),
             log_streams: CallerPool::new(LOG_STREAMS_MAX),
+            log_reads: CallerPool::new(LOG_READS_MAX),
             live_queries: CallerPool::new(LIVE_QUERY_PARTITIONS_MAX),
             reflection_streams: WaitingRoom::new(REFLECTION_STREAMS_MAX),
             health_requests: WaitingRoom::new(KEYLESS_WAITS_MAX),

@@ -9,7 +9,10 @@
 //!
 //! A method that always takes four seconds is late only after eight. A method whose time depends on its
 //! arguments may look late without any overload. Late calls alone therefore do not lower the limit: the
-//! gateway first pings a host, which answers at once unless it is overloaded ([`is_overloaded`]).
+//! gateway first pings a host, which answers at once unless it is overloaded ([`OverloadCheck`]).
+//!
+//! A caller can make its own calls late, and so choose the time of the first ping. It cannot choose the times of the
+//! further ones, and one quick ping raises the limit. So the limit stays low only while a host stays busy.
 
 /// Minimum length of a window ...
 pub(super) const WINDOW_MS: u64 = 100;
@@ -26,6 +29,10 @@ const DECREASE_FACTOR_MAX: f64 = 0.9;
 const INCREASE_FACTOR: f64 = 1.1;
 /// A ping passes fewer queues than a call. A host is overloaded if the ping takes this part of the delay.
 const PING_DIVISOR: u64 = 10;
+/// Pings of a check, if none is quick.
+const PINGS_MAX: usize = 3;
+/// The pause between two pings is at most the permitted queue delay, and at most this.
+const PAUSE_US_MAX: u64 = 500_000;
 
 /// The limit and the measurements of the current window.
 #[derive(Debug)]
@@ -37,8 +44,15 @@ pub(super) struct AdaptiveLimit {
     queue_delay_us: u64,
     limit: f64,
     window: Window,
-    /// New limit if a host turns out to be overloaded; set while this is checked.
-    pending_limit: Option<f64>,
+    pending_check: Option<PendingCheck>,
+}
+
+/// A late window whose check is in progress.
+#[derive(Debug)]
+struct PendingCheck {
+    window_start_ms: u64,
+    /// New limit if the host turns out to be overloaded.
+    lower_limit: f64,
 }
 
 #[derive(Debug, Default)]
@@ -56,11 +70,43 @@ struct Window {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OverloadCheck {
     pub(super) late_us: u64,
+    queue_delay_us: u64,
 }
 
-/// Returns whether a ping took so long that the host is overloaded.
-pub(super) const fn is_overloaded(check: OverloadCheck, ping_us: u64) -> bool {
-    ping_us.saturating_mul(PING_DIVISOR) >= check.late_us
+/// What the pings of a check say about a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HostLoad {
+    /// One ping was quick, so there is no standing queue. The limit rises.
+    Responsive,
+    /// No ping was quick, but the queue does not explain the delay of the calls. The limit stays.
+    Busy,
+    /// No ping was quick, and the queue explains the delay. The limit falls.
+    Overloaded,
+}
+
+impl OverloadCheck {
+    /// Returns the result of the pings so far, or `None` if the check needs another one.
+    pub(super) fn host_load(self, pings_us: &[u64]) -> Option<HostLoad> {
+        let explains = |ping_us: u64, delay_us| ping_us.saturating_mul(PING_DIVISOR) >= delay_us;
+        if !pings_us
+            .iter()
+            .all(|&ping_us| explains(ping_us, self.queue_delay_us))
+        {
+            Some(HostLoad::Responsive)
+        } else if pings_us.len() < PINGS_MAX {
+            None
+        } else if explains(pings_us[0], self.late_us) {
+            Some(HostLoad::Overloaded)
+        } else {
+            Some(HostLoad::Busy)
+        }
+    }
+
+    /// Returns the pause before a further ping. It depends on `random`, so that a caller cannot aim a long step at the ping.
+    pub(super) fn pause_us(self, random: u64) -> u64 {
+        let half_us = self.queue_delay_us.min(PAUSE_US_MAX) / 2;
+        half_us + random % (half_us + 1)
+    }
 }
 
 #[allow(clippy::cast_precision_loss, reason = "all numbers are below 2^52")]
@@ -73,7 +119,7 @@ impl AdaptiveLimit {
             queue_delay_us,
             limit: max,
             window: Window::default(),
-            pending_limit: None,
+            pending_check: None,
         }
     }
 
@@ -118,35 +164,43 @@ impl AdaptiveLimit {
             ..Window::default()
         };
         let window = std::mem::replace(&mut self.window, next_window);
-        if self.pending_limit.is_some() {
-            return None; // a check is in progress
+        if self.pending_check.is_some() {
+            return None;
         }
         if samples >= SAMPLES_MIN && window.late * 2 > samples {
             let factor = (window.gradient / f64::from(samples))
                 .clamp(DECREASE_FACTOR_MIN, DECREASE_FACTOR_MAX);
-            let new_limit = (self.limit.min(peak as f64) * factor).max(self.min);
-            if new_limit < self.limit {
-                self.pending_limit = Some(new_limit);
-                return Some(OverloadCheck {
-                    late_us: window.late_us / u64::from(window.late),
-                });
-            }
-            return None;
+            // also at the minimum, because only a check can raise the limit while calls are late
+            self.pending_check = Some(PendingCheck {
+                window_start_ms: window.start_ms,
+                lower_limit: (self.limit.min(peak as f64) * factor).max(self.min),
+            });
+            return Some(OverloadCheck {
+                late_us: window.late_us / u64::from(window.late),
+                queue_delay_us: self.queue_delay_us,
+            });
         }
-        // a pause counts as the number of windows that fit into it
-        let windows = i32::try_from(age_ms / WINDOW_MS)
-            .unwrap_or(i32::MAX)
-            .min(100);
-        self.limit = (self.limit * INCREASE_FACTOR.powi(windows) + 1.0).min(self.max);
+        self.raise(age_ms);
         None
     }
 
-    /// Lowers the limit if the check has found an overloaded host.
-    pub(super) fn finish_check(&mut self, is_overloaded: bool) {
-        if let Some(limit) = self.pending_limit.take()
-            && is_overloaded
-        {
-            self.limit = self.limit.min(limit);
+    /// Changes the limit according to the result of the check.
+    pub(super) fn finish_check(&mut self, load: HostLoad, now_ms: u64) {
+        let Some(check) = self.pending_check.take() else {
+            return;
+        };
+        match load {
+            HostLoad::Responsive => self.raise(now_ms.saturating_sub(check.window_start_ms)),
+            HostLoad::Busy => {}
+            HostLoad::Overloaded => self.limit = check.lower_limit,
         }
+    }
+
+    /// Raises the limit for each window that fits into `elapsed_ms`. So long windows and checks do not slow the recovery.
+    fn raise(&mut self, elapsed_ms: u64) {
+        let windows = i32::try_from(elapsed_ms / WINDOW_MS)
+            .unwrap_or(i32::MAX)
+            .min(100);
+        self.limit = (self.limit * INCREASE_FACTOR.powi(windows) + 1.0).min(self.max);
     }
 }

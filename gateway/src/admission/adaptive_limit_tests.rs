@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use super::adaptive_limit::{AdaptiveLimit, WINDOW_MS, is_overloaded};
+use super::adaptive_limit::{AdaptiveLimit, HostLoad, OverloadCheck, WINDOW_MS};
 use crate::config::GatewayConfig;
 
 const CALLS_MAX: usize = 1_024;
@@ -18,6 +18,9 @@ struct SimulatedHost {
     /// Arrival and end of each call in progress.
     in_progress: VecDeque<(u64, u64)>,
     peak: usize,
+    /// The check in progress, and the time of its next ping.
+    check: Option<(OverloadCheck, u64)>,
+    pings_us: Vec<u64>,
     state: u64,
     latencies_us: Vec<u64>,
     rejected: usize,
@@ -31,6 +34,8 @@ impl SimulatedHost {
             work_us,
             in_progress: VecDeque::new(),
             peak: 0,
+            check: None,
+            pings_us: Vec::new(),
             state: 7,
             latencies_us: Vec::new(),
             rejected: 0,
@@ -74,16 +79,25 @@ impl SimulatedHost {
             self.limit.record(end_us - start_us, self.work_us);
             let check = self.limit.end_window(end_us / 1_000, self.peak);
             if let Some(check) = check {
-                // a ping waits in the queue once
-                let queue_us = self
-                    .workers
-                    .iter()
-                    .min()
-                    .expect("there are workers")
-                    .saturating_sub(end_us);
-                self.limit.finish_check(is_overloaded(check, queue_us));
+                self.check = Some((check, end_us));
                 self.peak = 0;
             }
+            self.ping_if_due(end_us);
+        }
+    }
+
+    fn ping_if_due(&mut self, now_us: u64) {
+        let Some((check, _)) = self.check.take_if(|(_, due_us)| *due_us <= now_us) else {
+            return;
+        };
+        // a ping waits in the queue once
+        let free_us = self.workers.iter().min().expect("there are workers");
+        self.pings_us.push(free_us.saturating_sub(now_us));
+        if let Some(load) = check.host_load(&self.pings_us) {
+            self.limit.finish_check(load, now_us / 1_000);
+            self.pings_us.clear();
+        } else {
+            self.check = Some((check, now_us + check.pause_us(self.state >> 33)));
         }
     }
 
@@ -183,7 +197,7 @@ fn slow_method_on_an_idle_host_does_not_lower_the_limit() {
         }
         let check = limit.end_window(window * WINDOW_MS, 500);
         if let Some(check) = check {
-            limit.finish_check(is_overloaded(check, 800));
+            limit.finish_check(check.host_load(&[800; 3]).unwrap(), window * WINDOW_MS);
         }
         assert_eq!(limit.limit(), CALLS_MAX);
     }
@@ -201,7 +215,10 @@ fn limit_follows_the_majority_of_a_mixed_load() {
             limit.record(latency_us, 1_000);
         }
         if let Some(check) = limit.end_window(window * WINDOW_MS, limit.limit()) {
-            limit.finish_check(is_overloaded(check, latency_us));
+            limit.finish_check(
+                check.host_load(&[latency_us; 3]).unwrap(),
+                window * WINDOW_MS,
+            );
         }
     };
     for window in 1..100 {
@@ -214,6 +231,60 @@ fn limit_follows_the_majority_of_a_mixed_load() {
     assert!(limit.limit() < 20, "{}", limit.limit());
     for window in 150..250 {
         run_window(&mut limit, window, 2_000);
+    }
+    assert_eq!(limit.limit(), CALLS_MAX);
+}
+
+/// Ends a window in which one caller has 40 concurrent calls that sleep for longer than the default delay.
+fn end_late_window(limit: &mut AdaptiveLimit, now_ms: u64) -> OverloadCheck {
+    for _ in 0..8 {
+        limit.record(541_000, 1_000);
+    }
+    limit
+        .end_window(now_ms, 40)
+        .expect("each late window is checked")
+}
+
+#[test]
+fn host_is_overloaded_only_if_no_ping_is_quick() {
+    let check = end_late_window(&mut AdaptiveLimit::new(CALLS_MAX, 64, 500_000), WINDOW_MS);
+    for (pings_us, expected) in [
+        (&[49_999][..], Some(HostLoad::Responsive)),
+        (&[50_000], None),
+        (&[900_000, 900_000], None),
+        (&[900_000, 49_999], Some(HostLoad::Responsive)),
+        (&[900_000, 900_000, 49_999], Some(HostLoad::Responsive)),
+        (&[53_999, 50_000, 50_000], Some(HostLoad::Busy)),
+        (&[54_000, 50_000, 50_000], Some(HostLoad::Overloaded)),
+    ] {
+        assert_eq!(check.host_load(pings_us), expected, "{pings_us:?}");
+    }
+}
+
+#[test]
+fn pause_between_pings_is_bounded() {
+    for (delay_us, random, pause_us) in [
+        (500_000, 0, 250_000),
+        (500_000, 250_000, 500_000),
+        (500_000, 250_001, 250_000),
+        (530_000, 250_000, 500_000),
+        (0, u64::MAX, 0),
+    ] {
+        let check = end_late_window(&mut AdaptiveLimit::new(CALLS_MAX, 64, delay_us), WINDOW_MS);
+        assert_eq!(check.pause_us(random), pause_us);
+    }
+}
+
+/// The caller keeps all windows late, and delays the first ping of each check.
+#[test]
+fn late_calls_of_one_caller_do_not_keep_the_limit_low() {
+    let mut limit = AdaptiveLimit::new(CALLS_MAX, 64, 500_000);
+    end_late_window(&mut limit, WINDOW_MS);
+    limit.finish_check(HostLoad::Overloaded, WINDOW_MS);
+    assert_eq!(limit.limit(), 64);
+    for now_ms in (500..=3_000).step_by(500) {
+        let check = end_late_window(&mut limit, now_ms);
+        limit.finish_check(check.host_load(&[100_000, 300]).unwrap(), now_ms + 400);
     }
     assert_eq!(limit.limit(), CALLS_MAX);
 }

@@ -13,7 +13,7 @@ use oprc_types::wire::Op;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::adaptive_limit::{AdaptiveLimit, OverloadCheck, is_overloaded};
+use super::adaptive_limit::{AdaptiveLimit, HostLoad, OverloadCheck};
 
 /// Objects are distinguished by a hash with this many values. A collision only means that fewer calls are
 /// measured.
@@ -105,7 +105,9 @@ impl LatencyMonitor {
         if now_ms > self.window_end_ms.load(Ordering::Relaxed) + OVERDUE_MS {
             let mut state = self.state.lock();
             if self.end_window(&mut state, now_ms).is_some() {
-                state.limit.finish_check(false); // the samples are too old to matter
+                // the samples are too old to matter, so they must not keep the limit low either
+                state.limit.finish_check(HostLoad::Responsive, now_ms);
+                self.limit.store(state.limit.limit(), Ordering::Relaxed);
             }
         }
     }
@@ -142,18 +144,17 @@ impl LatencyMonitor {
         }
     }
 
-    /// Ends a check for overload: a ping of the host took `ping_us`.
-    pub(crate) fn finish_check(&self, check: OverloadCheck, ping_us: u64) {
+    /// Ends a check for overload.
+    pub(crate) fn finish_check(&self, check: OverloadCheck, load: HostLoad) {
         let mut state = self.state.lock();
         let before = state.limit.limit();
-        state.limit.finish_check(is_overloaded(check, ping_us));
+        state.limit.finish_check(load, self.now_ms());
         let after = state.limit.limit();
         if after < before {
             tracing::debug!(
                 before,
                 after,
                 late_us = check.late_us,
-                ping_us,
                 "lowered the limit of calls"
             );
         }
@@ -177,7 +178,7 @@ impl LatencyMonitor {
 }
 
 impl LatencySample<'_> {
-    /// Records the response. If this returns a check, ping the host and pass the time to
+    /// Records the response. If this returns a check, ping the host and pass the result to
     /// [`LatencyMonitor::finish_check`].
     pub(crate) fn succeeded(self) -> Option<OverloadCheck> {
         self.record(MinLatencies::record)
@@ -326,6 +327,26 @@ mod tests {
             before,
             "a timeout is not a minimum latency"
         );
+    }
+
+    /// A caller can time its calls so that no response ends a window, and no ping follows.
+    #[test]
+    fn overdue_late_window_raises_the_limit() {
+        let monitor = LatencyMonitor::new(100, 4, 4_000);
+        {
+            let limit = &mut monitor.state.lock().limit;
+            for _ in 0..8 {
+                limit.record(1_000_000, 1_000);
+            }
+            assert!(limit.end_window(100, 1).is_some());
+            limit.finish_check(HostLoad::Overloaded, 100);
+            assert_eq!(limit.limit(), 4);
+            for _ in 0..3 {
+                limit.record(1_000_000, 1_000);
+            }
+        }
+        monitor.record_concurrency(1, 5_000);
+        assert_eq!(monitor.limit(), 100);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Sends operations to hosts and measures how long they take, as the input of the adaptive limit.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,10 @@ use oprc_mesh::cluster_client::RequestSender;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
+use super::adaptive_limit::{HostLoad, OverloadCheck};
 use super::latency_monitor::{LatencyMonitor, LatencySample};
 
 /// How long a ping may take that checks a host for overload.
@@ -37,7 +39,7 @@ impl MeasuredSender {
         }
     }
 
-    /// Records the latency of a response. If most responses are late, pings the host: only a slow ping means
+    /// Records the latency of a response. If most responses are late, pings the host: only slow pings mean
     /// that the machine is overloaded.
     fn record(&self, sample: LatencySample<'_>, node: NodeId, result: &Result<Answer, Problem>) {
         let check = match result.as_ref().map_err(Problem::kind) {
@@ -49,13 +51,27 @@ impl MeasuredSender {
         let mesh = self.mesh.clone();
         let latency = self.latency.clone();
         self.background_tasks.spawn(async move {
-            let start = Instant::now();
-            // a ping without a response counts as slow; calls to a host that is gone do not matter
-            let _ = mesh
-                .ping(node, start + Duration::from_millis(PING_MS_MAX))
-                .await;
-            latency.finish_check(check, start.elapsed().as_micros() as u64);
+            let load = check_host(&mesh, node, check).await;
+            latency.finish_check(check, load);
         });
+    }
+}
+
+/// Pings a host until the check has a result.
+async fn check_host(mesh: &Mesh, node: NodeId, check: OverloadCheck) -> HostLoad {
+    let mut pings_us = Vec::new();
+    loop {
+        let start = Instant::now();
+        // a ping without a response counts as slow; calls to a host that is gone do not matter
+        let _ = mesh
+            .ping(node, start + Duration::from_millis(PING_MS_MAX))
+            .await;
+        pings_us.push(start.elapsed().as_micros() as u64);
+        if let Some(load) = check.host_load(&pings_us) {
+            return load;
+        }
+        let random = RandomState::new().hash_one(start);
+        sleep(Duration::from_micros(check.pause_us(random))).await;
     }
 }
 

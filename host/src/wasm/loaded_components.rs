@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use oprc_types::id::Digest;
 use parking_lot::{Mutex, RwLock};
@@ -21,6 +22,8 @@ use crate::fairness::{
 const SHARE_FACTOR: usize = 3;
 /// With fewer threads for loads, one class or team would leave none for others.
 const LOAD_THREADS_MIN: usize = 2;
+/// A component that was unused for this time is stale. Otherwise inactive teams would keep their places forever.
+const STALE_AFTER: Duration = Duration::from_mins(5);
 
 /// The loaded components.
 pub(super) struct LoadedComponents {
@@ -28,8 +31,7 @@ pub(super) struct LoadedComponents {
     memory: FairPool,
     /// Each component keeps a file open. There are more only while they have calls.
     components_max: usize,
-    /// The number of loads so far. It orders the uses of components, and a call only has to read it.
-    clock: AtomicU64,
+    created: Instant,
     /// A lock for each component that is being loaded.
     loads: Mutex<HashMap<Digest, Arc<tokio::sync::Mutex<()>>>>,
     /// A place for each thread that loads code from disk. The thread keeps it, because it goes on if the caller leaves.
@@ -41,13 +43,31 @@ pub(super) struct LoadedComponents {
 struct Entry {
     component: Arc<LoadedComponent>,
     share: Share,
-    /// The clock at its last use.
+    /// [`LoadedComponents::now_ns`] at its last use.
     used_at: AtomicU64,
 }
 
 impl Entry {
     fn is_idle(&self) -> bool {
         Arc::strong_count(&self.component) == 1
+    }
+}
+
+/// The order of eviction beyond the limit on the number of components. The lowest goes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum PlaceRank {
+    Stale,
+    /// With the number of components of its holder.
+    Recent(Reverse<usize>),
+}
+
+impl PlaceRank {
+    fn of(holder_components: usize, unused: Duration) -> Self {
+        if unused > STALE_AFTER {
+            Self::Stale
+        } else {
+            Self::Recent(Reverse(holder_components))
+        }
     }
 }
 
@@ -62,7 +82,7 @@ impl LoadedComponents {
                 nested: 0,
             }),
             components_max,
-            clock: AtomicU64::new(0),
+            created: Instant::now(),
             loads: Mutex::default(),
             disk_loads: FairPool::new(threads),
             new_loads: FairPool::new(threads),
@@ -78,8 +98,7 @@ impl LoadedComponents {
     pub(super) fn get(&self, digest: &Digest) -> Option<Arc<LoadedComponent>> {
         let entries = self.entries.read();
         let entry = entries.get(digest)?;
-        let now = self.clock.load(Ordering::Relaxed);
-        entry.used_at.store(now, Ordering::Relaxed);
+        entry.used_at.store(self.now_ns(), Ordering::Relaxed);
         Some(Arc::clone(&entry.component))
     }
 
@@ -108,7 +127,7 @@ impl LoadedComponents {
                 return Ok(());
             };
             // its own go first, so that a class with many deployments replaces them
-            let is_other = |holder: &Shareholder| holder != share.holder();
+            let is_other = |holder: &Shareholder, _: Duration| holder != share.holder();
             if !self.fits_without_idle(&reached, bytes) || !self.evict(is_other) {
                 return Err(reached);
             }
@@ -120,16 +139,21 @@ impl LoadedComponents {
         let entry = Entry {
             component,
             share,
-            used_at: AtomicU64::new(self.clock.fetch_add(1, Ordering::Relaxed)),
+            used_at: AtomicU64::new(self.now_ns()),
         };
         self.entries.write().insert(digest, entry);
-        while self.len() > self.components_max && self.evict_from_largest_holder() {}
+        while self.len() > self.components_max && self.evict_for_place() {}
     }
 
     /// Removes a component that no class uses.
     pub(super) fn remove(&self, digest: &Digest) {
         let removed = self.entries.write().remove(digest);
         drop(removed); // after the lock, because unloading takes time
+    }
+
+    /// The monotonic time since the cache was created.
+    fn now_ns(&self) -> u64 {
+        u64::try_from(self.created.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     fn len(&self) -> usize {
@@ -153,27 +177,41 @@ impl LoadedComponents {
             .is_some_and(|free| held + bytes <= SHARE_FACTOR * (free + 1))
     }
 
-    /// Evicts an idle component. Those of the shareholder with the most components go first.
-    fn evict_from_largest_holder(&self) -> bool {
+    /// Evicts an idle component. The order is that of [`PlaceRank`].
+    fn evict_for_place(&self) -> bool {
         let mut counts: HashMap<Shareholder, usize> = HashMap::new();
         for entry in self.entries.read().values() {
             *counts.entry(entry.share.holder().clone()).or_default() += 1;
         }
-        self.evict(|holder| Reverse(counts.get(holder).copied()))
+        self.evict(|holder, unused| PlaceRank::of(counts.get(holder).copied().unwrap_or(0), unused))
     }
 
-    /// Evicts the idle component whose holder has the lowest `rank`, and among those the one that was unused for the longest
-    /// time. Returns `false` if none is idle.
-    fn evict<R: Ord>(&self, rank: impl Fn(&Shareholder) -> R) -> bool {
+    /// Evicts the idle component with the lowest `rank`, and among those the one that was unused for the longest time.
+    /// `rank` gets the holder and that time. Returns `false` if none is idle.
+    fn evict<R: Ord>(&self, rank: impl Fn(&Shareholder, Duration) -> R) -> bool {
+        let now_ns = self.now_ns();
         let mut entries = self.entries.write();
         let idle = entries.iter().filter(|(_, entry)| entry.is_idle());
         let oldest = idle.min_by_key(|(_, entry)| {
             let used_at = entry.used_at.load(Ordering::Relaxed);
-            (rank(entry.share.holder()), used_at)
+            let unused = Duration::from_nanos(now_ns.saturating_sub(used_at));
+            (rank(entry.share.holder(), unused), used_at)
         });
         let digest = oldest.map(|(digest, _)| *digest);
         let evicted = digest.and_then(|digest| entries.remove(&digest));
         drop(entries); // first, because unloading takes time
         evicted.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stale_component_goes_before_those_of_the_largest_holder() {
+        let of_largest = PlaceRank::of(20, Duration::ZERO);
+        assert!(of_largest < PlaceRank::of(1, STALE_AFTER));
+        assert!(PlaceRank::of(1, STALE_AFTER + Duration::from_nanos(1)) < of_largest);
     }
 }

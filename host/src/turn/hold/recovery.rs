@@ -308,6 +308,11 @@ async fn run_again(
         ticket.pipeline().calling_turn.run(load).await
     };
     let journal = journal.ok_or_else(interrupted)??;
+    // Both loads can wait longer than `MARGIN_MS` permits. The next attempt gives the turn up, or leaves it to an operator.
+    if is_too_old(partition, &held) && !runs.repeats_calls {
+        let detail = "the held turn became too old while its code and inputs were loaded";
+        return Err(Problem::new(Code::Unavailable, detail));
+    }
     let run = HeldRun {
         held,
         call,

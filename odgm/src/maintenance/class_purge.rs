@@ -170,20 +170,25 @@ async fn purge_all(
     }
     begin_purges(partition, &classes, &view).await?;
     let mut searched = BTreeSet::new();
+    let mut still_held = Vec::new();
     for class in classes {
         if waiting.contains(&class) && !has_room(partition, class)? {
             continue;
         }
         if end_holds(partition, class, &view).await? {
             waiting.remove(&class);
-        } else if !waiting.insert(class) {
+        } else if waiting.contains(&class) {
             continue;
+        } else {
+            still_held.push(class);
         }
         searched.insert(class);
     }
     // Without holds no commit takes effect, so no timer is added during the search. With holds it is repeated later.
     let searched = Arc::new(searched);
     delete_timers(partition, catalog, &searched, purges).await?;
+    // Not earlier: the retry of a failed search would skip these classes.
+    waiting.extend(still_held);
     for &class in searched.difference(waiting) {
         let last = PurgeClass {
             is_last: true,

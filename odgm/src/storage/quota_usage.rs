@@ -104,8 +104,13 @@ impl Usage {
             return owners.try_for_each(|team| self.check_team(team, growth));
         }
         self.check_team(account, growth).map_err(|problem| {
+            let senders = if account == unowned_names() {
+                "all senders together"
+            } else {
+                "this sender"
+            };
             let detail = format!(
-                "class {name} has no team, and the waiting messages and dead letters of this sender for such classes exceed \
+                "class {name} has no team, and the waiting messages and dead letters of {senders} for such classes exceed \
                  their storage quota on {}",
                 self.host_name()
             );
@@ -140,4 +145,30 @@ impl Usage {
 pub(super) fn by_team(teams: impl IntoIterator<Item = TeamUsage>) -> BTreeMap<Team, TeamUsage> {
     let with_id = |used: TeamUsage| (Team::of(&used.deployable), used);
     teams.into_iter().map(with_id).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_says_whether_the_account_or_the_total_is_full() {
+        let detail = |patterns: Vec<String>| {
+            let deployable = ClassPatterns { patterns };
+            let account = Team::of(&deployable);
+            let usage = Usage {
+                host: None,
+                quota_bytes: Some(1),
+                by_team: by_team([TeamUsage {
+                    deployable,
+                    bytes: 2,
+                }]),
+            };
+            let checked = usage.check_name("Audit", account, Growth::Data);
+            checked.unwrap_err().detail
+        };
+        assert!(detail(Vec::new()).contains("of all senders together"));
+        assert!(detail(vec!["(none) from Shop*".into()]).contains("of this sender"));
+    }
 }

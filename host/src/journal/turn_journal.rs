@@ -295,6 +295,7 @@ impl Journal {
             question: hash,
             answer: Some(answer),
         };
+        let encoded = record.encode_to_vec(); // before the lock, because it can be large
         let mut inputs = self.inputs.lock();
         inputs.bytes += record.bytes();
         if inputs.bytes > self.answers_bytes_max {
@@ -305,7 +306,7 @@ impl Journal {
             return Err(Problem::new(Code::WriteLimit, detail)
                 .hint("read less per call, or list the method in `readonly` if it only reads"));
         }
-        inputs.new.push(record.encode_to_vec().into());
+        inputs.new.push(encoded.into());
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use oprc_types::access::{ClassPatterns, Team};
@@ -383,6 +384,10 @@ impl Odgm {
             if !is_account(&deployable) {
                 teams.entry(team).or_insert(TeamClasses::new(deployable));
             }
+        }
+        let quotas = &self.state_db().teams;
+        if quotas.has_team_calls.load(Ordering::Relaxed) {
+            teams.entry(unowned_names()).or_default();
         }
         MeasuredTeam::all(teams)
     }

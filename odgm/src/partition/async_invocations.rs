@@ -1,5 +1,7 @@
 //! The asynchronous calls of a partition, from their acceptance to their stored outcome.
 
+use std::sync::atomic::Ordering;
+
 use oprc_types::error::{Code, Execution, Problem};
 
 use super::handle::Partition;
@@ -35,6 +37,11 @@ impl Partition {
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
         self.check_space()?;
+        if is_from_team {
+            // Also here, because during an upgrade the entry does not name the team.
+            let quotas = &self.state.db().teams;
+            quotas.has_team_calls.store(true, Ordering::Relaxed);
+        }
         adapt_to_log_version(&mut message, self.log.catalog.view().log_version());
         self.check_quotas(|quotas| {
             let account = is_from_team.then(|| account_of_call(&message));

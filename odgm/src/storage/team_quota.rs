@@ -67,6 +67,8 @@ pub(crate) struct TeamQuotas {
     pub(crate) used_bytes_min: Mutex<BTreeMap<Team, u64>>,
     /// The last count of the messages for [`unowned_names`]. Empty while their total is within the quota.
     pub(crate) senders: Mutex<SenderBytes>,
+    /// Whether this host has seen an asynchronous call of a team since its start. A team needs no class for that.
+    pub(crate) has_team_calls: AtomicBool,
 }
 
 struct Report {

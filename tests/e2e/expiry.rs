@@ -106,6 +106,54 @@ fn field_is_deleted_after_its_last_time() {
 }
 
 #[test]
+fn expiry_of_a_purged_class_deletes_nothing_in_the_next_class() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let _logs_on_panic = server.show_logs_on_panic();
+        server.launch().await;
+        let manifest = "expire_after_hours = 1";
+        let class = Class::deploy(&server, "Token", guests::mailer(), manifest).await;
+        let object = class.object("a");
+        object.invoke("bump", json!([])).await.expect(204);
+        object
+            .invoke("expire", json!(["n", 3_600_000]))
+            .await
+            .expect(204);
+        server.cli(&["rm", &class.name]).await.ok();
+        server.restart_ahead(Duration::from_mins(150)).await;
+        eventually("both messages wait for their class", || async {
+            let metrics = Metrics::of_host(&server).await;
+            let postponed = metrics.sum(
+                "oprc_host_message_attempts_total",
+                &[("result", "postponed")],
+            );
+            (postponed > 1).then_some(())
+        })
+        .await;
+
+        server.cli(&["rm", &class.name, "--purge"]).await.ok();
+        class.redeploy(guests::mailer(), "").await.expect(201);
+        let inbox = class.http.get(format!("{}/inbox", object.path()));
+        assert_eq!(inbox.send().await.expect(200).json()["items"], json!([]));
+        object.invoke("bump", json!([])).await.expect(204);
+        object.invoke("note", json!([7])).await.expect(204);
+        // this message runs after the one for `n`, which is in the same queue
+        object
+            .invoke("expire", json!(["note/000001", 3_600_000]))
+            .await
+            .expect(204);
+        server
+            .restart_ahead(Duration::from_mins(150 + 25 * 60))
+            .await;
+        eventually("the field of the new class is deleted", || async {
+            object.fields().await["note/000001"].is_null().then_some(())
+        })
+        .await;
+        assert_eq!(object.fields().await["n"], 1);
+    });
+}
+
+#[test]
 fn what_expires_in_a_removed_class_is_deleted_after_the_next_deployment() {
     run(async {
         let server = Server::prepare(Kind::Embedded);

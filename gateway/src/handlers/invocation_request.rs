@@ -148,10 +148,10 @@ impl InvocationRequest<'_> {
         consistency: Option<Consistency>,
     ) -> Result<Invoked, ApiError> {
         self.address.check_not_for_sockets(&state.catalog())?;
-        self.run_any_method(state, deadline, consistency).await
+        self.run_any_method(state, deadline, consistency, 0).await
     }
 
-    /// As [`Self::run`], also for the methods of `[class.socket]`.
+    /// As [`Self::run`], also for the methods of `[class.socket]`. For `class_id`, see [`Invoke::class_id`].
     ///
     /// # Errors
     /// As [`GatewayState::call_with_catalog`].
@@ -160,6 +160,7 @@ impl InvocationRequest<'_> {
         state: &GatewayState,
         deadline: Deadline,
         consistency: Option<Consistency>,
+        class_id: u64,
     ) -> Result<Invoked, ApiError> {
         let consistency = state.consistency(consistency);
         let MethodAddress {
@@ -189,7 +190,10 @@ impl InvocationRequest<'_> {
                 Some(_) if readonly => Idempotency::Natural,
                 Some(_) => Idempotency::Deduplicated,
             };
-            let op = Op::Invoke(self.invoke(Some(readonly), consistency, revision));
+            let op = Op::Invoke(Invoke {
+                class_id,
+                ..self.invoke(Some(readonly), consistency, revision)
+            });
             ClusterRequest { op, idempotency }
         };
         let deadline = state.call_deadline(class, deadline);

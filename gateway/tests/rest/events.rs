@@ -334,6 +334,13 @@ async fn escaped_message_of_a_socket_needs_memory_for_request_bodies() {
         1,
         "only the first message is a call"
     );
+    let class_id = server.host.view().class("Room").unwrap().id;
+    assert_ne!(class_id, 0);
+    assert_eq!(
+        server.host.invocations()[0].class_id,
+        class_id,
+        "the call cannot reach the next class with this name"
+    );
 }
 
 /// The buffers of streams have 16 KiB here, and the first 16 KiB of each are not counted.

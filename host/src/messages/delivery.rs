@@ -10,7 +10,7 @@ use oprc_types::wire::{Invoke, PayloadForm};
 use tokio::time::Instant;
 
 use super::object_expiry::{class_is_removed, delete_expired};
-use super::purged_receivers::is_for_purged_class;
+use super::purged_receivers::{check_receiver, is_for_purged_class};
 use crate::invocations::execute::{ExecutionResult, execute};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::CallSource;
@@ -175,6 +175,7 @@ async fn run(
         result_form: PayloadForm::Json as i32,
         invocation,
         sending_class: message.from_class.clone(),
+        class_id: class.class.id,
         ..Invoke::default()
     };
     let deadline = attempt_deadline(&class.class.settings.limits);
@@ -208,24 +209,6 @@ async fn run(
     Ok(DeliveryOutcome::Settled)
 }
 
-/// Checks that the class that was loaded by its name is the one that the message was sent to.
-///
-/// # Errors
-/// `unavailable` if the class was purged while it loaded, or if this host does not know the receiver yet. This uses no attempt.
-fn check_receiver(turns: &TurnExecutor, message: &Message, loaded: u64) -> Result<(), Problem> {
-    match message.class_number {
-        Some(class)
-            if class > loaded
-                || turns.locator.is_purged(loaded)
-                || is_for_purged_class(turns, message) =>
-        {
-            let detail = format!("the message is for another class named {}", message.class);
-            Err(Problem::new(Code::Unavailable, detail))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Deletes a field whose time is over. The turn settles the message of the field's timer. If the class is removed, the message
 /// waits for its next deployment.
 async fn delete_expired_field(
@@ -246,6 +229,8 @@ async fn delete_expired_field(
             Err(class_is_removed())
         };
     };
+    let class_id = class.id;
+    check_receiver(turns, &ready.message, class_id)?;
     if let Some(other) = new_group(&catalog, class, &name, &object, group) {
         return Ok(DeliveryOutcome::Moved(other));
     }
@@ -253,6 +238,7 @@ async fn delete_expired_field(
     drop(catalog);
     let expiry = FieldExpiry {
         key,
+        class_id,
         source: TurnSource::of_message(ready),
         deadline,
     };

@@ -6,6 +6,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Precondition, WriteMode, WriteObject};
 
+use super::purged_receivers::check_receiver;
 use crate::turn::TurnExecutor;
 use crate::turn::message_retry::attempt_deadline;
 use crate::turn::request::TurnRequest;
@@ -18,7 +19,8 @@ const REMOVED_CLASS_PAUSE_MS: u64 = 24 * 3_600_000;
 /// Deletes the receiver of the message, unless it was written since its timer has fired, or no longer expires.
 ///
 /// # Errors
-/// `overloaded` while other messages wait for the object, or its class is removed; and what the deletion fails with.
+/// `overloaded` while other messages wait for the object, or its class is removed; those of [`check_receiver`]; and
+/// what the deletion fails with.
 pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> Result<(), Problem> {
     let name = ClassName::parse(&message.class)?;
     let object = ObjectId::parse(&message.object)?;
@@ -26,6 +28,7 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
         Err(problem) if problem.kind() == Code::NotFound => return Ok(()), // the class was purged
         located => located?,
     };
+    check_receiver(turns, message, location.class)?;
     let reader = location.partition.reader();
     // The version first: a later write fails the precondition, and an earlier one has set a new timer.
     let Some(head) = reader.head(location.class, &object)? else {
@@ -60,6 +63,7 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
             tags: vec![head.tag],
             ..Precondition::default()
         }),
+        class_id: location.class,
         ..WriteObject::default()
     };
     let deadline = attempt_deadline(&settings.limits);

@@ -17,10 +17,34 @@ pub(super) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bo
         && !is_for_successor(message, turns.locator.catalog().class(&message.class))
 }
 
+/// Checks that the class that was loaded by its name is the one that the message was sent to.
+///
+/// # Errors
+/// `unavailable` if the class was purged while it loaded, or if this host does not know the receiver yet. This uses no attempt.
+pub(super) fn check_receiver(
+    turns: &TurnExecutor,
+    message: &Message,
+    loaded: u64,
+) -> Result<(), Problem> {
+    match message.class_number {
+        Some(class)
+            if class > loaded
+                || turns.locator.is_purged(loaded)
+                || is_for_purged_class(turns, message) =>
+        {
+            let detail = format!("the message is for another class named {}", message.class);
+            Err(Problem::new(Code::Unavailable, detail))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether another class sent the message after `successor` was deployed with the receiver's name. The sender's host had then
-/// missed the purge.
+/// missed the purge. An expiry has no other class as its sender.
 fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
     message.async_invocation.is_none()
+        && !message.is_expiry()
+        && message.expired_field().is_none()
         && message.from_class != message.class
         && successor.is_some_and(|class| class.deployed_at_ms < message.sent_ms)
 }
@@ -56,6 +80,8 @@ pub(crate) fn visible_page<K, T>(
 
 #[cfg(test)]
 mod tests {
+    use oprc_odgm::OutgoingMessage;
+
     use super::*;
 
     #[test]
@@ -74,5 +100,13 @@ mod tests {
         assert!(!is_for_successor(&messages[1], None));
         let are_for_it = messages.map(|message| is_for_successor(&message, Some(&successor)));
         assert_eq!(are_for_it, [false, true, false]);
+
+        for mut timer in [
+            OutgoingMessage::expiry("R", "o", 1, 200),
+            OutgoingMessage::field_expiry("R", "o", 1, "k", 200),
+        ] {
+            timer.message.sent_ms = 101;
+            assert!(!is_for_successor(&timer.message, Some(&successor)));
+        }
     }
 }

@@ -27,12 +27,18 @@ pub(super) fn expiry_timer(
     let waiting_ms = snapshot.timer_due_ms(EXPIRY_TIMER).ok().flatten();
     let due_ms = next_due_ms(u64::from(hours), snapshot.now_ms(), waiting_ms)?;
     let group = snapshot.location.partition.group();
-    Some(OutgoingMessage::expiry(
-        snapshot.class.as_str(),
-        snapshot.object.as_str(),
-        group,
-        due_ms,
-    ))
+    let class = snapshot.class.as_str();
+    let timer = OutgoingMessage::expiry(class, snapshot.object.as_str(), group, due_ms);
+    Some(bound(snapshot, timer))
+}
+
+/// Binds a timer to the class of its object. Its message can outlast a purge, and must delete nothing in the next class.
+fn bound(snapshot: &TurnSnapshot, mut timer: OutgoingMessage) -> OutgoingMessage {
+    let location = &snapshot.location;
+    location
+        .partition
+        .bind_to_class(&mut timer.message, location.class);
+    timer
 }
 
 /// Sets and cancels the timers of fields. They count for the class's `write_kib`, together with the fields of `change`.
@@ -52,9 +58,8 @@ pub(super) fn set_field_timers(
     for (key, due_ms) in expirations.into_times() {
         let key = key.as_str();
         if let Some(due_ms) = due_ms {
-            messages.sends.push(OutgoingMessage::field_expiry(
-                class, object, group, key, due_ms,
-            ));
+            let timer = OutgoingMessage::field_expiry(class, object, group, key, due_ms);
+            messages.sends.push(bound(snapshot, timer));
         } else if snapshot.has_timer(&field_timer(key))? {
             messages.cancels.push(field_timer(key));
         }

@@ -48,6 +48,8 @@ pub(crate) enum TurnBody<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct FieldExpiry<'a> {
     pub(crate) key: &'a FieldKey,
+    /// See [`Invoke::class_id`].
+    pub(crate) class_id: u64,
     /// The message of the field's timer.
     pub(crate) source: TurnSource,
     pub(crate) deadline: Instant,
@@ -188,7 +190,7 @@ impl<'a> TurnRequest<'a> {
         match self.body {
             TurnBody::Method(call) => call.invoke.class_id,
             TurnBody::Write { write, .. } => write.class_id,
-            TurnBody::FieldExpiry(_) => 0,
+            TurnBody::FieldExpiry(expiry) => expiry.class_id,
         }
     }
 

@@ -70,6 +70,7 @@ pub(crate) async fn open_object(
             ApiError::new(Code::NotFound, detail).hint("add [class.socket] to the manifest")
         );
     }
+    let class_id = deployed.id;
     drop(deployed);
     // before the first call, so that the client gets what this call emits
     let request = SubscriptionRequest::new(String::new(), String::new(), "")?;
@@ -77,7 +78,11 @@ pub(crate) async fn open_object(
     let class = class.clone();
     let object = object.clone();
     Ok(handshake.accept(move |client, socket| {
-        object_session::serve(ObjectConnection::new(client, class, object), events, socket)
+        object_session::serve(
+            ObjectConnection::new(client, class, class_id, object),
+            events,
+            socket,
+        )
     }))
 }
 

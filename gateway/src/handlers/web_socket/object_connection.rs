@@ -25,6 +25,8 @@ use crate::http::request::idempotency_key::IdempotencyKey;
 pub(super) struct ObjectConnection {
     pub(super) client: Client,
     class: ClassName,
+    /// The number of the class at the handshake. After a purge, the next class with its name has not accepted this client.
+    class_id: u64,
     object: ObjectId,
     /// By which the object knows the connection. No other connection has it.
     pub(super) id: String,
@@ -51,10 +53,11 @@ struct Arguments<'a> {
 }
 
 impl ObjectConnection {
-    pub(super) fn new(client: Client, class: ClassName, object: ObjectId) -> Self {
+    pub(super) fn new(client: Client, class: ClassName, class_id: u64, object: ObjectId) -> Self {
         Self {
             client,
             class,
+            class_id,
             object,
             id: IdempotencyKey::generate().invocation,
         }
@@ -94,10 +97,12 @@ impl ObjectConnection {
             // the object has to know that the client has left, even if its key was revoked
             let result = if *event == ConnectionEvent::Close {
                 self.client
-                    .invoke_admitted(address, &payload, id, deadline)
+                    .invoke_admitted(address, self.class_id, &payload, id, deadline)
                     .await
             } else {
-                self.client.invoke(address, &payload, id, deadline).await
+                self.client
+                    .invoke(address, self.class_id, &payload, id, deadline)
+                    .await
             };
             let Err(error) = result else { return Ok(()) };
             let retry_at = retry_after_ms(error.problem())

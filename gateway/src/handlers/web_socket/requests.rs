@@ -105,7 +105,7 @@ impl Client {
         let _permit = self.admit_call(address, &call.payload)?;
         address.check_not_for_sockets(&self.state.catalog())?;
         let invoked = self
-            .invoke_admitted(address, &call.payload, key, deadline)
+            .invoke_admitted(address, 0, &call.payload, key, deadline)
             .await?;
         let result_bytes = invoked.payload.as_ref().map_or(0, Bytes::len);
         let id = id.to_owned();
@@ -115,19 +115,22 @@ impl Client {
         message.map_err(|error| error.execution(Execution::Unknown))
     }
 
-    /// Admits a call with JSON arguments, and runs it. The method can be one of `[class.socket]`.
+    /// Admits a call with JSON arguments, and runs it. The method can be one of `[class.socket]`. For `class_id`, see
+    /// [`oprc_types::wire::Invoke::class_id`].
     ///
     /// # Errors
     /// Those of the same request in REST.
     pub(super) async fn invoke(
         &self,
         address: MethodAddress<'_>,
+        class_id: u64,
         payload: &Bytes,
         id: IdempotencyKey,
         deadline: Deadline,
     ) -> Result<Invoked, ApiError> {
         let _permit = self.admit_call(address, payload)?;
-        self.invoke_admitted(address, payload, id, deadline).await
+        self.invoke_admitted(address, class_id, payload, id, deadline)
+            .await
     }
 
     fn admit_call(
@@ -153,6 +156,7 @@ impl Client {
     pub(super) async fn invoke_admitted(
         &self,
         address: MethodAddress<'_>,
+        class_id: u64,
         payload: &Bytes,
         id: IdempotencyKey,
         deadline: Deadline,
@@ -167,7 +171,9 @@ impl Client {
             headers: self.headers.clone(),
             protocol: Protocol::Rest,
         };
-        request.run_any_method(&self.state, deadline, None).await
+        request
+            .run_any_method(&self.state, deadline, None, class_id)
+            .await
     }
 
     /// Checks the credentials and the permission again, and admits a request.

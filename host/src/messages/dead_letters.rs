@@ -36,16 +36,15 @@ pub(crate) async fn list(
         let after = after.copied().or(list.after.map(key));
         Ok(partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?)
     };
-    let read = || {
-        visible_page(
-            turns,
-            deadline,
-            |letter: &DeadLetterRecord| &letter.message,
-            read_after,
-        )
-    };
-    let reads = &turns.guests.objects.reads;
-    let (letters, more) = reads.read_large(&list.class, deadline, read).await?;
+    let (letters, more) = visible_page(
+        turns,
+        &list.class,
+        deadline,
+        |letter: &DeadLetterRecord| &letter.message,
+        read_after,
+        Ok,
+    )
+    .await?;
     let items = letters
         .into_iter()
         .map(|(key, record)| letter(key, record))

@@ -37,26 +37,13 @@ pub(crate) async fn list(
         items: page_limit(list.limit)?,
         bytes: PAGE_BYTES_MAX,
     };
-    let reads = &turns.guests.objects.reads;
-    let read_inbox = |partition: &Partition, object: Option<&ObjectId>| -> Result<_, Problem> {
-        let read_after = |after: Option<&Vec<u8>>| {
-            let after = after.map_or(range.after, Vec::as_slice);
-            let page = partition.inbox_page(&class, object, PageRange { after, ..range })?;
-            Ok((page.items, page.more))
-        };
-        let (items, more) = visible_page(turns, deadline, |message: &Message| message, read_after)?;
-        inbox(RecordPage { items, more }, |call, key| {
-            set_progress(call, partition, running, key)
-        })
-    };
     let Some(object) = list.object.as_deref().map(ObjectId::parse).transpose()? else {
         if listing != CallListing::Inbox {
             return Err(invalid("only the inbox can be listed without an object"));
         }
         let partition = turns.locator.partition(list.group)?;
         partition.confirm_leadership(Consistency::Lease).await?;
-        let read = || read_inbox(&partition, None);
-        return reads.read_large(&list.class, deadline, read).await;
+        return read_inbox(turns, running, &partition, &class, None, range, deadline).await;
     };
     turns
         .classes
@@ -67,11 +54,20 @@ pub(crate) async fn list(
     partition.confirm_leadership(Consistency::Lease).await?;
     match listing {
         CallListing::Inbox => {
-            let read = || read_inbox(partition, Some(&object));
-            reads.read_large(&list.class, deadline, read).await
+            read_inbox(
+                turns,
+                running,
+                partition,
+                &class,
+                Some(&object),
+                range,
+                deadline,
+            )
+            .await
         }
         CallListing::Mailbox => mailbox(&turns.mailboxes, location.class, &object, range),
         CallListing::Outcomes => {
+            let reads = &turns.guests.objects.reads;
             let read = || Ok(partition.outcome_page(location.class, &object, range)?);
             let RecordPage { items, more } = reads.read_large(&list.class, deadline, read).await?;
             let items = items
@@ -83,6 +79,36 @@ pub(crate) async fn list(
             })
         }
     }
+}
+
+/// Reads a page of the inbox of a class in one partition, or of one of its objects.
+async fn read_inbox(
+    turns: &TurnExecutor,
+    running: &RunningInvocations,
+    partition: &Partition,
+    class: &ClassName,
+    object: Option<&ObjectId>,
+    range: PageRange<'_>,
+    deadline: Instant,
+) -> Result<CallPage, Problem> {
+    let read_after = |after: Option<&Vec<u8>>| -> Result<_, Problem> {
+        let after = after.map_or(range.after, Vec::as_slice);
+        let page = partition.inbox_page(class, object, PageRange { after, ..range })?;
+        Ok((page.items, page.more))
+    };
+    visible_page(
+        turns,
+        class.as_str(),
+        deadline,
+        |message: &Message| message,
+        read_after,
+        |(items, more)| {
+            inbox(RecordPage { items, more }, |call, key| {
+                set_progress(call, partition, running, key)
+            })
+        },
+    )
+    .await
 }
 
 /// Lists a page of messages. It ends early if `set_progress` has read large results.

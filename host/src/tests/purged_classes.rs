@@ -3,12 +3,21 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_odgm::{AsyncInvocation, Message};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{AuditedOperation, FieldWrite, Invoke, ListObjects, ReadField, WriteObject};
+use oprc_types::limits::MIB_U64;
+use oprc_types::wire::{
+    AuditedOperation, CallListing, FieldWrite, Invoke, ListCalls, ListObjects, ReadField,
+    WriteObject,
+};
 
+use super::held_turns::partition_of;
+use super::large_reads::large_reads;
 use super::test_host::{TestHost, deploy, soon};
+use crate::invocations::running_invocations::RunningInvocations;
+use crate::requests::call_listings;
 use crate::requests::invoke::invoke;
 use crate::requests::read_object::{list_objects, read_field};
 use crate::requests::write_object::write_object;
@@ -168,5 +177,43 @@ async fn held_turn_of_a_purged_class_is_not_loaded_with_the_next_configuration()
     let old = replace_class(&host).await;
     let loaded = host.classes.load_revision(&name(), &old, None, 0).await;
     assert_eq!(code(loaded), Some(Code::NotFound));
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_page_of_hidden_messages_is_a_large_read_of_its_own() {
+    let host = TestHost::new().await;
+    let partition = partition_of(&host, &object());
+    let enqueue = async |invocation: &str| {
+        let call = AsyncInvocation {
+            class: deployed(&host).id,
+            invocation: invocation.into(),
+            ..AsyncInvocation::default()
+        };
+        let message = Message {
+            class: "C".into(),
+            object: "o".into(),
+            async_invocation: Some(call),
+            ..Message::default()
+        };
+        let enqueued = partition.enqueue_invocation(message, false, 10, MIB_U64);
+        enqueued.await.unwrap();
+    };
+    enqueue("old-1").await;
+    enqueue("old-2").await;
+    replace_class(&host).await;
+    enqueue("new").await;
+    let list = ListCalls {
+        class: "C".into(),
+        group: partition.group(),
+        listing: CallListing::Inbox as i32,
+        limit: 1,
+        ..ListCalls::default()
+    };
+    large_reads(&host); // resets the count
+    let running = RunningInvocations::default();
+    let page = call_listings::list(&host.turns, &running, &list, soon()).await;
+    assert_eq!(page.unwrap().items[0].invocation, "new");
+    assert_eq!(large_reads(&host), 3);
     host.odgm.shutdown().await;
 }

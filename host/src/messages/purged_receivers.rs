@@ -1,5 +1,7 @@
 //! Keeps the messages of a purged class from the next class with its name. Messages and dead letters are stored by name.
 
+use std::ops::ControlFlow;
+
 use oprc_odgm::Message;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -17,45 +19,84 @@ pub(super) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bo
         && !is_for_successor(message, turns.locator.catalog().class(&message.class))
 }
 
+/// Checks that the class that was loaded by its name is the one that the message was sent to.
+///
+/// # Errors
+/// `unavailable` if the class was purged while it loaded, or if this host does not know the receiver yet. This uses no attempt.
+pub(super) fn check_receiver(
+    turns: &TurnExecutor,
+    message: &Message,
+    loaded: u64,
+) -> Result<(), Problem> {
+    match message.class_number {
+        Some(class)
+            if class > loaded
+                || turns.locator.is_purged(loaded)
+                || is_for_purged_class(turns, message) =>
+        {
+            let detail = format!("the message is for another class named {}", message.class);
+            Err(Problem::new(Code::Unavailable, detail))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether another class sent the message after `successor` was deployed with the receiver's name. The sender's host had then
-/// missed the purge.
+/// missed the purge. An expiry has no other class as its sender.
 fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
     message.async_invocation.is_none()
+        && !message.is_expiry()
+        && message.expired_field().is_none()
         && message.from_class != message.class
         && successor.is_some_and(|class| class.deployed_at_ms < message.sent_ms)
 }
 
 /// Reads a page without the records of purged classes. It is empty only at the end of the listing.
 ///
-/// `read` returns the page after a position, or the first requested page for `None`.
+/// `read` returns the page after a position, or the first requested page for `None`. Each such page is a large read of its own,
+/// so that other teams can read in between. `finish` converts the result, within the last of these reads.
 ///
 /// # Errors
-/// Those of `read`; `overloaded` if it finds only such records until the deadline.
-pub(crate) fn visible_page<K, T>(
+/// Those of `read` and `finish`; `overloaded` if it finds only such records until the deadline, or gets no thread in time.
+pub(crate) async fn visible_page<K, T, R>(
     turns: &TurnExecutor,
+    class: &str,
     deadline: Instant,
-    message: impl Fn(&T) -> &Message,
+    message: fn(&T) -> &Message,
     read: impl Fn(Option<&K>) -> Result<Page<K, T>, Problem>,
-) -> Result<Page<K, T>, Problem> {
-    let mut after = None;
+    finish: impl Fn(Page<K, T>) -> Result<R, Problem>,
+) -> Result<R, Problem> {
+    let reads = &turns.guests.objects.reads;
+    let mut after: Option<K> = None;
     loop {
-        let (items, more) = read(after.as_ref())?;
-        let (mut hidden, visible): (Vec<_>, Vec<_>) = items
-            .into_iter()
-            .partition(|(_, item)| is_for_purged_class(turns, message(item)));
-        if !visible.is_empty() || !more {
-            return Ok((visible, more));
-        }
+        let read_page = || -> Result<ControlFlow<R, Option<K>>, Problem> {
+            let (items, more) = read(after.as_ref())?;
+            let (mut hidden, visible): (Vec<_>, Vec<_>) = items
+                .into_iter()
+                .partition(|(_, item)| is_for_purged_class(turns, message(item)));
+            if !visible.is_empty() || !more {
+                return finish((visible, more)).map(ControlFlow::Break);
+            }
+            let last = hidden.pop().map(|(position, _)| position);
+            Ok(ControlFlow::Continue(last))
+        };
+        let step = reads.read_large(class, deadline, read_page).await?;
+        after = match step {
+            ControlFlow::Break(page) => return Ok(page),
+            ControlFlow::Continue(last) => last,
+        };
         if Instant::now() >= deadline {
             let detail = "the messages of a purged class with this name are still being deleted";
             return Err(Problem::new(Code::Overloaded, detail));
         }
-        after = hidden.pop().map(|(position, _)| position);
+        tokio::task::yield_now().await; // With a free permit, the read does not yield.
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use oprc_odgm::OutgoingMessage;
+
     use super::*;
 
     #[test]
@@ -74,5 +115,13 @@ mod tests {
         assert!(!is_for_successor(&messages[1], None));
         let are_for_it = messages.map(|message| is_for_successor(&message, Some(&successor)));
         assert_eq!(are_for_it, [false, true, false]);
+
+        for mut timer in [
+            OutgoingMessage::expiry("R", "o", 1, 200),
+            OutgoingMessage::field_expiry("R", "o", 1, "k", 200),
+        ] {
+            timer.message.sent_ms = 101;
+            assert!(!is_for_successor(&timer.message, Some(&successor)));
+        }
     }
 }

@@ -8,24 +8,26 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt, FileExt as _, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{FileExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use bytes::Bytes;
+use oprc_types::error::Problem;
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_CHUNK_BYTES, KIB, MIB};
 use oprc_types::wire::CodeRead;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
-use uuid::Uuid;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use super::engine_config::code_version;
 use super::error::RuntimeError;
 use super::memory_footprint::Footprint;
+use super::new_code::{NewCode, create_private_dir};
 
 const CHECKSUM_BYTES: usize = 32;
 /// The part of a file that is read at once for its checksum.
@@ -49,10 +51,8 @@ pub(super) struct CompiledCache {
 #[derive(Clone)]
 pub(super) struct CompiledCode {
     pub(super) footprint: Footprint,
-    /// A file with this code and a valid checksum.
-    path: Option<PathBuf>,
-    /// The output of a compilation that has just ended.
-    output: Option<Bytes>,
+    /// The complete code. The file is open, so it can be loaded even if it was deleted meanwhile.
+    file: Arc<File>,
 }
 
 impl CompiledCache {
@@ -73,11 +73,7 @@ impl CompiledCache {
                 source,
             }
         };
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(dir)
-            .map_err(io_error)?;
+        create_private_dir(dir).map_err(io_error)?;
         fs::set_permissions(dir, fs::Permissions::from_mode(0o700)).map_err(io_error)?;
         let cache = Self {
             dir: dir.to_owned(),
@@ -117,14 +113,13 @@ impl CompiledCache {
 
     /// Finds and verifies the code of a component. Returns `None` if there is none, and deletes damaged code.
     pub(super) fn get(&self, digest: &Digest) -> Option<CompiledCode> {
-        let path = self.path(digest);
-        match verify(&File::open(&path).ok()?) {
+        let file = File::open(self.path(digest)).ok()?;
+        match verify(&file) {
             Ok(footprint) => {
                 self.footprints.lock().insert(*digest, footprint);
                 Some(CompiledCode {
                     footprint,
-                    path: Some(path),
-                    output: None,
+                    file: Arc::new(file),
                 })
             }
             Err(error) => {
@@ -163,18 +158,24 @@ impl CompiledCache {
         })
     }
 
-    /// Stores the output of the compiler, which ends with `footprint`. A failure is logged, and costs one more compilation later.
-    pub(super) fn put(&self, digest: &Digest, output: Bytes, footprint: Footprint) -> CompiledCode {
-        let path = self.write(digest, &output);
-        if let Err(error) = &path {
-            tracing::warn!(%digest, %error, "cannot store compiled code");
-        }
+    /// Begins the code of a component, for [`Self::put`].
+    pub(super) fn begin(&self, digest: &Digest) -> NewCode {
+        NewCode::new(self.path(digest))
+    }
+
+    /// Stores the complete output of the compiler, which ends with `footprint`.
+    ///
+    /// # Errors
+    /// Those of [`NewCode::store`].
+    pub(super) fn put(
+        &self,
+        digest: &Digest,
+        code: NewCode,
+        footprint: Footprint,
+    ) -> Result<CompiledCode, Problem> {
+        let file = code.store()?;
         self.remove_undeployed(digest);
-        CompiledCode {
-            footprint,
-            path: path.ok(),
-            output: Some(output),
-        }
+        Ok(CompiledCode { footprint, file })
     }
 
     /// Sets the components whose code stays, however large it is.
@@ -218,26 +219,6 @@ impl CompiledCache {
             }
         }
     }
-
-    fn write(&self, digest: &Digest, output: &[u8]) -> io::Result<PathBuf> {
-        let path = self.path(digest);
-        // test servers share the directory, and must not write to the same file
-        let temporary = path.with_extension(format!("{}.new", Uuid::new_v4()));
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        // No fsync: the checksum detects a file that a crash left incomplete.
-        let written = file
-            .write_all(output)
-            .and_then(|()| file.write_all(Digest::of(output).as_bytes()))
-            .and_then(|()| fs::rename(&temporary, &path));
-        if written.is_err() {
-            drop(fs::remove_file(&temporary));
-        }
-        written.map(|()| path)
-    }
 }
 
 /// Whether a cache has created a file with this name, and it is unfinished or of another engine version. Other files stay,
@@ -274,7 +255,7 @@ fn verify(file: &File) -> io::Result<Footprint> {
 }
 
 impl CompiledCode {
-    /// Loads the code into the engine. Maps its file if possible: the file system may be full, or forbid executable files.
+    /// Loads the code into the engine. Maps its file if possible: the file system may forbid executable files.
     ///
     /// # Errors
     /// If the code is from another engine version or configuration, or exceeds a limit of the pool.
@@ -285,18 +266,16 @@ impl CompiledCode {
                   for the same engine, never changes, and whose checksum is valid"
     )]
     pub(super) fn load(&self, engine: &Engine) -> wasmtime::Result<Component> {
-        let mut output = self.output.clone();
-        if let Some(path) = &self.path {
-            // SAFETY: see the reason above. The engine itself rejects code of another version or configuration.
-            match unsafe { Component::deserialize_file(engine, path) } {
-                Ok(component) => return Ok(component),
-                Err(error) => tracing::debug!(?path, %error, "cannot map compiled code"),
-            }
-            if output.is_none() {
-                output = Some(fs::read(path)?.into());
-            }
+        // the engine opens components only by a path
+        let path = format!("/dev/fd/{}", self.file.as_raw_fd());
+        // SAFETY: see the reason above. The engine itself rejects code of another version or configuration.
+        match unsafe { Component::deserialize_file(engine, path) } {
+            Ok(component) => return Ok(component),
+            Err(error) => tracing::debug!(%error, "cannot map compiled code"),
         }
+        let mut code = vec![0; self.file.metadata()?.len() as usize];
+        self.file.read_exact_at(&mut code, 0)?;
         // SAFETY: the same.
-        unsafe { Component::deserialize(engine, output.unwrap_or_default()) }
+        unsafe { Component::deserialize(engine, code) }
     }
 }

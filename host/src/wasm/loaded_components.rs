@@ -34,7 +34,8 @@ pub(super) struct LoadedComponents {
     loads: Mutex<HashMap<Digest, Arc<tokio::sync::Mutex<()>>>>,
     /// A place for each thread that loads code from disk. The thread keeps it, because it goes on if the caller leaves.
     pub(super) disk_loads: FairPool,
-    /// The same for code that was just compiled. That code is in memory, so it must not wait behind the loads from disk.
+    /// The same for code that was just compiled. A deleted file takes disk space until it is loaded, so it must not wait
+    /// behind the other loads.
     pub(super) new_loads: FairPool,
 }
 

@@ -47,6 +47,7 @@ mod loop_budget;
 mod memory_footprint;
 mod memory_limiter;
 mod message_imports;
+mod new_code;
 mod object_fields;
 mod odgm_imports;
 mod overload;

@@ -21,15 +21,15 @@ use oprc_types::limits::COMPONENT_CHUNK_BYTES;
 use oprc_types::wire::{Answer, CodeRead, CodeState, Op, ReadCode};
 use parking_lot::Mutex;
 use ring::hmac;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::configuration::SecretKeys;
 use crate::fairness::{FairPool, Shareholder};
 use crate::wasm::compiled_cache::CompiledCache;
+use crate::wasm::new_code::NewCode;
 
-/// Concurrent downloads, each into memory; two of them can be of one class. Further ones wait.
+/// Concurrent downloads, each into a temporary file; two of them can be of one class. Further ones wait.
 const CONCURRENT_DOWNLOADS: usize = 3;
 /// Concurrent reads for other hosts. Further ones wait.
 const CONCURRENT_READS: usize = 4;
@@ -152,14 +152,14 @@ impl CodeSearch<'_> {
         holder: &Shareholder,
         bytes_max: usize,
         patience: Duration,
-    ) -> Option<Vec<u8>> {
+    ) -> Option<NewCode> {
         let code = tokio::time::timeout(patience, self.find(holder, bytes_max)).await;
         // with code too, because it is about to be stored
         self.set_state(CodeState::Compiling);
         code.ok().flatten()
     }
 
-    async fn find(&self, holder: &Shareholder, bytes_max: usize) -> Option<Vec<u8>> {
+    async fn find(&self, holder: &Shareholder, bytes_max: usize) -> Option<NewCode> {
         let digest = self.digest;
         let mut skipped = BTreeSet::from([self.exchange.peers.own_id]);
         let mut state = CodeState::Claimed;
@@ -218,7 +218,7 @@ impl CodeSearch<'_> {
     }
 
     /// Downloads the code, and checks its signature, size and checksum.
-    async fn download(&self, node: NodeId, bytes_max: usize) -> Result<Vec<u8>, Problem> {
+    async fn download(&self, node: NodeId, bytes_max: usize) -> Result<NewCode, Problem> {
         let exchange = self.exchange;
         let rejected = |detail: &str| Err(Problem::new(Code::Invalid, detail));
         let first = self.ask(node, Some(0)).await?;
@@ -234,21 +234,19 @@ impl CodeSearch<'_> {
             ));
         }
         let size = first.size as usize;
-        let mut code = Vec::with_capacity(size);
-        let mut hash = Sha256::new();
+        let mut code = exchange.compiled.begin(&self.digest);
         let mut data = first.data;
         loop {
-            if data.len() != COMPONENT_CHUNK_BYTES.min(size - code.len()) {
+            if data.len() != COMPONENT_CHUNK_BYTES.min(size - code.size()) {
                 return rejected("a chunk of the code has the wrong size");
             }
-            hash.update(&data);
-            code.extend_from_slice(&data);
-            if code.len() == size {
+            code = code.append(data).await?;
+            if code.size() == size {
                 break;
             }
-            data = self.ask(node, Some(code.len() as u64)).await?.data;
+            data = self.ask(node, Some(code.size() as u64)).await?.data;
         }
-        if hash.finalize()[..] != first.checksum[..] {
+        if code.checksum()[..] != first.checksum[..] {
             return rejected("the code has the wrong checksum");
         }
         Ok(code)

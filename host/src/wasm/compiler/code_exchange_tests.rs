@@ -5,6 +5,7 @@
 use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
+use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use wasmtime::Engine;
 
@@ -69,7 +70,10 @@ impl Host {
 
     fn store(&self, digest: &Digest) {
         let footprint = Footprint::from_end(&code()).unwrap();
-        self.exchange.compiled.put(digest, code().into(), footprint);
+        let compiled = &self.exchange.compiled;
+        let mut new_code = compiled.begin(digest);
+        new_code.write(&code()).unwrap();
+        compiled.put(digest, new_code, footprint).unwrap();
     }
 
     /// Gets the code as the compiler does. Returns whether it came from another host.
@@ -78,7 +82,7 @@ impl Host {
         let holder = Shareholder::class("C");
         let fetched = search.fetch(&holder, bytes_max, PATIENCE).await;
         match &fetched {
-            Some(fetched) => assert!(*fetched == code()),
+            Some(fetched) => assert!(fetched.content() == code()),
             None => sleep(POLL_INTERVAL).await,
         }
         self.store(&digest());

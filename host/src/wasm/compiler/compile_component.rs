@@ -212,10 +212,14 @@ mod tests {
         let footprint = Footprint::from_end(&output).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let cache = CompiledCache::open(dir.path(), &host, 0).unwrap();
-        let code = cache.put(&Digest::of(&component), output.into(), footprint);
+        let digest = Digest::of(&component);
+        let mut code = cache.begin(&digest);
+        code.write(&output).unwrap();
+        let code = cache.put(&digest, code, footprint).unwrap();
         assert!(code.load(&host).is_ok());
-        cache.remove(&Digest::of(&component));
-        assert!(code.load(&host).is_ok(), "new code needs no file");
+        assert!(cache.get(&digest).is_some());
+        cache.remove(&digest);
+        assert!(code.load(&host).is_ok(), "the deleted file is open");
         assert!(machine_code(&compiler, &component[..20]).is_err());
     }
 }

@@ -34,6 +34,7 @@ use crate::wasm::component_store::ComponentStore;
 use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
 use crate::wasm::memory_footprint::Footprint;
+use crate::wasm::new_code::NewCode;
 use crate::wasm::total_memory::compiler_memory_mib;
 
 /// Components that are being compiled or wait for it; half of them can be of one class. The host rejects further ones with
@@ -128,7 +129,7 @@ impl Compiler {
     /// # Errors
     /// `not-found` if the host does not store the component; `invalid-component` if it does not compile within its limits;
     /// `overloaded` if the class has its share of [`COMPILATIONS_MAX`], or if the machine was too busy; `unavailable` if the host
-    /// is stopping.
+    /// is stopping, or cannot write the code.
     pub(in crate::wasm) async fn compile(
         &self,
         digest: &Digest,
@@ -278,7 +279,7 @@ impl Shared {
                     instance_bytes,
                     ..
                 } = footprint;
-                let code_bytes = code.len();
+                let code_bytes = code.size();
                 if is_fetched {
                     shared.fetched.increment();
                     tracing::info!(%digest, code_bytes, ms, "fetched compiled code");
@@ -286,7 +287,7 @@ impl Shared {
                     shared.compiled_here.increment();
                     tracing::info!(%digest, component_bytes, code_bytes, loaded_bytes, instance_bytes, ms, "compiled a component");
                 }
-                Ok(shared.compiled.put(&digest, code.into(), footprint))
+                shared.compiled.put(&digest, code, footprint)
             }
             Err(CompileError::Problem(problem)) => Err(problem),
             Err(CompileError::Displaced) => Err(Problem::new(
@@ -309,11 +310,12 @@ impl Shared {
         digest: Digest,
         limits: CompileLimits,
         attempt: Attempt<'_>,
-    ) -> Result<Vec<u8>, CompileError> {
+    ) -> Result<NewCode, CompileError> {
         self.running.lock().insert(digest);
         let components = self.components.clone();
         let component = blocking(move || components.read(&digest)).await??;
         check_header(&component)?;
+        let code = self.compiled.begin(&digest);
         match &self.config.program {
             CompilerProgram::ChildProcess { program, args } => {
                 let request = CompileRequest {
@@ -322,21 +324,23 @@ impl Shared {
                     code_version: engine_config::code_version(&self.engine),
                     limits,
                 };
-                process::compile(program, args, &request, component, attempt).await
+                process::compile(program, args, &request, component, code, attempt).await
             }
             CompilerProgram::ThisProcess => {
                 let engine = engine_config::new_compiler_engine(component.len())
                     .map_err(|error| Problem::new(Code::Internal, error_chain(&error)))?;
-                let code = blocking(move || machine_code(&engine, &component)).await?;
-                code.map_err(|reason| does_not_compile(&reason).into())
+                let output = blocking(move || machine_code(&engine, &component)).await?;
+                let output = output.map_err(|reason| does_not_compile(&reason))?;
+                Ok(code.append(output.into()).await?)
             }
         }
     }
 }
 
 /// Returns the footprint at the end of a compiler's output, if the loaded component is within its limit.
-fn checked_footprint(output: &[u8], component_bytes: u64) -> Result<Footprint, CompileError> {
-    let footprint = Footprint::from_end(output)
+fn checked_footprint(code: &NewCode, component_bytes: u64) -> Result<Footprint, CompileError> {
+    let footprint = code
+        .footprint()
         .ok_or_else(|| Problem::new(Code::Internal, "the compiler returned no code"))?;
     if footprint.loaded_bytes > code_bytes_max(component_bytes as usize) {
         return Err(CompileError::GivenUp(GiveUpReason::CodeSize));

@@ -9,6 +9,7 @@ use std::process::{ExitStatus, Stdio};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
 use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,7 +21,10 @@ use super::compile_error::{CompileError, GiveUpReason};
 use super::config::code_bytes_max;
 use super::invalid_component::does_not_compile;
 use super::memory_budget::Attempt;
+use crate::wasm::new_code::NewCode;
 
+/// The host reads this much of a compiler's output at a time.
+const CHUNK_BYTES: usize = 1024 * 1024;
 /// Bytes of a compiler's standard error that the host's log gets.
 const LOG_BYTES_MAX: usize = 4 * 1024;
 /// The exit code of a Rust program after a panic.
@@ -48,31 +52,38 @@ const MIB_PER_THREAD: u64 = 256;
 /// What a compiler process left behind.
 struct Ended {
     status: ExitStatus,
-    output: Vec<u8>,
+    output: Output,
     log: Vec<u8>,
 }
 
-/// Compiles a component in a child process. Dropping the future kills the process.
+/// The standard output of a compiler process.
+struct Output {
+    code: NewCode,
+    /// It has the reason if the component is not valid.
+    first_chunk: Bytes,
+}
+
+/// Compiles a component in a child process, and appends the output to `code`. Dropping the future kills the process.
 ///
 /// # Errors
 /// [`CompileError::GivenUp`] past a limit or after a crash; [`CompileError::Displaced`]; `invalid-component`;
-/// `internal` if the program does not start.
+/// `internal` if the program does not start; `unavailable` if the disk fails.
 pub(super) async fn compile(
     program: &Path,
     args: &[OsString],
     request: &CompileRequest,
     component: Vec<u8>,
+    code: NewCode,
     attempt: Attempt<'_>,
-) -> Result<Vec<u8>, CompileError> {
+) -> Result<NewCode, CompileError> {
     let code_bytes_max = code_bytes_max(component.len());
     let mut child = start(program, args, request).map_err(|error| not_started(program, &error))?;
     let wall_time = Duration::from_secs(request.limits.wall_s);
     // a child has an id until the host has waited for it
     let measured = attempt.measure(child.id().unwrap_or_default());
     let error = tokio::select! {
-        ended = finish(&mut child, component, code_bytes_max) => {
-            let ended = ended.map_err(|error| not_started(program, &error))?;
-            return ended.machine_code(code_bytes_max);
+        ended = finish(program, &mut child, component, code, code_bytes_max) => {
+            return ended?.machine_code(code_bytes_max);
         }
         error = measured.over_budget() => error,
         () = sleep(wall_time) => CompileError::GivenUp(GiveUpReason::Interrupted),
@@ -108,32 +119,61 @@ fn thread_count(memory_mib: u64, processors: u64) -> u64 {
 }
 
 /// Sends the component, and waits for the end of the child.
-async fn finish(child: &mut Child, component: Vec<u8>, code_bytes_max: usize) -> io::Result<Ended> {
+async fn finish(
+    program: &Path,
+    child: &mut Child,
+    component: Vec<u8>,
+    code: NewCode,
+    code_bytes_max: usize,
+) -> Result<Ended, CompileError> {
+    let failed = |error: io::Error| not_started(program, &error);
     let pipes = child
         .stdin
         .take()
         .zip(child.stdout.take())
         .zip(child.stderr.take());
     let Some(((mut input, output), log)) = pipes else {
-        return Err(io::ErrorKind::BrokenPipe.into());
+        return Err(failed(io::ErrorKind::BrokenPipe.into()));
     };
     let ((), output, log) = tokio::join!(
         send(&mut input, component),
-        read(output, code_bytes_max + 1), // one more shows that there is too much
+        read_output(program, output, code, code_bytes_max + 1), // one more shows that there is too much
         read(log, LOG_BYTES_MAX)
     );
     let ended = Ended {
-        status: child.wait().await?,
+        status: child.wait().await.map_err(failed)?,
         output: output?,
-        log: log?,
+        log: log.map_err(failed)?,
     };
     drop(input); // only now: its end kills the child
     Ok(ended)
 }
 
+/// Frees the component as soon as the child has read it.
 async fn send(input: &mut ChildStdin, component: Vec<u8>) {
     // fails if the child has ended, and its status says why
     let _ = input.write_all(&component).await;
+}
+
+/// Appends up to `bytes_max` bytes of the pipe to `code`. A slow disk makes the child wait, whose memory the budget counts.
+async fn read_output(
+    program: &Path,
+    mut pipe: impl AsyncRead + Unpin,
+    mut code: NewCode,
+    bytes_max: usize,
+) -> Result<Output, CompileError> {
+    let mut first_chunk = Bytes::new();
+    loop {
+        let chunk = read(&mut pipe, CHUNK_BYTES.min(bytes_max - code.size())).await;
+        let chunk = Bytes::from(chunk.map_err(|error| not_started(program, &error))?);
+        if chunk.is_empty() {
+            return Ok(Output { code, first_chunk });
+        }
+        if first_chunk.is_empty() {
+            first_chunk = chunk.clone();
+        }
+        code = code.append(chunk).await?;
+    }
 }
 
 async fn read(pipe: impl AsyncRead + Unpin, bytes_max: usize) -> io::Result<Vec<u8>> {
@@ -143,15 +183,15 @@ async fn read(pipe: impl AsyncRead + Unpin, bytes_max: usize) -> io::Result<Vec<
 }
 
 impl Ended {
-    fn machine_code(self, code_bytes_max: usize) -> Result<Vec<u8>, CompileError> {
-        if self.output.len() > code_bytes_max {
+    fn machine_code(self, code_bytes_max: usize) -> Result<NewCode, CompileError> {
+        if self.output.code.size() > code_bytes_max {
             return Err(CompileError::GivenUp(GiveUpReason::CodeSize));
         }
         if self.status.success() {
-            return Ok(self.output);
+            return Ok(self.output.code);
         }
         if self.status.code() == Some(i32::from(EXIT_INVALID)) {
-            let reason = String::from_utf8_lossy(&self.output);
+            let reason = String::from_utf8_lossy(&self.output.first_chunk);
             return Err(does_not_compile(&reason).into());
         }
         let log = String::from_utf8_lossy(&self.log);

@@ -32,17 +32,20 @@ async fn compile_alone(
     request: &CompileRequest,
 ) -> Result<Vec<u8>, CompileError> {
     let budget = MemoryBudget::new(request.limits.memory_mib);
+    let dir = tempfile::tempdir().unwrap();
     let start = |attempt| {
         compile(
             Path::new(program),
             args,
             request,
             b"wasm\n".to_vec(),
+            NewCode::new(dir.path().join("a.code")),
             attempt,
         )
     };
     let holder = Shareholder::class("A");
-    budget.run(&holder, LoadPurpose::Deployment, start).await
+    let code = budget.run(&holder, LoadPurpose::Deployment, start).await;
+    code.map(|code| code.content())
 }
 
 async fn end_of(script: &str) -> CompileError {

@@ -123,3 +123,37 @@ async fn compilation_continues_after_its_caller_was_dropped() {
     }
     assert_eq!(fs::read_dir(aot).unwrap().count(), 1);
 }
+
+#[tokio::test]
+async fn output_is_written_while_the_compiler_runs_and_deleted_if_it_fails() {
+    const SCRIPT: &str =
+        "head -c 3000000 /dev/zero; until [ -e go ]; do sleep 0.01; done; exit 101";
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = runtime_with(dir.path(), SCRIPT);
+    let digest = upload(&runtime, &guest("guest_empty")).await.unwrap();
+    let files = || fs::read_dir(dir.path().join("aot")).unwrap().flatten();
+    let observer = async {
+        while !files().any(|file| file.metadata().unwrap().len() > 2_000_000) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        fs::write(dir.path().join("go"), b"").unwrap();
+    };
+    let load = load_error(&runtime, &digest, LoadPurpose::Deployment);
+    let (problem, ()) = tokio::join!(load, observer);
+    assert_eq!(problem.kind(), Code::InvalidComponent);
+    assert_eq!(files().count(), 0);
+}
+
+#[tokio::test]
+async fn failed_disk_does_not_refuse_the_component() {
+    let fixture = Fixture::new();
+    let runtime = &fixture.runtime;
+    let digest = upload(runtime, &guest("guest_empty")).await.unwrap();
+    let aot = fixture.dir.path().join("aot");
+    fs::remove_dir(&aot).unwrap();
+    fs::write(&aot, b"no directory").unwrap();
+    let problem = load_error(runtime, &digest, LoadPurpose::Deployment).await;
+    assert_eq!(problem.kind(), Code::Unavailable);
+    fs::remove_file(&aot).unwrap();
+    fixture.load_stored(&digest).await.unwrap();
+}

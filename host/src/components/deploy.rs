@@ -201,7 +201,7 @@ async fn check_revision(
         Err(problem) => {
             // an invalid component is deleted, unless a class uses it from before a change of the host's checks
             if problem.kind() == Code::InvalidComponent && !odgm.catalog().refers_to(&digest) {
-                runtime.remove(digest).await;
+                runtime.remove_invalid(digest, &holder).await;
             }
             return Err(Problem {
                 operation: String::new(),

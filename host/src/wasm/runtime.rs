@@ -359,6 +359,14 @@ impl Runtime {
         removed
     }
 
+    /// As [`Self::remove`], for a component that was invalid for `holder`. It stays if the compiler has refused it for a team: others
+    /// have higher limits, and may be deploying it.
+    pub(crate) async fn remove_invalid(&self, digest: Digest, holder: &Shareholder) {
+        if !(matches!(holder, Shareholder::Team(_)) && self.0.compiler.has_refused(&digest)) {
+            self.remove(digest).await;
+        }
+    }
+
     /// Removes a component and its compiled code. The caller checks that no class refers to it.
     pub(crate) async fn remove(&self, digest: Digest) {
         self.0.loaded.remove(&digest);

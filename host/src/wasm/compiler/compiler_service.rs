@@ -178,6 +178,11 @@ impl Compiler {
         Ok(result)
     }
 
+    /// Returns whether the compilation of a component has ended at a limit, or in a crash.
+    pub(in crate::wasm) fn has_refused(&self, digest: &Digest) -> bool {
+        self.0.refusals.lock().contains(digest)
+    }
+
     /// Forgets that the host refused a component, so that it is compiled again.
     pub(in crate::wasm) async fn forget_refusal(&self, digest: Digest) {
         let shared = self.0.clone();

@@ -6,10 +6,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 
 use super::{Fixture, class, guest, upload};
+use crate::fairness::Shareholder;
 use crate::wasm::{CompilerConfig, CompilerProgram, LoadPurpose, Runtime, RuntimeConfig};
 
 /// A runtime whose compiler is a shell script. The script runs in the directory `dir`.
@@ -156,4 +158,18 @@ async fn failed_disk_does_not_refuse_the_component() {
     assert_eq!(problem.kind(), Code::Unavailable);
     fs::remove_file(&aot).unwrap();
     fixture.load_stored(&digest).await.unwrap();
+}
+
+#[tokio::test]
+async fn refusal_for_a_team_leaves_the_component_to_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = runtime_with(dir.path(), "kill -XCPU $$");
+    let digest = upload(&runtime, &guest("guest_empty")).await.unwrap();
+    let team = Shareholder::Team(Team::from_number(u64::MAX - 1).unwrap());
+    let refused = runtime.load(&digest, &team, LoadPurpose::Deployment).await;
+    assert_eq!(refused.err().unwrap().kind(), Code::InvalidComponent);
+    runtime.remove_invalid(digest, &team).await;
+    assert!(runtime.components().contains(&digest));
+    runtime.remove_invalid(digest, &class("Bench")).await;
+    assert!(!runtime.components().contains(&digest));
 }

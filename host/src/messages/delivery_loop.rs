@@ -167,8 +167,15 @@ impl DeliveryLoop {
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
     async fn deliver(&self, entry: &ReadyEntry) -> Result<(), Problem> {
-        let holder = Shareholder::find(&self.views.borrow(), &entry.class);
-        let _place = self.places.wait(&holder).await;
+        let find_holder = || Shareholder::find(&self.views.borrow(), &entry.class);
+        let (holder, _place) = loop {
+            let holder = find_holder();
+            let place = self.places.wait(&holder).await;
+            // a deployment during the wait can give the class another shareholder
+            if holder == find_holder() {
+                break (holder, place);
+            }
+        };
         let load = || -> Result<_, Problem> {
             // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
             self.partition.leader_term()?;

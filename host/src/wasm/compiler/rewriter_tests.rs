@@ -6,7 +6,7 @@ use wasmtime::{Store, Trap, WasmBacktrace};
 
 use super::*;
 use crate::wasm::compiler::interrupt_checks::SHORT_FUNCTION_OPERATORS_MAX;
-use crate::wasm::engine_config::new_compiler_engine;
+use crate::wasm::engine_config::{new_async_compiler_engine, new_compiler_engine};
 
 /// A nested component with a module that has these items. Its import `$tick` makes an interrupt due.
 fn component(items: &str) -> Vec<u8> {
@@ -93,8 +93,9 @@ fn engine_has_no_control_flow_that_the_checks_ignore() {
         | WasmFeatures::LEGACY_EXCEPTIONS
         | WasmFeatures::STACK_SWITCHING
         | WasmFeatures::CUSTOM_DESCRIPTORS;
-    let features = new_compiler_engine(0).unwrap().get_wasm_features();
-    assert!(!features.intersects(ignored));
+    for engine in [new_compiler_engine(0), new_async_compiler_engine(0)] {
+        assert!(!engine.unwrap().get_wasm_features().intersects(ignored));
+    }
 }
 
 #[test]

@@ -359,8 +359,7 @@ impl Runtime {
         removed
     }
 
-    /// As [`Self::remove`], for a component that was invalid for `holder`. It stays if the compiler has refused it for a team: others
-    /// have higher limits, and may be deploying it.
+    /// As [`Self::remove`], unless the compiler has refused the component for a team. Others with higher limits may be deploying it.
     pub(crate) async fn remove_invalid(&self, digest: Digest, holder: &Shareholder) {
         if !(matches!(holder, Shareholder::Team(_)) && self.0.compiler.has_refused(&digest)) {
             self.remove(digest).await;

@@ -359,6 +359,13 @@ impl Runtime {
         removed
     }
 
+    /// As [`Self::remove`], unless the compiler has refused the component for a team. Others with higher limits may be deploying it.
+    pub(crate) async fn remove_invalid(&self, digest: Digest, holder: &Shareholder) {
+        if !(matches!(holder, Shareholder::Team(_)) && self.0.compiler.has_refused(&digest)) {
+            self.remove(digest).await;
+        }
+    }
+
     /// Removes a component and its compiled code. The caller checks that no class refers to it.
     pub(crate) async fn remove(&self, digest: Digest) {
         self.0.loaded.remove(&digest);

@@ -27,6 +27,7 @@ pub(crate) struct ByteCounts {
     is_http2: AtomicBool,
     resets: AtomicUsize,
     headers_and_settings: AtomicU64,
+    final_data_frames: AtomicU64,
     /// The cost of the frames that h2 can still get in this batch.
     batch_cost_left: AtomicUsize,
 }
@@ -52,6 +53,11 @@ impl ByteCounts {
     /// Returns the number of `HEADERS` and `SETTINGS` frames that h2 has got.
     pub(crate) fn headers_and_settings(&self) -> u64 {
         self.headers_and_settings.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of `DATA` frames with `END_STREAM` that h2 has got.
+    pub(crate) fn final_data_frames(&self) -> u64 {
+        self.final_data_frames.load(Ordering::Relaxed)
     }
 
     /// Allows HTTP/2 frames up to `cost_max`. After these, each read is pending, and does not wake its task.
@@ -177,6 +183,9 @@ impl<S: AsyncRead + Unpin> CountedIo<S> {
         counts
             .headers_and_settings
             .fetch_add(scanned.headers_and_settings, Ordering::Relaxed);
+        counts
+            .final_data_frames
+            .fetch_add(scanned.final_data_frames, Ordering::Relaxed);
         counts
             .batch_cost_left
             .store(cost_left.saturating_sub(scanned.cost), Ordering::Relaxed);

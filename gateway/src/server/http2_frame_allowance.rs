@@ -1,6 +1,7 @@
-//! Limits the `HEADERS` and `SETTINGS` frames of a connection that start no request.
+//! Limits the `HEADERS` and `SETTINGS` frames of a connection that start no request, and the final `DATA` frames that end none.
 //!
 //! h2 handles them without a report. 25 bytes can decode to 64 KiB of headers, and each new window size visits all streams.
+//! h2 also ignores any number of final `DATA` frames on a stream that it has reset.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,8 +36,12 @@ impl FrameAllowance {
     }
 
     pub(super) fn is_exceeded(&self) -> bool {
-        self.byte_counts.headers_and_settings()
-            > frames_max(self.requests, self.opened_at.elapsed())
+        let counts = &self.byte_counts;
+        // not the sum: a refused stream has one frame of each kind
+        let frames = counts
+            .headers_and_settings()
+            .max(counts.final_data_frames());
+        frames > frames_max(self.requests, self.opened_at.elapsed())
     }
 }
 
@@ -46,7 +51,32 @@ fn frames_max(requests: u64, age: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncReadExt as _;
+
     use super::*;
+    use crate::http::counted_io::CountedIo;
+
+    /// Returns whether a new connection with one request exceeds its allowance by empty `DATA` frames.
+    async fn is_exceeded_by_data(flags: u8, frames: usize) -> bool {
+        let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+        sent.extend([0, 0, 0, 0, flags, 0, 0, 0, 1].repeat(frames));
+        let mut stream = CountedIo::new(&sent[..], Arc::default());
+        assert!(stream.detect_http2().await.unwrap());
+        stream.counts().start_batch(usize::MAX);
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+        let mut allowance = FrameAllowance::new(stream.counts().clone());
+        allowance.opened_at += Duration::from_hours(1); // no time passes, also on a slow machine
+        allowance.add_request();
+        allowance.is_exceeded()
+    }
+
+    #[tokio::test]
+    async fn only_final_data_frames_use_the_allowance() {
+        let end_stream = 1;
+        assert!(!is_exceeded_by_data(end_stream, 514).await);
+        assert!(is_exceeded_by_data(end_stream, 515).await);
+        assert!(!is_exceeded_by_data(0, 515).await);
+    }
 
     #[test]
     fn allowance_grows_with_requests_and_age() {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use oprc_types::access::{KEY_CALLER_PREFIX, Team};
 use oprc_types::error::{Code, Execution};
@@ -193,11 +194,14 @@ impl Admission {
             return;
         }
         let _first_in_line = self.rate_waits.get(caller).acquire_owned().await;
+        // Leaves the next permitted call to other requests for one interval. Only once, so that they cannot starve the stream.
+        let mut pause = Duration::from_nanos(1_000_000_000 / rates.calls_per_s);
         while let Err(wait) = self
             .callers
             .check_rate(caller, &rates, self.latency.now_ms())
         {
-            sleep(wait).await;
+            sleep(wait + pause).await;
+            pause = Duration::ZERO;
         }
     }
 

@@ -242,3 +242,22 @@ fn calls_of_one_key_do_not_lock_out_others_after_the_limit_has_fallen() {
     expect_overloaded(admission.admit_call("key:a", "A1", None, unlimited()));
     assert_eq!(take_all(&admission, "key:b", "B").len(), 12);
 }
+
+#[tokio::test]
+async fn page_that_waits_for_the_rate_leaves_a_call_to_other_requests() {
+    let admission = admission(2, 0);
+    let rates = RateLimits {
+        calls_per_s: 10,
+        burst: 2,
+        ..unlimited()
+    };
+    loop {
+        let mut page = Box::pin(admission.wait_for_rate("key:a", rates));
+        if futures::poll!(&mut page).is_pending() {
+            page.await;
+            break;
+        }
+    }
+    let other = admission.admit_request(RequestKind::Call, "key:a", rates);
+    assert!(other.is_ok());
+}

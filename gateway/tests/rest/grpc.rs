@@ -164,7 +164,8 @@ async fn pages_of_a_listing_wait_for_the_rate_of_their_key() {
         ..GatewayConfig::default()
     })
     .await;
-    let fields: [(&str, &[u8]); 4] = [("a", b"1"), ("b", b"1"), ("c", b"1"), ("d", b"1")];
+    // the fourth page waits until the rate permits two calls, and the fifth takes the second one
+    let fields = ["a", "b", "c", "d", "e"].map(|key| (key, &b"1"[..]));
     server.host.put_object("Counter", "alice", &fields);
     let pages_of_one = [field(1, b"Counter"), field(2, b"alice"), vec![5 << 3, 1]].concat();
     // on a slow machine, the burst can refill before the request after the listing

@@ -11,8 +11,8 @@ use crate::transport::owner::Owner;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Reply, VERSION};
 
-/// The pause before a caller repeats a request whose reply had no room.
-const RETRY_AFTER_MS: u64 = 100;
+/// The pause before a caller repeats a request whose reply had no room. It is long, because each attempt computes the reply again.
+const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Where to send a reply.
 pub(super) struct ReplyRoute {
@@ -120,6 +120,7 @@ mod tests {
             let problem = sent[0].problem.as_ref().unwrap();
             assert_eq!(problem.kind(), Code::Unavailable);
             assert_eq!(problem.execution(), execution);
+            assert_eq!(problem.retry_after_ms, 1_000);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Asynchronous calls: a call with `Prefer: respond-async` (RFC 7240) returns an id, and `GET
 //! /invocations/{id}` returns the state and the result.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, LOCATION};
 use hyper::http::request::Parts;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_mesh::for_caller;
 use oprc_types::access::Action;
 use oprc_types::error::{Code, Execution};
 use oprc_types::limits::{DEADLINE_MS_DEFAULT, INVOCATION_WAIT_MS_MAX};
@@ -213,6 +215,18 @@ pub(crate) async fn wait_until_finished(
     if !id.belongs_to(caller.name()) {
         return Err(of_another_caller());
     }
+    let read = pin!(admit_and_wait(state, caller, deadline, id, wait));
+    for_caller(caller.name(), read).await
+}
+
+/// As [`wait_until_finished`], for a call that belongs to `caller`.
+async fn admit_and_wait(
+    state: &Arc<GatewayState>,
+    caller: &Caller,
+    deadline: Deadline,
+    id: &AsyncInvocationId,
+    wait: Duration,
+) -> Result<Invocation, ApiError> {
     if wait.is_zero() {
         let _permit = state.admit_call(caller.name(), Target::Function(&id.class))?;
         return read_state(state, id, deadline.at, Instant::now()).await;

@@ -13,6 +13,7 @@ use futures::stream;
 use hyper::Method;
 use hyper::header::CONTENT_LENGTH;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_mesh::for_caller;
 use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
 use oprc_types::canary::CallTarget;
@@ -115,7 +116,7 @@ pub(super) async fn upload(
         }
         drop((body_permit, memory));
     });
-    state.background_tasks.spawn(task);
+    state.background_tasks.spawn(for_caller(caller, task));
     receive_response(context, class, parts).await
 }
 

@@ -204,8 +204,7 @@ async fn admit(
         .admission
         .admit_request(kind, caller.name(), caller.rate_limits())?;
     if let Resource::Invocation(id) = resource {
-        let read = Box::pin(async_invocations::read(state, parts, &caller, id));
-        return for_caller(caller.name(), read).await;
+        return Box::pin(async_invocations::read(state, parts, &caller, id)).await;
     }
     // the handler of a class gets the body as it is, with its headers
     if !matches!(resource, Resource::Http(..)) {

@@ -76,8 +76,10 @@ pub(crate) struct OverloadCheck {
 /// What the pings of a check say about a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HostLoad {
-    /// One ping was quick, so there is no standing queue. The limit rises.
+    /// The first ping was quick, so there is no standing queue. The limit rises for the whole time of the check.
     Responsive,
+    /// Only a later ping was quick, so the host was busy for a part of the check. The limit rises as after one window.
+    Intermittent,
     /// No ping was quick, but the queue does not explain the delay of the calls. The limit stays.
     Busy,
     /// No ping was quick, and the queue explains the delay. The limit falls.
@@ -92,7 +94,11 @@ impl OverloadCheck {
             .iter()
             .all(|&ping_us| explains(ping_us, self.queue_delay_us))
         {
-            Some(HostLoad::Responsive)
+            Some(if pings_us.len() == 1 {
+                HostLoad::Responsive
+            } else {
+                HostLoad::Intermittent
+            })
         } else if pings_us.len() < PINGS_MAX {
             None
         } else if explains(pings_us[0], self.late_us) {
@@ -191,6 +197,7 @@ impl AdaptiveLimit {
         };
         match load {
             HostLoad::Responsive => self.raise(now_ms.saturating_sub(check.window_start_ms)),
+            HostLoad::Intermittent => self.raise(WINDOW_MS),
             HostLoad::Busy => {}
             HostLoad::Overloaded => self.limit = check.lower_limit,
         }

@@ -252,8 +252,8 @@ fn host_is_overloaded_only_if_no_ping_is_quick() {
         (&[49_999][..], Some(HostLoad::Responsive)),
         (&[50_000], None),
         (&[900_000, 900_000], None),
-        (&[900_000, 49_999], Some(HostLoad::Responsive)),
-        (&[900_000, 900_000, 49_999], Some(HostLoad::Responsive)),
+        (&[900_000, 49_999], Some(HostLoad::Intermittent)),
+        (&[900_000, 900_000, 49_999], Some(HostLoad::Intermittent)),
         (&[53_999, 50_000, 50_000], Some(HostLoad::Busy)),
         (&[54_000, 50_000, 50_000], Some(HostLoad::Overloaded)),
     ] {
@@ -282,11 +282,23 @@ fn late_calls_of_one_caller_do_not_keep_the_limit_low() {
     end_late_window(&mut limit, WINDOW_MS);
     limit.finish_check(HostLoad::Overloaded, WINDOW_MS);
     assert_eq!(limit.limit(), 64);
-    for now_ms in (500..=3_000).step_by(500) {
+    for now_ms in (500..=15_000).step_by(500) {
         let check = end_late_window(&mut limit, now_ms);
         limit.finish_check(check.host_load(&[100_000, 300]).unwrap(), now_ms + 400);
     }
     assert_eq!(limit.limit(), CALLS_MAX);
+}
+
+#[test]
+fn quick_ping_after_a_slow_one_raises_the_limit_by_one_window() {
+    for (pings_us, expected) in [(&[300][..], 166), (&[100_000, 300], 71)] {
+        let mut limit = AdaptiveLimit::new(CALLS_MAX, 64, 500_000);
+        end_late_window(&mut limit, WINDOW_MS);
+        limit.finish_check(HostLoad::Overloaded, WINDOW_MS);
+        let check = end_late_window(&mut limit, 2 * WINDOW_MS);
+        limit.finish_check(check.host_load(pings_us).unwrap(), 11 * WINDOW_MS);
+        assert_eq!(limit.limit(), expected, "{pings_us:?}");
+    }
 }
 
 #[test]

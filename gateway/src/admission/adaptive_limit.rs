@@ -84,6 +84,8 @@ pub(crate) enum HostLoad {
     Busy,
     /// No ping was quick, and the queue explains the delay. The limit falls.
     Overloaded,
+    /// A ping did not reach the host, which says nothing about any load. The limit stays.
+    Unreachable,
 }
 
 impl OverloadCheck {
@@ -198,7 +200,7 @@ impl AdaptiveLimit {
         match load {
             HostLoad::Responsive => self.raise(now_ms.saturating_sub(check.window_start_ms)),
             HostLoad::Intermittent => self.raise(WINDOW_MS),
-            HostLoad::Busy => {}
+            HostLoad::Busy | HostLoad::Unreachable => {}
             HostLoad::Overloaded => self.limit = check.lower_limit,
         }
     }

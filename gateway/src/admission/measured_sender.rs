@@ -62,11 +62,15 @@ async fn check_host(mesh: &Mesh, node: NodeId, check: OverloadCheck) -> HostLoad
     let mut pings_us = Vec::new();
     loop {
         let start = Instant::now();
-        // a ping without a response counts as slow; calls to a host that is gone do not matter
-        let _ = mesh
+        let is_answered = mesh
             .ping(node, start + Duration::from_millis(PING_MS_MAX))
             .await;
-        pings_us.push(start.elapsed().as_micros() as u64);
+        let elapsed = start.elapsed();
+        let is_alive = mesh.directory().live_nodes().contains(&node);
+        if !shows_load(is_answered, is_alive, elapsed) {
+            return HostLoad::Unreachable;
+        }
+        pings_us.push(elapsed.as_micros() as u64);
         if let Some(load) = check.host_load(&pings_us) {
             return load;
         }
@@ -75,11 +79,35 @@ async fn check_host(mesh: &Mesh, node: NodeId, check: OverloadCheck) -> HostLoad
     }
 }
 
+/// Returns whether the time of a ping shows the load of its host. A ping without a response does only if it timed out at a live host.
+fn shows_load(is_answered: bool, is_alive: bool, elapsed: Duration) -> bool {
+    is_answered || (is_alive && elapsed >= Duration::from_millis(PING_MS_MAX))
+}
+
 impl RequestSender for MeasuredSender {
     async fn send(&self, node: NodeId, op: Op, deadline: Instant) -> Result<Answer, Problem> {
         let sample = self.latency.begin(&op);
         let result = self.mesh.call(node, op, deadline).await;
         self.record(sample, node, &result);
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_ping_counts_only_if_it_timed_out_at_a_live_host() {
+        for (is_answered, is_alive, ms, expected) in [
+            (true, true, 0, true),
+            (false, true, 0, false),
+            (false, true, PING_MS_MAX - 1, false),
+            (false, true, PING_MS_MAX, true),
+            (false, false, PING_MS_MAX, false),
+        ] {
+            let shows = shows_load(is_answered, is_alive, Duration::from_millis(ms));
+            assert_eq!(shows, expected, "{is_answered} {is_alive} {ms}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::catalog::CatalogView;
-use oprc_types::wire::{Invoke, Op, TransactionStep, WaitingCaller};
+use oprc_types::wire::{Invoke, Op, PeerOperation, PeerRequest, TransactionStep, WaitingCaller};
 
 /// A [share number](oprc_types::catalog::Class::share_number).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -13,6 +13,10 @@ impl Owner {
     pub(crate) const NONE: Self = Self(0);
     /// All classes that are not deployed. No class has such a large number, and it is not that of a team.
     const UNDEPLOYED: Self = Self(1 << 62);
+    /// Small deliveries between partitions. Teams cause deliveries, so these must not delay the pings of hosts.
+    const SMALL_DELIVERIES: Self = Self(Self::UNDEPLOYED.0 + 1);
+    /// The other deliveries, and the probes for them. A probe that overtook its batch would make the sender repeat the batch.
+    const LARGE_DELIVERIES: Self = Self(Self::UNDEPLOYED.0 + 2);
 
     /// The owner of the class that `op` addresses. A nested call counts like the turn that sends it.
     pub(crate) fn of(op: Option<&Op>, catalog: &CatalogView) -> Self {
@@ -34,6 +38,16 @@ impl Owner {
             Op::DeployCanary(canary) => return Self::of_key(canary.deploy.deployable.as_ref()),
             Op::PreviewDeployment(plan) => return Self::of_key(plan.deploy.deployable.as_ref()),
             Op::ChangeConfig(change) => return Self::of_key(change.deployable.as_ref()),
+            Op::Peer(PeerRequest {
+                operation: Some(PeerOperation::Deliver(deliver)),
+                ..
+            }) => {
+                return if deliver.is_small() && !deliver.messages.is_empty() {
+                    Self::SMALL_DELIVERIES
+                } else {
+                    Self::LARGE_DELIVERIES
+                };
+            }
             Op::Submit(submit) => &submit.invoke.class,
             Op::HandleHttp(request) | Op::BeginUpload(request) => &request.class,
             Op::WriteUpload(write) => &write.class,
@@ -112,8 +126,8 @@ impl Owner {
 mod tests {
     use oprc_types::catalog::{Class, ClassSettings};
     use oprc_types::wire::{
-        AwaitObject, Empty, PutChunk, ReadField, ReadResponse, Transaction, TransactionRequest,
-        WithdrawCall, WriteUpload,
+        AwaitObject, Deliver, Empty, PutChunk, ReadField, ReadResponse, Transaction,
+        TransactionRequest, WithdrawCall, WriteUpload,
     };
 
     use super::*;
@@ -187,6 +201,25 @@ mod tests {
         ] {
             assert_eq!(owner(&op), Owner(share), "{op:?}");
         }
+    }
+
+    #[test]
+    fn deliveries_have_shares_by_size_and_a_probe_follows_its_batch() {
+        let of = |deliver| {
+            owner(&Op::Peer(PeerRequest {
+                operation: Some(PeerOperation::Deliver(deliver)),
+                ..PeerRequest::default()
+            }))
+        };
+        let batch = |bytes| Deliver {
+            messages: vec![vec![0_u8; bytes].into()],
+            ..Deliver::default()
+        };
+        assert_eq!(of(batch(Deliver::SMALL_BYTES_MAX)), Owner::SMALL_DELIVERIES);
+        let large = batch(Deliver::SMALL_BYTES_MAX + 1);
+        assert_eq!(of(large.probe()), Owner::LARGE_DELIVERIES);
+        assert_eq!(of(large), Owner::LARGE_DELIVERIES);
+        assert_eq!(owner(&Op::Peer(PeerRequest::default())), Owner::NONE);
     }
 
     #[test]

@@ -163,6 +163,26 @@ pub struct Deliver {
     pub trimmed: u64,
 }
 
+impl Deliver {
+    /// Size of the messages of a small delivery.
+    pub const SMALL_BYTES_MAX: usize = 16 * 1024;
+
+    /// Whether the delivery costs so little that a sender repeats it without a probe.
+    pub fn is_small(&self) -> bool {
+        self.messages.iter().map(Bytes::len).sum::<usize>() <= Self::SMALL_BYTES_MAX
+    }
+
+    /// A delivery between the same groups that only asks for the high-water mark.
+    #[must_use]
+    pub fn probe(&self) -> Self {
+        Self {
+            messages: Vec::new(),
+            trimmed: 0,
+            ..*self
+        }
+    }
+}
+
 /// How many messages a group has accepted from another one.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Delivered {

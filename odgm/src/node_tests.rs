@@ -5,6 +5,7 @@
 
 use std::io;
 
+use futures::FutureExt as _;
 use oprc_types::error::{Code, Execution};
 use oprc_types::wire::{FieldWrite, Tag};
 
@@ -13,7 +14,7 @@ use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::raft::Command;
 use crate::state_machine::holds::{BeginHold, HoldChange};
-use crate::state_machine::messaging::MessageEffects;
+use crate::state_machine::messaging::{AcceptMessages, Message, MessageEffects};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedEntry, SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
@@ -260,3 +261,38 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
 
 #[path = "halted_group_tests.rs"]
 mod halted_group_tests;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delivered_batch_outlasts_its_caller_and_is_proposed_once() {
+    let temp = tempfile::tempdir().unwrap();
+    let odgm = open(temp.path(), u64::MAX).await;
+    let partition = odgm.partitions().remove(0);
+    let message = Message {
+        class: "R".into(),
+        object: "r".into(),
+        ..Message::default()
+    };
+    let accept = |count, trimmed| {
+        partition.accept_messages(AcceptMessages {
+            from_group: 999,
+            first: 1,
+            messages: vec![message.clone(); count],
+            trimmed,
+        })
+    };
+    let rpc = partition.raft().rpc();
+    let paused = rpc.pause_proposals().await;
+    assert_eq!(accept(0, 0).await.unwrap(), 0);
+    assert!(accept(2, 0).now_or_never().is_none());
+    // This would raise the mark to 3 if it did not wait for the first batch.
+    assert!(accept(3, 0).now_or_never().is_none());
+    drop(paused);
+    assert_eq!(accept(0, 0).await.unwrap(), 2);
+
+    let paused = rpc.pause_proposals().await;
+    assert_eq!(accept(2, 2).await.unwrap(), 2, "needs no entry");
+    drop(paused);
+    assert_eq!(accept(3, 0).await.unwrap(), 3);
+    assert_eq!(accept(3, 4).await.unwrap(), 4);
+    odgm.shutdown().await;
+}

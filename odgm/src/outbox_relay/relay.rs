@@ -61,6 +61,7 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
                                 partition,
                                 to_group,
                                 leader: None,
+                                has_reply: false,
                             }
                             .run(),
                         );
@@ -86,6 +87,8 @@ struct OutboxRelay<'p> {
     to_group: u64,
     /// The leader of the group, if it is known.
     leader: Option<NodeId>,
+    /// Whether the last request to `leader` has succeeded.
+    has_reply: bool,
 }
 
 impl OutboxRelay<'_> {
@@ -177,6 +180,19 @@ impl OutboxRelay<'_> {
                 "no host of the partition is alive",
             ));
         };
+        // The host may not lead, or may have the batch from an attempt that has timed out.
+        if !self.has_reply && !deliver.is_small() {
+            let mark = self.request(host, deliver.probe()).await?;
+            if mark >= deliver.first_number {
+                return Ok(mark);
+            }
+        }
+        self.request(host, deliver).await
+    }
+
+    /// Sends a delivery to another host, and notes what the reply says about the leader. Returns the high-water mark.
+    async fn request(&mut self, host: NodeId, deliver: Deliver) -> Result<u64, Problem> {
+        self.has_reply = false;
         let deadline = Instant::now() + Duration::from_millis(DELIVER_MS);
         match self
             .context
@@ -188,6 +204,7 @@ impl OutboxRelay<'_> {
                 high_water_mark: mark,
             })) => {
                 self.leader = Some(host);
+                self.has_reply = true;
                 Ok(mark)
             }
             Ok(_) => Err(unexpected_reply(host)),

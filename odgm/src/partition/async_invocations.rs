@@ -3,7 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use oprc_types::error::{Code, Execution, Problem};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 
+use super::commit_work::SMALL_COMMIT_BYTES_MAX;
+use super::group_command::COMMAND_MAX;
 use super::handle::Partition;
 use super::problems::not_leader;
 use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredOutcome};
@@ -25,10 +29,10 @@ const CALL_TEAM_VERSION: u32 = 13;
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
     /// for the object. `is_from_team` says whether the caller's key belongs to a team. A large call first waits for the
-    /// [share](super::work_shares) of its class's team.
+    /// [share](super::work_shares) of its class's team, or for the log's budget if there is no team.
     ///
     /// # Errors
-    /// `disk-full`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    /// `disk-full`; `overloaded`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn enqueue_invocation(
         &self,
         mut message: Message,
@@ -47,16 +51,20 @@ impl Partition {
             let account = is_from_team.then(|| account_of_call(&message));
             quotas.check_receiver(&message.class, account, Growth::Data)
         })?;
-        let permit = self
-            .wait_for_team_share(&message.class, message.bytes())
-            .await?;
+        let bytes = message.bytes();
+        let share = self.wait_for_team_share(&message.class, bytes).await?;
+        let permit = if share.is_none() && bytes > SMALL_COMMIT_BYTES_MAX {
+            self.wait_for_call_budget(bytes).await?
+        } else {
+            None
+        };
         let call = EnqueueInvocation {
             message,
             calls_max,
             bytes_max,
         };
         match self
-            .run_operation(MessageOperation::Enqueue(call), permit)
+            .run_operation(MessageOperation::Enqueue(call), (share, permit))
             .await?
         {
             MessageReply::Enqueued(result) => Ok(result),
@@ -64,6 +72,21 @@ impl Partition {
                 Err(not_leader(None))
             }
         }
+    }
+
+    /// Waits until the log has room for a large call.
+    async fn wait_for_call_budget(
+        &self,
+        bytes: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+        // Entries of an earlier term, or without a majority, can keep the budget for long.
+        self.serving_term()?;
+        let Ok(permit) = timeout(COMMAND_MAX, self.log.budgets.calls.acquire(bytes)).await else {
+            self.serving_term()?;
+            let detail = "too many large asynchronous calls wait for the partition's log";
+            return Err(Problem::new(Code::Overloaded, detail).with_execution(Execution::NotRun));
+        };
+        Ok(permit)
     }
 
     /// An accepted call that has no outcome yet. `object` is empty for a function.

@@ -8,34 +8,32 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::problems::{no_quorum, proposal_failed, stopped_while_pending, unconfirmed};
-use super::work_shares::{PendingCommand, TeamPermit};
 use crate::raft::{Command, Group, ProposalError, Reply};
 
 /// Time for a command to be committed. After that, its outcome is unknown.
-const COMMAND_MAX: Duration = Duration::from_secs(8);
+pub(super) const COMMAND_MAX: Duration = Duration::from_secs(8);
 
 /// Proposes a command to a group, and waits until it is applied.
 ///
 /// # Errors
 /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
 pub(crate) async fn run_command(group: &Arc<Group>, command: Command) -> Result<Reply, Problem> {
-    run_in_share(group, command, None).await
+    run_holding(group, command, ()).await
 }
 
-/// Like [`run_command`]. The entry keeps `permit` even if the future is dropped: a client could otherwise free the share of its
-/// team by disconnecting.
-pub(super) async fn run_in_share(
+/// Like [`run_command`]. The entry keeps `permits` until it has an outcome, even after a timeout or if the future is dropped.
+/// A caller could otherwise fill the log by disconnecting or retrying.
+pub(super) async fn run_holding(
     group: &Arc<Group>,
     command: Command,
-    permit: Option<TeamPermit>,
+    permits: impl Send + 'static,
 ) -> Result<Reply, Problem> {
     if group.has_lost_quorum() {
         return Err(no_quorum());
     }
     let (sender, receiver) = oneshot::channel::<Result<Reply, ProposalError>>();
-    let share = permit.map(|permit| PendingCommand::new(permit).keep_at_most(COMMAND_MAX));
     let done = move |result| {
-        drop(share);
+        drop(permits);
         let _ = sender.send(result); // The caller may have timed out.
     };
     group

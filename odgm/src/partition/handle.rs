@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
+use super::pending_messages::SenderLocks;
 use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
 use super::send_limits::SendLimits;
 use super::timer_windows::TimerWindows;
@@ -39,6 +40,7 @@ pub struct Partition {
     /// Ends [`Self::follow`].
     left: CancellationToken,
     pub(super) send_limits: SendLimits,
+    pub(super) senders: SenderLocks,
     pub(crate) timer_windows: TimerWindows,
 }
 
@@ -55,6 +57,7 @@ impl Partition {
             closing_for: AtomicU64::new(0),
             left: CancellationToken::new(),
             send_limits: SendLimits::default(),
+            senders: SenderLocks::default(),
             timer_windows: TimerWindows::default(),
         }
     }

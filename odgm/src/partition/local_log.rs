@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::batch_proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
 use super::pending_entries::CommitCaller;
+use super::pending_messages::MessageBudgets;
 use super::work_shares::{QueuedWork, WorkShares};
 use crate::catalog::SharedCatalog;
 use crate::raft::Group;
@@ -19,12 +22,15 @@ pub(crate) struct LocalLog {
     pub(super) poison: Poison,
     pub(super) commits: mpsc::Sender<QueuedCommit>,
     pub(super) shares: WorkShares,
+    pub(super) budgets: MessageBudgets,
+    /// See [`Self::spawn`].
+    tasks: TaskTracker,
     /// Says which teams the classes have.
     pub(super) catalog: Arc<SharedCatalog>,
     /// One permit for each entry that may be pending.
     entry_permits: Arc<Semaphore>,
     entries_max: u32,
-    /// Stops the proposer.
+    /// Stops the proposer and the tasks.
     stop: CancellationToken,
     /// Cancelled when the proposer has ended.
     finished: CancellationToken,
@@ -57,6 +63,8 @@ impl LocalLog {
                 poison,
                 commits,
                 shares: WorkShares::default(),
+                budgets: MessageBudgets::new(),
+                tasks: TaskTracker::new(),
                 catalog,
                 entry_permits,
                 entries_max,
@@ -69,6 +77,15 @@ impl LocalLog {
 
     pub(super) fn group(&self) -> &Arc<Group> {
         &self.group
+    }
+
+    /// Runs work that must outlast its caller. The result is `None` if the log stops first.
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        self.tasks
+            .spawn(self.stop.clone().run_until_cancelled_owned(work))
     }
 
     /// Waits until no entry is pending. No further entry is proposed while the returned permit exists.
@@ -100,6 +117,8 @@ impl LocalLog {
     /// Accepts no further commits, waits for the outcome of the submitted ones, and stops the group.
     pub(super) async fn shutdown(&self) {
         self.stop.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
         self.finished.cancelled().await;
         self.group.shutdown().await;
         // The state machine ends after the group, and with it this channel. Until then it may write.

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{MIB, PAGE_BYTES_MAX};
+use tokio::sync::{OwnedMutexGuard, oneshot};
+use tokio::time::timeout;
 
 use super::commit_work::SMALL_COMMIT_BYTES_MAX;
-use super::group_command::run_in_share;
+use super::group_command::{COMMAND_MAX, run_holding};
 use super::handle::Partition;
 use super::held_turns::ATTEMPTS_MAX;
-use super::problems::{no_quorum, not_leader};
-use super::work_shares::TeamPermit;
+use super::problems::{no_quorum, not_leader, stopped_while_pending, unconfirmed};
+use super::work_shares::PendingCommand;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::raft::{Command, Reply};
@@ -260,11 +262,44 @@ impl Partition {
     }
 
     /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new
-    /// high-water mark.
-    pub(crate) async fn accept_messages(&self, batch: AcceptMessages) -> Result<u64, Problem> {
+    /// high-water mark. An empty batch only asks for the mark, after the outcome of the sender's previous batch.
+    ///
+    /// A batch keeps its place if its caller leaves, so the sender need not transfer it again.
+    pub(crate) async fn accept_messages(
+        self: &Arc<Self>,
+        batch: AcceptMessages,
+    ) -> Result<u64, Problem> {
+        self.check_space()?;
+        self.serving_term()?;
+        let accept = async {
+            let sender_lock = self.senders.lock(batch.from_group).await;
+            // The mark is applied, and therefore committed, even if this host no longer leads.
+            let mark = self.state().high_water_mark(batch.from_group)?;
+            if batch.is_covered_by(mark) {
+                return self.leader_term().map(|_| mark);
+            }
+            let task = self
+                .log
+                .spawn(self.clone().propose_batch(batch, sender_lock));
+            let result = task.await.ok().flatten();
+            result.unwrap_or_else(|| Err(stopped_while_pending(&self.log.poison)))
+        };
+        timeout(COMMAND_MAX, accept)
+            .await
+            .unwrap_or_else(|_| Err(unconfirmed()))
+    }
+
+    /// Proposes a batch when the log has room for it. Returns the new high-water mark.
+    async fn propose_batch(
+        self: Arc<Self>,
+        batch: AcceptMessages,
+        sender_lock: OwnedMutexGuard<()>,
+    ) -> Result<u64, Problem> {
+        let bytes = batch.messages.iter().map(Message::bytes).sum();
+        let permit = self.log.budgets.admit_batch(bytes).await;
         self.check_space()?;
         match self
-            .run_operation(MessageOperation::Accept(batch), None)
+            .run_operation(MessageOperation::Accept(batch), (sender_lock, permit))
             .await?
         {
             MessageReply::Accepted { high_water_mark } => Ok(high_water_mark),
@@ -279,7 +314,7 @@ impl Partition {
         &self,
         operation: MessageOperation,
     ) -> Result<u64, Problem> {
-        match self.run_operation(operation, None).await? {
+        match self.run_operation(operation, ()).await? {
             MessageReply::Done(count) => Ok(count),
             MessageReply::StaleTerm | MessageReply::Accepted { .. } | MessageReply::Enqueued(_) => {
                 Err(not_leader(None))
@@ -288,12 +323,12 @@ impl Partition {
     }
 
     /// Waits until the team of a class may propose an entry for which replicas read or write `bytes`. As with commits, a small
-    /// entry and a class without a team need no permit.
+    /// entry and a class without a team need no permit. The entry must keep the result until it has an outcome.
     pub(super) async fn wait_for_team_share(
         &self,
         class: &str,
         bytes: usize,
-    ) -> Result<Option<TeamPermit>, Problem> {
+    ) -> Result<Option<oneshot::Sender<()>>, Problem> {
         if bytes <= SMALL_COMMIT_BYTES_MAX {
             return Ok(None);
         }
@@ -303,14 +338,21 @@ impl Partition {
         if self.raft().has_lost_quorum() {
             return Err(no_quorum());
         }
-        Ok(self.log.shares.of_team(team).acquire(bytes).await)
+        let permit = self.log.shares.of_team(team).acquire(bytes).await;
+        let group = Arc::downgrade(self.raft());
+        let can_commit = move || {
+            group
+                .upgrade()
+                .is_some_and(|group| group.is_leader() && !group.has_lost_quorum())
+        };
+        Ok(permit.map(|permit| PendingCommand::new(permit).keep_while(COMMAND_MAX, can_commit)))
     }
 
-    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps `permit` until then.
+    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps `permits` until then.
     pub(super) async fn run_operation(
         &self,
         operation: MessageOperation,
-        permit: Option<TeamPermit>,
+        permits: impl Send + 'static,
     ) -> Result<MessageReply, Problem> {
         let command = MessageCommand {
             term: self.leader_term()?,
@@ -318,7 +360,7 @@ impl Partition {
             operation: Some(operation),
         };
         let command = self.entry_for(Command::Messages(command.into()));
-        if let Reply::Messages(reply) = run_in_share(self.raft(), command, permit).await? {
+        if let Reply::Messages(reply) = run_holding(self.raft(), command, permits).await? {
             return Ok(reply);
         }
         let unexpected = Problem::new(
@@ -333,7 +375,7 @@ impl Partition {
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub(crate) async fn run_command(&self, command: Command) -> Result<Reply, Problem> {
-        run_in_share(self.raft(), self.entry_for(command), None).await
+        run_holding(self.raft(), self.entry_for(command), ()).await
     }
 
     /// The entry for a command to this partition.

@@ -19,6 +19,7 @@ pub(crate) mod local_partitions;
 mod messages;
 mod outcomes;
 mod pending_entries;
+mod pending_messages;
 pub(crate) mod problems;
 mod send_limits;
 pub(crate) mod submission;

@@ -208,12 +208,16 @@ impl PendingCommand {
         }
     }
 
-    /// Keeps the share until the result is dropped, but no longer than `limit`, whatever becomes of the caller. Without a majority,
-    /// the next entries of the team must fail too instead of waiting.
-    pub(super) fn keep_at_most(self, limit: Duration) -> oneshot::Sender<()> {
-        let (end, ended) = oneshot::channel();
+    /// Keeps the share until the result is dropped, whatever becomes of the caller. Frees it earlier if `can_commit` is false after
+    /// an `interval`: without a majority, the next entries of the team must fail too instead of waiting.
+    pub(super) fn keep_while(
+        self,
+        interval: Duration,
+        can_commit: impl Fn() -> bool + Send + 'static,
+    ) -> oneshot::Sender<()> {
+        let (end, mut ended) = oneshot::channel();
         tokio::spawn(async move {
-            let _ = timeout(limit, ended).await;
+            while timeout(interval, &mut ended).await.is_err() && can_commit() {}
             drop(self);
         });
         end
@@ -302,16 +306,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn command_frees_the_share_at_its_end_or_at_the_limit() {
+    async fn command_frees_the_share_at_its_end_or_without_a_majority() {
         let share = team_share(&WorkShares::default(), "Red*");
         let acquire = || share.clone().acquire(TEAM_QUEUED_BYTES_MAX);
         let command = PendingCommand::new(acquire().await.unwrap());
-        let entry = command.keep_at_most(Duration::from_secs(1_000));
-        tokio::task::yield_now().await;
+        let (checked, mut checks) = tokio::sync::mpsc::unbounded_channel();
+        let entry = command.keep_while(Duration::from_millis(1), move || checked.send(()).is_ok());
+        for _ in 0..2 {
+            checks.recv().await.unwrap();
+        }
         assert!(acquire().now_or_never().is_none());
         drop(entry);
         let command = PendingCommand::new(acquire().await.unwrap());
-        let _pending_entry = command.keep_at_most(Duration::ZERO);
+        let _pending_entry = command.keep_while(Duration::ZERO, || false);
         assert!(acquire().await.is_some());
     }
 

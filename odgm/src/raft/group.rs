@@ -237,7 +237,7 @@ impl Group {
         &self.log
     }
 
-    pub(super) fn rpc(&self) -> &Arc<RaftRpc> {
+    pub(crate) fn rpc(&self) -> &Arc<RaftRpc> {
         &self.rpc
     }
 

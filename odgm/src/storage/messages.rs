@@ -146,6 +146,13 @@ impl GroupState {
         Ok(clock.map_or(0, |clock| clock.value))
     }
 
+    /// The number of the last message that this group has accepted from the group `from`.
+    pub(crate) fn high_water_mark(&self, from: u64) -> Result<u64, OdgmError> {
+        let mark: Option<NumberRecord> =
+            self.message_record(&message_keys::high_water_mark(from), "a high-water mark")?;
+        Ok(mark.map_or(0, |mark| mark.value))
+    }
+
     /// The groups that there are undelivered messages for.
     pub(crate) fn outbox_receivers(&self) -> Result<Vec<u64>, OdgmError> {
         let prefix = message_keys::outboxes_prefix();

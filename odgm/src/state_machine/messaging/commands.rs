@@ -66,6 +66,17 @@ pub(crate) struct AcceptMessages {
     pub(crate) trimmed: u64,
 }
 
+impl AcceptMessages {
+    /// Whether the batch has nothing new for a partition with this high-water mark.
+    pub(crate) fn is_covered_by(&self, mark: u64) -> bool {
+        let last = match self.messages.len() as u64 {
+            0 => 0,
+            count => self.first.saturating_add(count - 1),
+        };
+        mark >= last.max(self.trimmed)
+    }
+}
+
 /// The oldest messages of an outbox.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct TrimOutbox {

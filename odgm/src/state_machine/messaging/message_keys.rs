@@ -82,7 +82,7 @@ pub(crate) fn outbox_messages_prefix(to_group: u64) -> Vec<u8> {
 }
 
 /// The number of the last message accepted from `from_group`.
-pub(super) fn high_water_mark(from_group: u64) -> Vec<u8> {
+pub(crate) fn high_water_mark(from_group: u64) -> Vec<u8> {
     with_numbers(&HIGH_WATER_MARK, &[from_group])
 }
 

@@ -43,7 +43,7 @@ impl Partition {
         self.check_space()?;
         if is_from_team {
             // Also here, because during an upgrade the entry does not name the team.
-            let quotas = &self.state.db().teams;
+            let quotas = &self.state().db().teams;
             quotas.has_team_calls.store(true, Ordering::Relaxed);
         }
         adapt_to_log_version(&mut message, self.log.catalog.view().log_version());

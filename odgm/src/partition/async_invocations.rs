@@ -40,17 +40,13 @@ impl Partition {
         calls_max: u64,
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
-        self.check_space()?;
         if is_from_team {
             // Also here, because during an upgrade the entry does not name the team.
             let quotas = &self.state().db().teams;
             quotas.has_team_calls.store(true, Ordering::Relaxed);
         }
         adapt_to_log_version(&mut message, self.log.catalog.view().log_version());
-        self.check_quotas(|quotas| {
-            let account = is_from_team.then(|| account_of_call(&message));
-            quotas.check_receiver(&message.class, account, Growth::Data)
-        })?;
+        self.check_space_for_call(&message, is_from_team)?;
         let bytes = message.bytes();
         let share = self.wait_for_team_share(&message.class, bytes).await?;
         let permit = if share.is_none() && bytes > SMALL_COMMIT_BYTES_MAX {
@@ -58,6 +54,10 @@ impl Partition {
         } else {
             None
         };
+        if share.is_some() || permit.is_some() {
+            // The calls that were ahead of this one may have used up the space.
+            self.check_space_for_call(&message, is_from_team)?;
+        }
         let call = EnqueueInvocation {
             message,
             calls_max,
@@ -74,6 +74,15 @@ impl Partition {
         }
     }
 
+    /// Checks the disks, and the storage quota that a call counts for.
+    fn check_space_for_call(&self, message: &Message, is_from_team: bool) -> Result<(), Problem> {
+        self.check_space()?;
+        self.check_quotas(|quotas| {
+            let account = is_from_team.then(|| account_of_call(message));
+            quotas.check_receiver(&message.class, account, Growth::Data)
+        })
+    }
+
     /// Waits until the log has room for a large call.
     async fn wait_for_call_budget(
         &self,
@@ -81,7 +90,7 @@ impl Partition {
     ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
         // Entries of an earlier term, or without a majority, can keep the budget for long.
         self.serving_term()?;
-        let Ok(permit) = timeout(COMMAND_MAX, self.log.budgets.calls.acquire(bytes)).await else {
+        let Ok(permit) = timeout(COMMAND_MAX, self.log.budgets.admit_call(bytes)).await else {
             self.serving_term()?;
             let detail = "too many large asynchronous calls wait for the partition's log";
             return Err(Problem::new(Code::Overloaded, detail).with_execution(Execution::NotRun));

@@ -1,6 +1,6 @@
 //! Empties the outboxes of a partition. For each receiving partition, one relay has one batch in flight.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,8 @@ const BATCH_BYTES: usize = 512 * 1024;
 const DELIVER_MS: u64 = 5_000;
 /// Messages that one entry deletes from the outbox.
 const TRIM_MAX: usize = 1_024;
+/// Receivers whose leader a partition remembers. Beyond it, the partition forgets the oldest group.
+const LEADERS_MAX: usize = 1_024;
 /// The log version from which on a partition passes over messages that it has lost and the sender has deleted.
 const LOST_MESSAGES_VERSION: u32 = 8;
 /// Pause after the first failed delivery. It doubles with each further failure.
@@ -50,18 +52,20 @@ pub(crate) struct RelayContext {
 pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition) {
     let mut relays = FuturesUnordered::new();
     let mut active = BTreeSet::new();
+    let mut leaders = LastLeaders::default();
     loop {
         match partition.state().outbox_receivers() {
             Ok(groups) => {
                 for to_group in groups {
                     if active.insert(to_group) {
+                        let leader = leaders.get(to_group, || context.peers.others());
                         relays.push(
                             OutboxRelay {
                                 context,
                                 partition,
                                 to_group,
-                                leader: None,
-                                has_reply: false,
+                                leader,
+                                has_reply: leader.is_some(),
                             }
                             .run(),
                         );
@@ -74,8 +78,35 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
             }
         }
         tokio::select! {
-            Some(to_group) = relays.next(), if !relays.is_empty() => drop(active.remove(&to_group)),
+            Some((to_group, leader)) = relays.next(), if !relays.is_empty() => {
+                active.remove(&to_group);
+                leaders.set(to_group, leader);
+            }
             () = partition.state().message_notify().outbox.notified() => {}
+        }
+    }
+}
+
+/// The hosts that have answered the last delivery to each group. The next relay begins there, and needs no probe.
+#[derive(Default)]
+struct LastLeaders(BTreeMap<u64, NodeId>);
+
+impl LastLeaders {
+    /// The last leader of a group, if it is alive. A request to a dead host could take all of [`DELIVER_MS`].
+    fn get(&self, group: u64, alive: impl FnOnce() -> Vec<NodeId>) -> Option<NodeId> {
+        let leader = self.0.get(&group).copied();
+        leader.filter(|leader| alive().contains(leader))
+    }
+
+    /// Notes how the relay of a group has ended.
+    fn set(&mut self, group: u64, leader: Option<NodeId>) {
+        let Some(leader) = leader else {
+            self.0.remove(&group);
+            return;
+        };
+        self.0.insert(group, leader);
+        if self.0.len() > LEADERS_MAX {
+            self.0.pop_first();
         }
     }
 }
@@ -92,12 +123,12 @@ struct OutboxRelay<'p> {
 }
 
 impl OutboxRelay<'_> {
-    /// Returns the group when its outbox is empty.
-    async fn run(mut self) -> u64 {
+    /// Returns the group when its outbox is empty, with its leader if that has answered the last request.
+    async fn run(mut self) -> (u64, Option<NodeId>) {
         let mut pause = PAUSE_MIN;
         loop {
             match self.deliver_all(&mut pause).await {
-                Ok(()) => return self.to_group,
+                Ok(()) => return (self.to_group, self.leader.filter(|_| self.has_reply)),
                 Err(problem) => {
                     let from = self.partition.group();
                     tracing::debug!(from, to = self.to_group, %problem, "messages are delayed");
@@ -274,4 +305,26 @@ async fn trim(
         *trimmed = step;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_is_remembered_until_it_dies_or_fails_or_is_the_oldest_of_too_many() {
+        let host = NodeId(7);
+        let alive = || vec![host];
+        let mut leaders = LastLeaders::default();
+        for group in 1..=LEADERS_MAX as u64 {
+            leaders.set(group, Some(host));
+        }
+        assert_eq!(leaders.get(1, alive), Some(host));
+        assert_eq!(leaders.get(1, Vec::new), None);
+        leaders.set(u64::MAX, Some(host));
+        assert_eq!(leaders.get(1, alive), None);
+        assert_eq!(leaders.get(2, alive), Some(host));
+        leaders.set(2, None);
+        assert_eq!(leaders.get(2, alive), None);
+    }
 }

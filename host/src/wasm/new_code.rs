@@ -63,6 +63,14 @@ impl NewCode {
         Ok(())
     }
 
+    /// Writes one byte and deletes the file again. Blocks on the file system.
+    ///
+    /// # Errors
+    /// `unavailable` if the directory is not writable, or the disk is full.
+    pub(super) fn check_disk(mut self) -> Result<(), Problem> {
+        self.write(&[0]).map_err(|error| disk_problem(&error))
+    }
+
     /// The number of bytes so far.
     pub(super) const fn size(&self) -> usize {
         self.size

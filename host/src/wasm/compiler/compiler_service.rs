@@ -320,6 +320,9 @@ impl Shared {
         let components = self.components.clone();
         let component = blocking(move || components.read(&digest)).await??;
         check_header(&component)?;
+        // Otherwise each call would repeat a whole compilation, only to fail at its first output.
+        let compiled = self.compiled.clone();
+        blocking(move || compiled.begin(&digest).check_disk()).await??;
         let code = self.compiled.begin(&digest);
         match &self.config.program {
             CompilerProgram::ChildProcess { program, args } => {

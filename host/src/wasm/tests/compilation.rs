@@ -135,7 +135,7 @@ async fn output_is_written_while_the_compiler_runs_and_deleted_if_it_fails() {
     let digest = upload(&runtime, &guest("guest_empty")).await.unwrap();
     let files = || fs::read_dir(dir.path().join("aot")).unwrap().flatten();
     let observer = async {
-        while !files().any(|file| file.metadata().unwrap().len() > 2_000_000) {
+        while !files().any(|file| file.metadata().is_ok_and(|file| file.len() > 2_000_000)) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         fs::write(dir.path().join("go"), b"").unwrap();
@@ -158,6 +158,19 @@ async fn failed_disk_does_not_refuse_the_component() {
     assert_eq!(problem.kind(), Code::Unavailable);
     fs::remove_file(&aot).unwrap();
     fixture.load_stored(&digest).await.unwrap();
+}
+
+#[tokio::test]
+async fn failed_disk_starts_no_compiler() {
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = runtime_with(dir.path(), "echo > started; echo code");
+    let digest = upload(&runtime, &guest("guest_empty")).await.unwrap();
+    let aot = dir.path().join("aot");
+    fs::remove_dir(&aot).unwrap();
+    fs::write(&aot, b"no directory").unwrap();
+    let problem = load_error(&runtime, &digest, LoadPurpose::Calls).await;
+    assert_eq!(problem.kind(), Code::Unavailable);
+    assert!(!dir.path().join("started").exists());
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use std::io::{self, Read as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{FileExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
@@ -26,6 +26,7 @@ use wasmtime::component::Component;
 
 use super::engine_config::code_version;
 use super::error::RuntimeError;
+use super::error_mapping::error_chain;
 use super::memory_footprint::Footprint;
 use super::new_code::{NewCode, create_private_dir};
 
@@ -255,7 +256,7 @@ fn verify(file: &File) -> io::Result<Footprint> {
 }
 
 impl CompiledCode {
-    /// Loads the code into the engine. Maps its file if possible: the file system may forbid executable files.
+    /// Loads the code into the engine. Maps its file if possible: the file system may forbid executable files, or lack `/dev/fd`.
     ///
     /// # Errors
     /// If the code is from another engine version or configuration, or exceeds a limit of the pool.
@@ -266,16 +267,25 @@ impl CompiledCode {
                   for the same engine, never changes, and whose checksum is valid"
     )]
     pub(super) fn load(&self, engine: &Engine) -> wasmtime::Result<Component> {
+        static WARNING: Once = Once::new();
         // the engine opens components only by a path
         let path = format!("/dev/fd/{}", self.file.as_raw_fd());
         // SAFETY: see the reason above. The engine itself rejects code of another version or configuration.
-        match unsafe { Component::deserialize_file(engine, path) } {
+        let error = match unsafe { Component::deserialize_file(engine, path) } {
             Ok(component) => return Ok(component),
-            Err(error) => tracing::debug!(%error, "cannot map compiled code"),
-        }
+            Err(error) => error,
+        };
         let mut code = vec![0; self.file.metadata()?.len() as usize];
         self.file.read_exact_at(&mut code, 0)?;
         // SAFETY: the same.
-        unsafe { Component::deserialize(engine, code) }
+        let component = unsafe { Component::deserialize(engine, code) }?;
+        // Only now, because the code itself can be the reason for the error.
+        WARNING.call_once(|| {
+            tracing::warn!(
+                error = %error_chain(&error),
+                "cannot map compiled code, so this host copies it into memory; it needs /dev/fd, and a data directory without noexec"
+            );
+        });
+        Ok(component)
     }
 }

@@ -20,6 +20,7 @@ both!(
     client_notices_that_a_stream_is_incomplete,
     sizes_are_bounded,
     headers_are_bounded,
+    cookies_last_until_the_purge,
     handler_sets_the_status,
     failures_are_problem_documents,
     a_class_without_a_handler_serves_nothing,
@@ -232,12 +233,27 @@ fn of_client(shown: &Reply) -> String {
     of_client.collect()
 }
 
+async fn cookies_last_until_the_purge(server: Server) {
+    let class = web(&server, "").await;
+    let set = class.http.get(at(&class, "/cookie")).send().await;
+    let (cookie, _) = set.header("set-cookie").unwrap().split_once(';').unwrap();
+    let call = class.http.get(at(&class, "/headers"));
+    let call = call.header("cookie", format!("session=s; {cookie}"));
+    let changed = "[class.limits]\nwall_ms = 20000";
+    class.redeploy(guests::web(), changed).await.expect(201);
+    let shown = call.clone().send().await.expect(200);
+    assert_eq!(of_client(&shown), "cookie: a=b\n");
+    server.cli(&["rm", &class.name, "--purge"]).await.ok();
+    class.redeploy(guests::web(), "").await.expect(201);
+    assert_eq!(of_client(&call.send().await.expect(200)), "");
+}
+
 async fn headers_are_bounded(server: Server) {
     let class = web(&server, "").await;
     let call = class.http.get(at(&class, "/headers"));
     let shown = call
         .clone()
-        .header("cookie", format!("session=s; oprc~{}~a=b", class.name))
+        .header("cookie", "session=s")
         .header("x-forwarded-access-token", "s")
         .header("x-twice", "1")
         .header("x-twice", "2")
@@ -249,7 +265,7 @@ async fn headers_are_bounded(server: Server) {
     let shown = shown.send().await.expect(200);
     assert_eq!(
         of_client(&shown),
-        "cookie: a=b\nx-twice: 1\nx-twice: 2\nx-forwarded-for: 10.0.0.1\n"
+        "x-twice: 1\nx-twice: 2\nx-forwarded-for: 10.0.0.1\n"
     );
     // without authentication at the gateway, credentials go to the class
     let own = call

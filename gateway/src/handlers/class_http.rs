@@ -19,7 +19,7 @@ use oprc_types::limits::{
 };
 use oprc_types::wire::{Answer, HandleHttp, HttpHeader, HttpResponse, Op};
 
-use super::class_http_confinement::request_headers;
+use super::class_http_confinement::{confine, request_headers};
 use super::class_http_guard::HandlerGuard;
 use super::class_http_response::{StreamedResponse, detached_body, read_rest};
 use super::class_http_upload::{upload, upload_bytes_max};
@@ -47,8 +47,10 @@ pub(crate) async fn serve(
     body: RequestBody,
 ) -> Result<ApiResponse, ApiError> {
     let path = path_and_query(path, context.query())?;
+    let deadline = context.deadline.at;
+    let class_id = context.state.find_class(class, deadline).await?.1.id;
     let headers = forwarded_headers(
-        &request_headers(context, class),
+        &request_headers(context, class, class_id),
         context.caller.is_authenticated(),
     )?;
     let guest_headers = guest_headers(context.headers())?;
@@ -67,6 +69,7 @@ pub(crate) async fn serve(
         context_headers: guest_headers,
         revision: 0,
         can_stream: context.parts.method != Method::HEAD, // its body is dropped
+        class_id,
     };
     let upload_limit = upload_bytes_max(context, class, &id.invocation, &body).await?;
     let handled = if let Some(bytes_max) = upload_limit {
@@ -85,7 +88,7 @@ pub(crate) async fn serve(
     if let Some(body) = body {
         *response.body_mut() = BodySource::Handler(body).into();
     }
-    id.add_headers(response, false)
+    confine(context, class, class_id, id.add_headers(response, false)?)
 }
 
 /// Sends a request with its whole body to any host.

@@ -2,7 +2,7 @@
 //!
 //! All classes, the API and the console have one origin. So the gateway checks redirects, removes headers that apply to the
 //! origin, limits cookies to the path of the class, and lets browsers show its pages in a sandbox. The class does
-//! not get the cookies of others or the tokens of a login proxy.
+//! not get the cookies of others, also of a purged class with its name, or the tokens of a login proxy.
 
 use std::borrow::Cow;
 
@@ -48,14 +48,15 @@ const SECURE_PREFIXES: [&str; 2] = ["__Secure-", "__Http-"];
 const HOST_PREFIX: &str = "__Host-";
 
 /// Returns the headers of the request that a class may see. For a class whose pages the operator trusts, these are all.
-pub(crate) fn request_headers<'c>(
+pub(super) fn request_headers<'c>(
     context: &'c RequestContext<'_>,
     class: &ClassName,
+    class_id: u64,
 ) -> Cow<'c, HeaderMap> {
     if is_trusted(context, class) {
         Cow::Borrowed(context.headers())
     } else {
-        Cow::Owned(confined_request_headers(class, context.headers()))
+        Cow::Owned(confined_request_headers(class, class_id, context.headers()))
     }
 }
 
@@ -64,9 +65,10 @@ pub(crate) fn request_headers<'c>(
 ///
 /// # Errors
 /// `denied` with status 502 for a redirect that the class may not send.
-pub(crate) fn confine(
+pub(super) fn confine(
     context: &RequestContext<'_>,
     class: &ClassName,
+    class_id: u64,
     mut response: ApiResponse,
 ) -> Result<ApiResponse, ApiError> {
     let path = context.parts.uri.path();
@@ -93,7 +95,7 @@ pub(crate) fn confine(
             .invocation(id.unwrap_or_default()));
     }
     if !is_trusted(context, class) {
-        *response.headers_mut() = confined_headers(class, response.headers());
+        *response.headers_mut() = confined_headers(class, class_id, response.headers());
     }
     Ok(response)
 }
@@ -117,7 +119,9 @@ fn is_trusted(context: &RequestContext<'_>, class: &ClassName) -> bool {
 
 /// What clients store before the name of this cookie of a class. No name of a class contains `~`. If only secure origins may
 /// set the cookie, this also holds with the prefix. `None` if no prefix keeps the guarantees of the cookie's name.
-fn cookie_prefix(class: &ClassName, cookie: &[u8]) -> Option<String> {
+///
+/// The number keeps the cookie from the next class with this name. It comes first: older builds let a class choose all after its name.
+fn cookie_prefix(class: &ClassName, class_id: u64, cookie: &[u8]) -> Option<String> {
     let begins_with = |prefix: &str| {
         let start = cookie.trim_ascii_start().get(..prefix.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
@@ -128,21 +132,24 @@ fn cookie_prefix(class: &ClassName, cookie: &[u8]) -> Option<String> {
     let secure = SECURE_PREFIXES
         .into_iter()
         .find(|prefix| begins_with(prefix));
-    Some(format!("{}oprc~{class}~", secure.unwrap_or_default()))
+    Some(format!(
+        "{}oprc~{class_id}~{class}~",
+        secure.unwrap_or_default()
+    ))
 }
 
 /// A stored cookie without its prefix; `None` if the class cannot have set it.
-fn own_cookie<'c>(class: &ClassName, stored: &'c [u8]) -> Option<&'c [u8]> {
-    let cookie = stored.splitn(3, |byte| *byte == b'~').nth(2)?;
+fn own_cookie<'c>(class: &ClassName, class_id: u64, stored: &'c [u8]) -> Option<&'c [u8]> {
+    let cookie = stored.splitn(4, |byte| *byte == b'~').nth(3)?;
     let prefix = &stored[..stored.len() - cookie.len()];
-    (prefix == cookie_prefix(class, cookie)?.as_bytes()).then_some(cookie)
+    (prefix == cookie_prefix(class, class_id, cookie)?.as_bytes()).then_some(cookie)
 }
 
-fn confined_request_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
+fn confined_request_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> HeaderMap {
     let mut confined = HeaderMap::new();
     for (name, value) in headers {
         if name == COOKIE {
-            if let Some(cookies) = own_cookies(class, value) {
+            if let Some(cookies) = own_cookies(class, class_id, value) {
                 confined.append(name, cookies);
             }
         } else if !is_proxy_token(name.as_str()) {
@@ -153,11 +160,11 @@ fn confined_request_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap
 }
 
 /// The cookies that the class has set, with the names that it has given them; `None` if there are none.
-fn own_cookies(class: &ClassName, cookies: &HeaderValue) -> Option<HeaderValue> {
+fn own_cookies(class: &ClassName, class_id: u64, cookies: &HeaderValue) -> Option<HeaderValue> {
     let own: Vec<&[u8]> = cookies
         .as_bytes()
         .split(|byte| *byte == b';')
-        .filter_map(|cookie| own_cookie(class, cookie.trim_ascii()))
+        .filter_map(|cookie| own_cookie(class, class_id, cookie.trim_ascii()))
         .collect();
     let own = HeaderValue::from_bytes(&own.join(&b"; "[..])).ok();
     own.filter(|own| !own.is_empty())
@@ -195,11 +202,11 @@ fn check_redirects(
     })
 }
 
-fn confined_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
+fn confined_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> HeaderMap {
     let mut confined = HeaderMap::with_capacity(headers.len() + 1);
     for (name, value) in headers {
         if name == SET_COOKIE {
-            if let Some(cookie) = confined_cookie(class, value) {
+            if let Some(cookie) = confined_cookie(class, class_id, value) {
                 confined.append(name, cookie);
             }
         } else if !ORIGIN_HEADERS.contains(&name.as_str())
@@ -214,11 +221,11 @@ fn confined_headers(class: &ClassName, headers: &HeaderMap) -> HeaderMap {
 
 /// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own path as `/`, so any other
 /// path is taken as relative to it. The name gets the prefix of the class.
-fn confined_cookie(class: &ClassName, cookie: &HeaderValue) -> Option<HeaderValue> {
+fn confined_cookie(class: &ClassName, class_id: u64, cookie: &HeaderValue) -> Option<HeaderValue> {
     let own = own_path(class);
     let mut parts = cookie.as_bytes().split(|byte| *byte == b';');
     let pair = parts.next()?.trim_ascii();
-    let pair = [cookie_prefix(class, pair)?.as_bytes(), pair].concat();
+    let pair = [cookie_prefix(class, class_id, pair)?.as_bytes(), pair].concat();
     let mut kept = vec![&pair[..]];
     let mut path: &[u8] = b"";
     for attribute in parts {
@@ -349,39 +356,46 @@ mod tests {
         let given = headers(&[
             (
                 "cookie",
-                "session=s; oprc~Web~a=b;oprc~Web2~c=s; x=oprc~Web~s; oprc~Web~d=e",
+                "session=s; oprc~7~Web~a=b;oprc~7~Web2~c=s; x=oprc~7~Web~s; oprc~7~Web~d=e",
             ),
             ("x-forwarded-access-token", "s"),
             ("x-ms-token-aad-id-token", "s"),
             ("x-forwarded-user", "alice"),
         ]);
         let expected = headers(&[("cookie", "a=b; d=e"), ("x-forwarded-user", "alice")]);
-        assert_eq!(confined_request_headers(&web(), &given), expected);
+        assert_eq!(confined_request_headers(&web(), 7, &given), expected);
         let foreign = headers(&[("cookie", "session=s")]);
-        assert!(confined_request_headers(&web(), &foreign).is_empty());
+        assert!(confined_request_headers(&web(), 7, &foreign).is_empty());
+    }
+
+    #[test]
+    fn class_gets_no_cookies_of_a_purged_class_with_its_name() {
+        for stored in ["oprc~6~Web~a=b", "oprc~77~Web~a=b", "oprc~Web~7~a=b"] {
+            assert_eq!(own_cookie(&web(), 7, stored.as_bytes()), None, "{stored}");
+        }
     }
 
     #[test]
     fn secure_cookie_cannot_be_set_by_an_insecure_origin() {
         for (prefix, cookie) in [("__Secure-", "__secure-a=b"), ("__Http-", "__Http-a=b")] {
-            let confined = confined_headers(&web(), &headers(&[("set-cookie", cookie)]));
-            let stored = format!("{prefix}oprc~Web~{cookie}");
+            let confined = confined_headers(&web(), 7, &headers(&[("set-cookie", cookie)]));
+            let stored = format!("{prefix}oprc~7~Web~{cookie}");
             assert!(confined[SET_COOKIE].to_str().unwrap().starts_with(&stored));
             assert_eq!(
-                own_cookie(&web(), stored.as_bytes()),
+                own_cookie(&web(), 7, stored.as_bytes()),
                 Some(cookie.as_bytes())
             );
-            let planted = format!("oprc~Web~{cookie}");
-            assert_eq!(own_cookie(&web(), planted.as_bytes()), None);
+            let planted = format!("oprc~7~Web~{cookie}");
+            assert_eq!(own_cookie(&web(), 7, planted.as_bytes()), None);
         }
     }
 
     #[test]
     fn class_neither_sets_nor_gets_a_host_cookie() {
         let given = headers(&[("set-cookie", "__Host-a=b; Secure; Path=/")]);
-        assert!(!confined_headers(&web(), &given).contains_key(SET_COOKIE));
-        for planted in ["__Secure-oprc~Web~__Host-a=b", "oprc~Web~ __host-a=b"] {
-            assert_eq!(own_cookie(&web(), planted.as_bytes()), None);
+        assert!(!confined_headers(&web(), 7, &given).contains_key(SET_COOKIE));
+        for planted in ["__Secure-oprc~7~Web~__Host-a=b", "oprc~7~Web~ __host-a=b"] {
+            assert_eq!(own_cookie(&web(), 7, planted.as_bytes()), None);
         }
     }
 
@@ -400,7 +414,7 @@ mod tests {
             ("x-own", "1"),
         ]);
         expected.append(CONTENT_SECURITY_POLICY, SANDBOX);
-        assert_eq!(confined_headers(&web(), &given), expected);
+        assert_eq!(confined_headers(&web(), 7, &given), expected);
     }
 
     #[test]
@@ -415,10 +429,10 @@ mod tests {
             ("a=b; Path=/api/v1/classes/Web/http/x", "a=b; Path=OWN/x"),
             ("a=b; Path=/api/v1/classes/Web/http2", "a=b; Path=OWN"),
         ] {
-            let confined = confined_headers(&web(), &headers(&[("set-cookie", given)]));
+            let confined = confined_headers(&web(), 7, &headers(&[("set-cookie", given)]));
             assert_eq!(
                 confined[SET_COOKIE],
-                format!("oprc~Web~{expected}").replace("OWN", &own_path(&web()))
+                format!("oprc~7~Web~{expected}").replace("OWN", &own_path(&web()))
             );
         }
     }

@@ -11,7 +11,7 @@ pub(crate) mod call_listings;
 pub(crate) mod canary_promotion;
 pub(crate) mod class_config;
 pub(crate) mod class_http;
-pub(crate) mod class_http_confinement;
+mod class_http_confinement;
 mod class_http_guard;
 pub(crate) mod class_http_redirects;
 mod class_http_response;

@@ -20,11 +20,11 @@ use crate::grpc;
 use crate::handlers::invocation_request::MethodAddress;
 use crate::handlers::{
     api_keys, async_invocations, audit, backup, backup_archive, call_listings, canary_promotion,
-    class_config, class_http, class_http_confinement, class_statistics, class_suspension, classes,
-    cluster_status, console, dead_letters, deploy, deployment_status, events, fields, health,
-    held_turns, invoke, live_query, log_merge, log_split, logs, metrics_endpoint, nodes,
-    object_count, object_json, object_query, objects, openapi, readonly_call, replica_verification,
-    rollback, timers, web_socket,
+    class_config, class_http, class_statistics, class_suspension, classes, cluster_status, console,
+    dead_letters, deploy, deployment_status, events, fields, health, held_turns, invoke,
+    live_query, log_merge, log_split, logs, metrics_endpoint, nodes, object_count, object_json,
+    object_query, objects, openapi, readonly_call, replica_verification, rollback, timers,
+    web_socket,
 };
 use crate::http::api_error::ApiError;
 use crate::http::client_address::ConnectionEnds;
@@ -300,8 +300,7 @@ async fn run_infrequent_handler(
 ) -> Result<ApiResponse, ApiError> {
     match (resource, verb) {
         (Resource::Http(class, subpath), _) => {
-            let response = class_http::serve(context, class, subpath, body).await?;
-            class_http_confinement::confine(context, class, response)
+            class_http::serve(context, class, subpath, body).await
         }
         (Resource::Call(class, object, method), Verb::Get) => {
             readonly_call::call(

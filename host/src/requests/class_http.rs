@@ -17,13 +17,14 @@ use crate::metrics::CallSource;
 use crate::requests::response_streams::{ResponseStreams, RunningHandler, new_stream};
 use crate::requests::uploads::Uploads;
 use crate::turn::TurnExecutor;
+use crate::turn::object_location::check_class;
 use crate::turn::stateless_function::run_http_handler;
 use crate::wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 
 /// Serves a request. If its response is slow and the gateway can read it piece by piece, returns its beginning.
 ///
 /// # Errors
-/// `not-found` for the class, or if it has no handler; `trap`, and every limit of a function.
+/// `not-found` for the class, also if [`check_class`] rejects it, or if it has no handler; `trap`, and every limit of a function.
 pub(crate) async fn handle_http(
     turns: &Arc<TurnExecutor>,
     streams: &ResponseStreams,
@@ -124,6 +125,7 @@ async fn run(
         .classes
         .resolve(name, CallTarget::Function(&request.invocation))
         .await?;
+    check_class(request.class_id, class.class.id)?;
     let context = context(&class, &request, deadline)?;
     let mut request = HttpRequest::from_wire(request, response)?;
     if let Some(body) = upload {

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use oprc_odgm::{AsyncInvocation, Message};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest, FieldKey, MethodName, ObjectId};
+use oprc_types::id::{ClassName, Digest, FieldKey, MethodName, NodeId, ObjectId};
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::{
-    AuditedOperation, CallListing, FieldWrite, Invoke, ListCalls, ListObjects, ReadField,
-    WriteObject,
+    AuditedOperation, CallListing, FieldWrite, HandleHttp, Invoke, ListCalls, ListObjects,
+    ReadField, WriteObject,
 };
 
 use super::held_turns::partition_of;
@@ -18,8 +18,10 @@ use super::large_reads::large_reads;
 use super::test_host::{TestHost, deploy, soon};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::requests::call_listings;
+use crate::requests::class_http::handle_http;
 use crate::requests::invoke::invoke;
 use crate::requests::read_object::{list_objects, read_field};
+use crate::requests::response_streams::ResponseStreams;
 use crate::requests::write_object::write_object;
 use crate::turn::request::TurnRequest;
 use crate::turn::transaction::function_access::FunctionAccess;
@@ -154,6 +156,23 @@ async fn request_for_a_purged_class_does_not_reach_the_next_class() {
         ];
         assert_eq!(codes, [expected; 4], "class {class_id}");
     }
+    host.odgm.shutdown().await;
+}
+
+/// A gateway that has not learned of the purge adds the cookies of the purged class.
+#[tokio::test(flavor = "multi_thread")]
+async fn http_request_for_a_purged_class_does_not_reach_the_next_class() {
+    let host = TestHost::new().await;
+    let old = replace_class(&host).await;
+    let request = HandleHttp {
+        class: "C".into(),
+        class_id: old.id,
+        ..HandleHttp::default()
+    };
+    let streams = ResponseStreams::new(NodeId(1));
+    let handled = handle_http(&host.turns, &streams, request, soon()).await;
+    let problem = handled.err().unwrap();
+    assert!(problem.detail.contains("was purged"), "{problem}");
     host.odgm.shutdown().await;
 }
 

@@ -43,6 +43,9 @@ pub struct HandleHttp {
     /// The gateway can read a slow response piece by piece.
     #[prost(bool, tag = "12")]
     pub can_stream: bool,
+    /// See [`super::Invoke::class_id`]. The cookies of the request and of its response belong to this class.
+    #[prost(uint64, tag = "13")]
+    pub class_id: u64,
 }
 
 /// An HTTP header with any value.

@@ -26,6 +26,10 @@ pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
             respond(answer, 200, &[kind], b"x");
         }
         ["headers"] => respond(answer, 200, &[], shown(&request).as_bytes()),
+        ["cookie"] => {
+            let cookie = ("set-cookie".to_owned(), "a=b".to_owned());
+            respond(answer, 200, &[cookie], b"");
+        }
         // as a file server answers HEAD: with the length of the file and without its content
         ["file", bytes] => {
             let length = ("content-length".to_owned(), (*bytes).to_owned());

@@ -138,7 +138,8 @@ fn still_running() -> Problem {
 /// Those of [`Deployments::status`].
 pub(crate) fn status(host: &DeployContext, read: &ReadDeployment) -> Result<Answer, Problem> {
     let is_queued = |digest: &Digest| host.runtime.compiler().is_queued(digest);
-    let status = host.deployments.status(read, is_queued)?;
+    let is_purged = |class| host.odgm.catalog().is_purged(class);
+    let status = host.deployments.status(read, is_queued, is_purged)?;
     Ok(Answer::Deployment(Box::new(status)))
 }
 

@@ -155,14 +155,16 @@ impl Deployments {
     }
 
     /// Returns the state of a deployment; `lost` for one of an earlier process. `is_queued` says whether a component waits
-    /// for the compiler.
+    /// for the compiler, and `is_purged` whether the class with a number was purged.
     ///
     /// # Errors
-    /// `not-found` if the host no longer has the result, or if the deployment is of another class.
+    /// `not-found` if the host no longer has the result, or if the deployment is of another class or has created a version
+    /// of a purged one. The name may have another owner then.
     pub(crate) fn status(
         &self,
         read: &ReadDeployment,
         is_queued: impl FnOnce(&Digest) -> bool,
+        is_purged: impl FnOnce(u64) -> bool,
     ) -> Result<DeploymentStatus, Problem> {
         let mut status = DeploymentStatus {
             number: read.number,
@@ -196,7 +198,11 @@ impl Deployments {
         status.set_state(state);
         let end = entry.ended_at().unwrap_or_else(Instant::now);
         status.elapsed_ms = (end - entry.began).as_millis() as u64;
-        Ok(status)
+        drop(table);
+        match &status.deployed {
+            Some(deployed) if is_purged(deployed.class.id) => Err(not_found()),
+            _ => Ok(status),
+        }
     }
 }
 

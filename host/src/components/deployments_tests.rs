@@ -48,7 +48,7 @@ async fn deploy(deployments: &Deployments, class: &str) -> u64 {
 
 fn state(deployments: &Deployments, class: &str, number: u64) -> Result<DeploymentState, Code> {
     let class = class.to_owned();
-    let status = deployments.status(&ReadDeployment { class, number }, |_| false);
+    let status = deployments.status(&ReadDeployment { class, number }, |_| false, |_| false);
     status
         .map(|status| status.state())
         .map_err(|problem| problem.kind())
@@ -70,12 +70,24 @@ async fn deployment_ends_without_its_request() {
     let state_of = |class| state(&deployments, class, number);
     assert_eq!(state_of("A"), Ok(DeploymentState::Compiling));
     let class = "A".to_owned();
-    let queued = deployments.status(&ReadDeployment { class, number }, |_| true);
+    let queued = deployments.status(&ReadDeployment { class, number }, |_| true, |_| false);
     assert_eq!(queued.unwrap().state(), DeploymentState::Waiting);
     drop(finish);
     settle().await;
     assert_eq!(state_of("A"), Ok(DeploymentState::Done));
     assert_eq!(state_of("B"), Err(Code::NotFound));
+}
+
+#[tokio::test]
+async fn result_is_hidden_after_the_purge_of_its_class() {
+    let deployments = deployments();
+    let read = ReadDeployment {
+        class: "A".to_owned(),
+        number: deploy(&deployments, "A").await,
+    };
+    assert!(deployments.status(&read, |_| false, |_| false).is_ok());
+    let hidden = deployments.status(&read, |_| false, |_| true);
+    assert_eq!(hidden.unwrap_err().kind(), Code::NotFound);
 }
 
 #[tokio::test]

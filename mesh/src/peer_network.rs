@@ -21,7 +21,7 @@ pub enum Priority {
     Urgent,
     /// Log entries and their acknowledgements.
     Data,
-    /// Snapshots. They are sent last.
+    /// Snapshots. They are sent after log entries, and share the rest of a link with calls.
     Bulk,
 }
 

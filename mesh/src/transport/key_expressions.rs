@@ -122,6 +122,9 @@ impl Route {
 
     /// How Zenoh transmits messages of this route. Urgent ones are sent at once, and dropped if a link is
     /// congested, because the next one replaces them. All others wait.
+    ///
+    /// Bulk datagrams have the priority of requests and replies. Zenoh sends nothing of a priority while a higher one
+    /// has data, and closes the link if a message waits for 5 s. Calls could otherwise stop all snapshots.
     pub(crate) fn qos(&self) -> QualityOfService {
         let (priority, congestion, express) = match self {
             Self::Datagrams(_, Priority::Urgent) => {
@@ -129,9 +132,6 @@ impl Route {
             }
             Self::Datagrams(_, Priority::Data) => {
                 (ZenohPriority::DataHigh, CongestionControl::Block, false)
-            }
-            Self::Datagrams(_, Priority::Bulk) => {
-                (ZenohPriority::Background, CongestionControl::Block, false)
             }
             Self::ThroughRouter(_, to) | Self::FromRouter(_, to) => return to.qos(),
             Self::Forwarded(route) => return route.destination.qos(),
@@ -268,6 +268,15 @@ mod tests {
         );
         let token = router_alive_key(router, node, "me");
         assert_eq!(parse_router_alive_key(&token), Some((router, node, "me")));
+    }
+
+    #[test]
+    fn snapshots_have_the_priority_of_calls() {
+        let node = NodeId(0xab);
+        let bulk = Route::Datagrams(node, Priority::Bulk).qos();
+        for calls in [Route::Requests(node), Route::Replies("inbox".into())] {
+            assert_eq!(bulk.priority, calls.qos().priority);
+        }
     }
 
     #[test]

@@ -67,6 +67,8 @@ mod scan;
 mod scan_tests;
 pub(crate) mod sender_accounts;
 mod state_db;
+#[cfg(test)]
+mod state_db_tests;
 pub(crate) mod state_key;
 mod state_machine_io;
 mod store;

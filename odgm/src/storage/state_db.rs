@@ -10,9 +10,11 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use rocksdb::{
-    DB, DBPinnableSlice, FlushOptions, IngestExternalFileOptions, Options, ReadOptions,
+    DB, DBPinnableSlice, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, ReadOptions,
     SstFileWriter, WriteBatch, WriteOptions,
 };
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
 
 use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
@@ -35,6 +37,8 @@ const GUARD_RECORDS_FILE: &str = "GUARD_RECORDS";
 pub(crate) struct StateDb {
     pub(super) db: DB,
     without_wal: WriteOptions,
+    /// Like `without_wal`, but a write fails without effect instead of waiting in a write stall.
+    without_stall: WriteOptions,
     poison: Poison,
     /// Writes up to this sequence number are durable.
     flushed: Mutex<u64>,
@@ -70,6 +74,9 @@ impl StateDb {
             DB::open(&options, path).map_err(OdgmError::database("open the state database"))?;
         let mut without_wal = WriteOptions::default();
         without_wal.disable_wal(true);
+        let mut without_stall = WriteOptions::default();
+        without_stall.disable_wal(true);
+        without_stall.set_no_slowdown(true);
         // on the same file system as the database, so that a file is ingested by renaming it
         let incoming = path.with_extension("incoming");
         recreate(&incoming)?;
@@ -77,6 +84,7 @@ impl StateDb {
             flushed: Mutex::new(db.latest_sequence_number()),
             db,
             without_wal,
+            without_stall,
             poison,
             options,
             separating_options: OnceLock::new(),
@@ -179,12 +187,32 @@ impl StateDb {
             if self.guards_large_values() {
                 guard_records::add_to_batch(&self.db, &mut batch)?;
             }
-            self.db.write_opt(batch, &self.without_wal)
+            self.write_without_blocking_tasks(batch)
         };
         write().map_err(|error| {
             self.poison
                 .latch(&OdgmError::database("write the state")(error))
         })
+    }
+
+    /// Writes a batch. In a write stall, another thread takes over the tasks of this one while it waits.
+    ///
+    /// A stall lasts until flushes or compactions catch up. Each group applies its entries on a thread of the runtime, so
+    /// a few groups would otherwise block all threads, and with them the heartbeats. The handover is too slow for each write.
+    fn write_without_blocking_tasks(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+        let can_hand_over = Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+        if !can_hand_over {
+            return self.db.write_opt(batch, &self.without_wal);
+        }
+        // A write consumes its batch, even if it fails.
+        let copy = WriteBatch::from_data(batch.data());
+        match self.db.write_opt(copy, &self.without_stall) {
+            Err(error) if error.kind() == ErrorKind::Incomplete => {
+                block_in_place(|| self.db.write_opt(batch, &self.without_wal))
+            }
+            result => result,
+        }
     }
 
     /// The value of a key.

@@ -23,7 +23,8 @@ use oprc_types::access::{Action, Scopes, Token, bearer_token};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::loopback::has_fixed_address;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncWriteExt as _, copy, sink};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +32,10 @@ use tokio_util::sync::CancellationToken;
 const CONNECTIONS_MAX: usize = 256;
 /// Largest request head; a larger one gets 431.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// The kernel's buffer for each direction of a connection. Linux doubles it.
+const SOCKET_BUFFER_BYTES: u32 = 128 * 1024;
+/// Connections that wait in the operating system.
+const BACKLOG_MAX: u32 = 128;
 
 /// The address of the port, and the state that it reports.
 pub(crate) struct HealthServer {
@@ -49,13 +54,28 @@ pub(crate) async fn serve(
     server: HealthServer,
     stop: CancellationToken,
 ) -> std::io::Result<impl Future<Output = ()> + Send + 'static> {
-    let listener = TcpListener::bind(server.address).await?;
+    let listener = listen(server.address)?;
     let routes = Router::new()
         .route("/healthz", get(async || "ok\n"))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
         .with_state(Arc::new(server));
     Ok(serve_connections(listener, routes, CONNECTIONS_MAX, stop))
+}
+
+/// Binds the address. Connections inherit limited buffers and a reset on close, so the kernel keeps no unread responses of closed ones.
+fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.set_reuseaddr(true)?;
+    socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
+    socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+    socket.set_zero_linger()?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG_MAX)
 }
 
 /// Serves only HTTP/1.1. With HTTP/2, a client without a key could keep megabytes of trailers in each connection.
@@ -79,13 +99,21 @@ async fn serve_connections(
         {
             oldest.abort();
         }
-        let service = TowerToHyperService::new(routes.clone());
-        let connection = http1::Builder::new()
-            .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service);
-        open.push_back(tasks.spawn(connection));
+        open.push_back(tasks.spawn(serve_connection(stream, routes.clone())));
     }
     tasks.shutdown().await;
+}
+
+/// Serves requests, and then waits until the client closes the connection. An earlier reset would discard the last response.
+async fn serve_connection(stream: TcpStream, routes: Router) -> std::io::Result<()> {
+    let mut connection = http1::Builder::new()
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+    drop((&mut connection).await); // an error can have a response too
+    let mut stream = connection.into_parts().io.into_inner();
+    stream.shutdown().await?;
+    copy(&mut stream, &mut sink()).await?;
+    Ok(())
 }
 
 async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) {
@@ -206,14 +234,19 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use oprc_types::access::{ApiKey, TokenHash};
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpStream;
+    use tokio::io::AsyncReadExt as _;
+
+    /// More than a client's socket takes without a read.
+    const LARGE_BYTES: usize = 1024 * 1024;
+    const LARGE_REQUEST: &[u8] = b"GET /large HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
 
     /// Opens a port for two connections.
-    async fn open_port() -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    fn open_port() -> SocketAddr {
+        let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
-        let routes = Router::new().route("/", get(async || "!"));
+        let routes = Router::new()
+            .route("/", get(async || "!"))
+            .route("/large", get(async || "!".repeat(LARGE_BYTES)));
         tokio::spawn(serve_connections(
             listener,
             routes,
@@ -229,13 +262,13 @@ mod tests {
 
     #[tokio::test]
     async fn http2_is_refused() {
-        let mut client = TcpStream::connect(open_port().await).await.unwrap();
+        let mut client = TcpStream::connect(open_port()).await.unwrap();
         assert!(!is_answered(&mut client, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await);
     }
 
     #[tokio::test]
     async fn connection_past_the_limit_closes_the_oldest() {
-        let address = open_port().await;
+        let address = open_port();
         let request = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
         let mut first = TcpStream::connect(address).await.unwrap();
         let mut second = TcpStream::connect(address).await.unwrap();
@@ -243,6 +276,27 @@ mod tests {
         assert!(is_answered(&mut third, request).await);
         assert!(is_answered(&mut second, request).await);
         assert!(!is_answered(&mut first, request).await);
+    }
+
+    #[tokio::test]
+    async fn last_response_arrives_completely() {
+        let mut client = TcpStream::connect(open_port()).await.unwrap();
+        client.write_all(LARGE_REQUEST).await.unwrap();
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response.matches('!').count(), LARGE_BYTES);
+    }
+
+    #[tokio::test]
+    async fn unread_response_of_an_evicted_connection_is_discarded() {
+        let address = open_port();
+        let mut first = TcpStream::connect(address).await.unwrap();
+        assert!(is_answered(&mut first, LARGE_REQUEST).await);
+        let _second = TcpStream::connect(address).await.unwrap();
+        let mut third = TcpStream::connect(address).await.unwrap();
+        assert!(is_answered(&mut third, LARGE_REQUEST).await);
+        let error = first.read_to_end(&mut Vec::new()).await.unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
     }
 
     fn token(id: u64) -> Token {

@@ -13,6 +13,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 use super::connect::{self, DnsResolver};
 use super::exchange::{ResponseHead, exchange};
 use super::key_locks::{KeyLock, KeyLocks};
+use super::origin_socket::{DRAINING_SOCKETS_MAX, OriginSocket};
 use super::timeouts::Timeouts;
 use super::tls::TlsClient;
 use crate::fairness::{FairPool, Shareholder, StepPermits};
@@ -24,6 +25,8 @@ pub(crate) struct HttpClient(Arc<Shared>);
 struct Shared {
     /// One place for each request of this host.
     places: FairPool,
+    /// One place for each socket that still sends after its request has ended.
+    draining: FairPool,
     resolver: DnsResolver,
     tls: TlsClient,
     keys: KeyLocks,
@@ -51,6 +54,7 @@ impl HttpClient {
         let places = FairPool::new(HTTP_REQUESTS_PER_HOST_MAX);
         Self(Arc::new(Shared {
             places,
+            draining: FairPool::new(DRAINING_SOCKETS_MAX),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
             keys: KeyLocks::default(),
@@ -100,6 +104,7 @@ impl HttpClient {
         let deadline = timeouts.deadline(timeouts.connect);
         let stream =
             connect::connect(&destination, &egress, &self.0.resolver, &holder, deadline).await?;
+        let stream = OriginSocket::new(stream, self.0.draining.clone(), holder.clone());
         let steps = Arc::clone(&self.0.steps);
         match destination.scheme {
             Scheme::Http => exchange(stream, request, timeouts, permit, place, steps).await,

@@ -8,6 +8,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime_wasi_http::Error;
 
+use super::origin_socket::connect_to;
 use crate::fairness::{FairPool, Shareholder};
 
 /// Addresses of one origin that are tried, one after the other.
@@ -74,11 +75,8 @@ pub(super) async fn connect(
         // the remaining time is split evenly, so that an address that does not answer leaves time for the next one
         let time_left = deadline.saturating_duration_since(Instant::now());
         let share = time_left / u32::try_from(addresses.len() - index).unwrap_or(1);
-        match timeout(share, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => {
-                stream.set_nodelay(true).map_err(Error::Connect)?;
-                return Ok(stream);
-            }
+        match timeout(share, connect_to(*address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failure = connect_error(&error),
             Err(_) => failure = Error::ConnectionTimeout,
         }

@@ -6,6 +6,7 @@
 //! itself, under the same checks. Proxy settings in the environment are ignored.
 //!
 //! Each request has its own connection, which ends with the request, and at the latest with its turn's `wall_ms`.
+//! Its socket can then send queued bytes for a few more seconds.
 
 mod body;
 mod client;
@@ -14,10 +15,12 @@ mod error;
 mod exchange;
 mod key_locks;
 mod limited_stream;
+mod origin_socket;
 mod timeouts;
 mod tls;
 
 pub(crate) use client::{HttpClient, SendOptions};
 pub(crate) use exchange::ResponseHead;
 pub(crate) use key_locks::KeyLock;
+pub(crate) use origin_socket::SOCKET_BYTES;
 pub(crate) use timeouts::Timeouts;

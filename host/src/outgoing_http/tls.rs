@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use oprc_types::egress::Host;
-use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -13,6 +12,7 @@ use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use wasmtime_wasi_http::Error;
 
 use super::limited_stream::LimitedStream;
+use super::origin_socket::OriginSocket;
 
 /// A TLS client. The first connection reads the root certificates.
 #[derive(Default)]
@@ -26,8 +26,8 @@ impl TlsClient {
     pub(super) async fn connect(
         &self,
         host: &Host,
-        stream: TcpStream,
-    ) -> Result<TlsStream<LimitedStream<TcpStream>>, Error> {
+        stream: OriginSocket,
+    ) -> Result<TlsStream<LimitedStream<OriginSocket>>, Error> {
         let name = match host {
             Host::Address(address) => ServerName::from(*address),
             Host::Name(name) => {

@@ -7,10 +7,10 @@ use hyper::body::Body as _;
 use oprc_types::limits::KIB;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use crate::outgoing_http::ResponseHead;
+use crate::outgoing_http::{ResponseHead, SOCKET_BYTES};
 
-/// The buffers of hyper and TLS for one connection, and the frames on their way to the guest.
-pub(super) const CONNECTION_BYTES: usize = 512 * KIB;
+/// The buffers of the kernel, hyper and TLS for one connection, and the frames on their way to the guest.
+pub(super) const CONNECTION_BYTES: usize = SOCKET_BYTES + 512 * KIB;
 
 /// What the host still has of the requests that a turn has sent. Each counted thing holds a clone of its `Arc`.
 #[derive(Default)]

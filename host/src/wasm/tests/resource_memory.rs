@@ -167,7 +167,7 @@ async fn sent_requests_count_until_they_end() {
             .send_request(request, None, processed)
     };
     let [without_body, with_body] = ["", "x"].map(|body| counted_for_each(|turn| send(turn, body)));
-    assert!(without_body >= 256 * KIB, "{without_body}");
+    assert!(without_body >= MIB, "{without_body}");
     assert!(with_body - without_body >= 128 * KIB, "{with_body}");
     assert_eq!(counted_for_each(|turn| drop(send(turn, "x"))), 0);
 }

@@ -116,6 +116,16 @@ pub(super) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Res
     Engine::new(compiler_config(component_bytes).concurrency_support(true))
 }
 
+/// Creates an engine that maps and unmaps the memories and the stack of each turn; see `page_tables.rs`.
+///
+/// It checks none of the limits on a component, so an engine with a pool must have loaded the component before.
+///
+/// # Errors
+/// If the processor is not supported.
+pub(super) fn new_engine_without_pool(is_async: bool) -> wasmtime::Result<Engine> {
+    Engine::new(code_config().concurrency_support(is_async))
+}
+
 fn host_config(pool: PoolingAllocationConfig) -> Config {
     let mut config = code_config();
     config

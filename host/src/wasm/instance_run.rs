@@ -17,6 +17,7 @@ use super::idle_instances::{IdleInstance, IdleInstances};
 use super::kept_pages::KeptPages;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
+use super::page_tables::PageTables;
 use super::stdio;
 use super::store_data::{StoreData, new_store};
 use crate::fairness::{FairPool, Share};
@@ -39,6 +40,7 @@ pub(super) struct RuntimeLimits {
     pub(super) idle: Arc<IdleInstances>,
     pub(super) long_steps: Arc<LongSteps>,
     pub(super) kept_pages: Arc<KeptPages>,
+    pub(super) page_tables: Arc<PageTables>,
     pub(super) http_client: HttpClient,
 }
 
@@ -53,6 +55,11 @@ impl RuntimeLimits {
             .grow(places as usize)
             .map_err(|reached| no_place(&reached))?;
         Ok(place)
+    }
+
+    /// Returns whether new calls must not use the components in `engine`.
+    pub(super) fn is_retired(&self, engine: &Engine) -> bool {
+        self.kept_pages.is_retired(engine) || self.page_tables.is_retired(engine)
     }
 
     /// Returns the empty memory share of a turn.
@@ -88,7 +95,12 @@ impl<'p> InstanceRun<'p> {
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
     ) -> Self {
-        Self::with_store(limits, place, call, access, |data| new_store(engine, data))
+        Self::with_store(limits, place, call, access, |mut data| {
+            if limits.page_tables.watches(engine) {
+                data.memory.page_tables = Some(Arc::clone(&limits.page_tables));
+            }
+            new_store(engine, data)
+        })
     }
 
     /// Like [`Self::begin`], in the store of an idle instance.

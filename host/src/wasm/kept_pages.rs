@@ -222,7 +222,8 @@ impl Counters {
     }
 }
 
-fn read_again(file: &mut File) -> io::Result<String> {
+/// Reads a file of `/proc` from its start.
+pub(super) fn read_again(file: &mut File) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.rewind()?;
     file.read_to_end(&mut bytes)?;
@@ -244,7 +245,8 @@ fn inaccessible_bytes(smaps: &str) -> usize {
     bytes
 }
 
-fn field_bytes(line: &str, name: &str) -> Option<usize> {
+/// Parses a line such as `Rss:  16 kB`, if it starts with `name`.
+pub(super) fn field_bytes(line: &str, name: &str) -> Option<usize> {
     let kib = line.strip_prefix(name)?.split_whitespace().next()?;
     Some(kib.parse::<usize>().ok()? * KIB)
 }

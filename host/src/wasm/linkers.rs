@@ -1,4 +1,6 @@
 //! The linkers of the three engines, with all that guests may import. Those for teams and for async components start at their first use.
+//!
+//! Engines without a pool replace these two if page tables exceed their limit; see `page_tables.rs`.
 
 use std::sync::OnceLock;
 
@@ -12,6 +14,7 @@ use wasmtime_wasi::p2::bindings::io::poll;
 use super::backtrace::truncated;
 use super::bindings::Generic;
 use super::epoch_ticker::EpochTicker;
+use super::error_mapping::error_chain;
 use super::http::{add_head_responses, add_request_setters};
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
@@ -59,6 +62,8 @@ pub(super) struct Linkers {
     main: Linker<StoreData>,
     for_teams: OnceLock<Linker<StoreData>>,
     for_async: OnceLock<Linker<StoreData>>,
+    for_teams_without_pool: OnceLock<Linker<StoreData>>,
+    for_async_without_pool: OnceLock<Linker<StoreData>>,
     /// Held while an engine starts, which can fail.
     start: Mutex<()>,
     places: u32,
@@ -74,6 +79,8 @@ impl Linkers {
             main: linker(engine)?,
             for_teams: OnceLock::new(),
             for_async: OnceLock::new(),
+            for_teams_without_pool: OnceLock::new(),
+            for_async_without_pool: OnceLock::new(),
             start: Mutex::default(),
             places,
         })
@@ -82,35 +89,62 @@ impl Linkers {
     /// Returns the linker for a component. The first call for an engine starts it, and blocks meanwhile.
     ///
     /// # Errors
-    /// If the address space is too small for another engine. The next call tries again.
+    /// `internal` if the address space is too small for another engine. The next call tries again.
     pub(super) fn select(
         &self,
         is_async: bool,
         rights: EngineRights,
         ticker: &EpochTicker,
-    ) -> wasmtime::Result<&Linker<StoreData>> {
-        let cell = match (is_async, rights.allows_main) {
-            (false, true) => return Ok(&self.main),
-            (false, false) => &self.for_teams,
-            (true, _) => &self.for_async,
+    ) -> Result<&Linker<StoreData>, Problem> {
+        match (is_async, rights.allows_main) {
+            (false, true) => Ok(&self.main),
+            (false, false) => self.get_or_start(&self.for_teams, ticker, || {
+                engine_config::new_team_engine(self.places)
+            }),
+            (true, _) => self.get_or_start(&self.for_async, ticker, || {
+                engine_config::new_async_engine(self.places)
+            }),
+        }
+    }
+
+    /// Like [`Self::select`], for a component that an engine with a retired pool has accepted.
+    pub(super) fn select_without_pool(
+        &self,
+        is_async: bool,
+        ticker: &EpochTicker,
+    ) -> Result<&Linker<StoreData>, Problem> {
+        let cell = if is_async {
+            &self.for_async_without_pool
+        } else {
+            &self.for_teams_without_pool
         };
+        self.get_or_start(cell, ticker, || {
+            engine_config::new_engine_without_pool(is_async)
+        })
+    }
+
+    fn get_or_start<'a>(
+        &self,
+        cell: &'a OnceLock<Linker<StoreData>>,
+        ticker: &EpochTicker,
+        new_engine: impl FnOnce() -> wasmtime::Result<Engine>,
+    ) -> Result<&'a Linker<StoreData>, Problem> {
         let _start = self.start.lock();
         if let Some(linker) = cell.get() {
             return Ok(linker);
         }
-        let linker = if is_async {
-            let mut linker = linker(&engine_config::new_async_engine(self.places)?)?;
-            async_imports::add_to_linker(&mut linker)?;
-            linker
-        } else {
-            linker(&engine_config::new_team_engine(self.places)?)?
-        };
+        let started = new_engine().and_then(|engine| linker(&engine));
+        let linker = started.map_err(|error| {
+            let reason = error_chain(&error);
+            let detail = format!("the engine for the component does not start: {reason}");
+            Problem::new(Code::Internal, detail)
+        })?;
         ticker.add_engine(linker.engine());
         Ok(cell.get_or_init(|| linker))
     }
 }
 
-/// Returns a linker with the interfaces that all engines have.
+/// Returns a linker with the interfaces that the guests of `engine` may import.
 fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     let mut linker = Linker::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
@@ -129,6 +163,9 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
         .instance("wasi:io/error@0.2.12")?
         .func_wrap("[method]error.to-debug-string", describe_error)?;
     linker.allow_shadowing(false);
+    if engine.get_concurrency_support() {
+        async_imports::add_to_linker(&mut linker)?;
+    }
     Ok(linker)
 }
 

@@ -1,9 +1,12 @@
 //! The limit on the memory of one guest, and its part of the memory of all.
 
+use std::sync::Arc;
+
 use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiter;
 
 use super::overload::no_memory;
+use super::page_tables::PageTables;
 use crate::fairness::{Share, ShareReached};
 
 /// Elements of one table.
@@ -28,6 +31,8 @@ pub(super) struct MemoryLimiter {
     pub(super) denied: bool,
     /// The turns of the class have their share of the host's memory.
     pub(super) exhausted: Option<ShareReached>,
+    /// Counts the growth of linear memories, if it watches the engine of the instance.
+    pub(super) page_tables: Option<Arc<PageTables>>,
 }
 
 impl MemoryLimiter {
@@ -40,6 +45,7 @@ impl MemoryLimiter {
             reserved_bytes: 0,
             denied: false,
             exhausted: None,
+            page_tables: None,
         }
     }
 
@@ -134,13 +140,20 @@ impl ResourceLimiter for MemoryLimiter {
         desired: usize,
         _: Option<usize>,
     ) -> wasmtime::Result<bool> {
+        let bytes = desired.saturating_sub(current);
         if current == 0 && desired == self.reserved_bytes {
             self.reserved_bytes = 0;
-            return Ok(true);
+        } else {
+            let is_granted = self.grow(bytes);
+            self.check_share()?;
+            if !is_granted {
+                return Ok(false);
+            }
         }
-        let is_granted = self.grow(desired.saturating_sub(current));
-        self.check_share()?;
-        Ok(is_granted)
+        if let Some(page_tables) = &self.page_tables {
+            page_tables.count_growth(bytes, self.bytes())?;
+        }
+        Ok(true)
     }
 
     /// Called if the growth was granted, but exceeds the memory's own maximum or fails in the system.

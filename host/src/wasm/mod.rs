@@ -51,6 +51,7 @@ mod new_code;
 mod object_fields;
 mod odgm_imports;
 mod overload;
+mod page_tables;
 mod recorded_poll;
 mod resource_call;
 mod result_memory;

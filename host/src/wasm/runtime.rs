@@ -29,6 +29,7 @@ use super::loaded_components::LoadedComponents;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::{no_memory, no_memory_to_load};
+use super::page_tables::PageTables;
 use super::runtime_config::RuntimeConfig;
 use super::store_data::StoreData;
 use super::total_memory::guest_memory;
@@ -109,6 +110,7 @@ impl Runtime {
             http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
             long_steps,
             kept_pages,
+            page_tables: Arc::new(PageTables::new(&engine, config.page_table_bytes_max)),
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(
@@ -207,7 +209,7 @@ impl Runtime {
     /// Returns a component if it is in memory, unless its engine is retired. It stays there until the caller drops it, so only calls may keep it.
     pub(crate) fn loaded(&self, digest: &Digest) -> Option<Arc<LoadedComponent>> {
         let component = self.0.loaded.get(digest);
-        component.filter(|component| !self.0.limits.kept_pages.is_retired(&component.engine))
+        component.filter(|component| !self.0.limits.is_retired(&component.engine))
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
@@ -447,18 +449,11 @@ impl Shared {
         if self.limits.kept_pages.is_main_retired() {
             rights = EngineRights::TEAM_ENGINE_ONLY; // async code still gets its engine
         }
-        let linker = self
-            .linkers
-            .select(footprint.is_async, rights, &self.limits.ticker);
-        linker.map_err(|error| {
-            let reason = error_mapping::error_chain(&error);
-            internal(&format!(
-                "the engine for the component does not start: {reason}"
-            ))
-        })
+        self.linkers
+            .select(footprint.is_async, rights, &self.limits.ticker)
     }
 
-    /// Links a component, and adds it to the cache. If the main engine does not admit it, loads its `code` into that for teams.
+    /// Links a component, and adds it to the cache. If its engine does not admit it or is retired, loads its `code` into another.
     fn link<'a>(
         &'a self,
         digest: &Digest,
@@ -471,19 +466,23 @@ impl Shared {
         if purpose == LoadPurpose::Deployment {
             check_names(&component)?;
         }
-        if !self.limits.kept_pages.admits(&component) {
+        let limits = &self.limits;
+        if !limits.kept_pages.admits(&component) {
             linker = self.linker(code.footprint, EngineRights::TEAM_ENGINE_ONLY)?;
+        }
+        if limits.page_tables.is_retired(linker.engine()) {
+            let is_async = code.footprint.is_async;
+            linker = self.linkers.select_without_pool(is_async, &limits.ticker)?;
+        }
+        if !wasmtime::Engine::same(linker.engine(), component.engine()) {
             component = code.load(linker.engine()).map_err(|error| {
                 let reason = error_mapping::error_chain(&error);
                 internal(&format!("cannot load the component again: {reason}"))
             })?;
         }
-        let component = Arc::new(LoadedComponent::new(
-            &component,
-            code.footprint.instance_bytes,
-            linker,
-            self.limits.clone(),
-        )?);
+        let instance_bytes = code.footprint.instance_bytes;
+        let loaded = LoadedComponent::new(&component, instance_bytes, linker, limits.clone())?;
+        let component = Arc::new(loaded);
         self.reserve(&mut share, component.signature_bytes())?;
         self.loaded.insert(*digest, Arc::clone(&component), share);
         Ok(component)

@@ -26,6 +26,8 @@ const CODE_DIVISOR: usize = 4;
 /// Free slots of the main engine may keep one part in this many of the usable memory. Only classes without a team cause that, so
 /// no memory is set aside for it. Ordinary turns that fill the memory for guests leave at most a seventh.
 const KEPT_DIVISOR: usize = 4;
+/// Page tables may take one part in this many of the usable memory. This is about what the other parts leave.
+const PAGE_TABLE_DIVISOR: usize = 16;
 /// All compilations together may use one part in this many of the usable memory.
 const COMPILER_DIVISOR: usize = 3;
 
@@ -37,6 +39,11 @@ pub(super) fn code_memory_bytes() -> usize {
 /// Returns the bytes that free slots of the main engine may keep on this machine.
 pub(super) fn kept_memory_bytes() -> usize {
     usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / KEPT_DIVISOR
+}
+
+/// Returns the bytes that page tables may take on this machine.
+pub(super) fn page_table_bytes() -> usize {
+    usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / PAGE_TABLE_DIVISOR
 }
 
 /// Returns the MiB that all compilations together may use on this machine.

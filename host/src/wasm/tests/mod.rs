@@ -15,6 +15,8 @@ mod limits;
 mod loaded_code;
 mod logs;
 mod many_cases;
+#[cfg(target_os = "linux")]
+mod page_tables;
 mod queued_writes;
 mod resource_memory;
 mod resources;

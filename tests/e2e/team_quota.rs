@@ -102,7 +102,9 @@ async fn dry_runs_count_for_their_team(root: &Http, blue: &Class) {
         call.body("application/wasm", component).send()
     };
     let class = Class::deploy(&green, "Green", guests::counter(), "").await;
-    class.canary(guests::counter(), "", 10).await.expect(201);
+    let manifest = "[class.limits]\npayload_kib = 64";
+    let canary = class.canary(guests::counter(), manifest, 10).await;
+    canary.expect(201);
     dry_run(large_component()).await.expect(200);
     eventually("the team's uploads are refused", || async {
         (dry_run(guests::counter()).await.status == 507).then_some(())

@@ -12,8 +12,10 @@ use super::snapshot::Record;
 use crate::error::OdgmError;
 use crate::storage::StateView;
 
-/// The average size of a piece.
+/// The average size of a piece beyond [`PIECE_BYTES_MIN`].
 const PIECE_BYTES: u64 = 512 * 1024;
+/// Only the last piece is smaller. Each piece costs a request and a file, and a client can choose keys that end pieces.
+const PIECE_BYTES_MIN: usize = 128 * 1024;
 /// A piece ends at the latest with the record that reaches this size.
 const PIECE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Size of the records that are read at once.
@@ -51,7 +53,8 @@ impl StateView {
             for Record { key, value } in records {
                 let record_bytes = key.len() + value.len();
                 bytes += record_bytes;
-                let is_last = ends_piece(&key, record_bytes) || bytes >= PIECE_BYTES_MAX;
+                let is_last = bytes >= PIECE_BYTES_MAX
+                    || (bytes >= PIECE_BYTES_MIN && ends_piece(&key, record_bytes));
                 piece.records.push(Pair {
                     key: key.into(),
                     value: value.into(),
@@ -79,6 +82,8 @@ mod tests {
     use super::*;
     use crate::storage::GroupState;
     use crate::testing::TestDataDir;
+
+    const RECORD_BYTES: usize = 32 * 1024;
 
     fn pieces(group: &GroupState) -> Vec<BackupPiece> {
         let view = group.view();
@@ -124,26 +129,33 @@ mod tests {
         );
     }
 
-    #[test]
-    fn piece_ends_at_its_largest_size() {
+    /// Stores `count` records of 32 KiB, of which all or none would end a piece. Returns the number of records in each piece.
+    fn piece_lengths(count: usize, should_end: bool) -> Vec<usize> {
         let dir = TestDataDir::new();
         let group = dir.group(1);
         let space = group.space();
-        let record_bytes = 32 * 1024;
-        let records_max = PIECE_BYTES_MAX / record_bytes;
         let omitted = space.prefix().len();
         let keys = (0..).map(|number| space.head(1, &format!("{number:06}")));
-        let without_end = keys.filter(|key| !ends_piece(&key[omitted..], record_bytes));
+        let chosen = keys.filter(|key| ends_piece(&key[omitted..], RECORD_BYTES) == should_end);
         let mut batch = WriteBatch::default();
-        for key in without_end.take(records_max + 1) {
-            let value = vec![7_u8; record_bytes - (key.len() - omitted)];
+        for key in chosen.take(count) {
+            let value = vec![7_u8; RECORD_BYTES - (key.len() - omitted)];
             batch.put(key, value);
         }
         dir.store.state.write(batch).unwrap();
-        let records: Vec<usize> = pieces(&group)
-            .iter()
-            .map(|piece| piece.records.len())
-            .collect();
-        assert_eq!(records, [records_max, 1]);
+        let pieces = pieces(&group);
+        pieces.iter().map(|piece| piece.records.len()).collect()
+    }
+
+    #[test]
+    fn piece_ends_at_its_largest_size() {
+        let records = PIECE_BYTES_MAX / RECORD_BYTES;
+        assert_eq!(piece_lengths(records + 1, false), [records, 1]);
+    }
+
+    #[test]
+    fn chosen_keys_end_no_piece_before_its_smallest_size() {
+        let records = PIECE_BYTES_MIN / RECORD_BYTES;
+        assert_eq!(piece_lengths(records + 1, true), [records, 1]);
     }
 }

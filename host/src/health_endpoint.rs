@@ -50,7 +50,7 @@ pub(crate) struct HealthServer {
 ///
 /// # Errors
 /// If the address cannot be bound.
-pub(crate) async fn serve(
+pub(crate) fn serve(
     server: HealthServer,
     stop: CancellationToken,
 ) -> std::io::Result<impl Future<Output = ()> + Send + 'static> {

@@ -144,7 +144,6 @@ impl Host {
         );
         if let Some(address) = config.health {
             host.serve_health(address, &mesh)
-                .await
                 .map_err(|source| HostError::Health { address, source })?;
         }
         mesh.serve(Arc::new(server)).await?;
@@ -223,7 +222,7 @@ impl Host {
         }
     }
 
-    async fn serve_health(&self, address: SocketAddr, mesh: &Mesh) -> std::io::Result<()> {
+    fn serve_health(&self, address: SocketAddr, mesh: &Mesh) -> std::io::Result<()> {
         let mesh_metrics: Arc<dyn MetricSource> = Arc::new(mesh.clone());
         let page = MetricsPage::new(self.sources().into_iter().chain([mesh_metrics]));
         let server = HealthServer {
@@ -233,7 +232,7 @@ impl Host {
             page,
         };
         self.tasks
-            .spawn(health_endpoint::serve(server, self.stop.clone()).await?);
+            .spawn(health_endpoint::serve(server, self.stop.clone())?);
         Ok(())
     }
 

@@ -1,8 +1,8 @@
 //! The minimum data rate at which clients must read, for connections and for single responses. Pure.
 
 /// Length of a window. It is long because the gateway notices reads only when socket buffers have free space
-/// again, which happens in steps of hundreds of KiB.
-const WINDOW_MS: u64 = 30_000;
+/// again, which happens in steps of about 128 KiB.
+pub(crate) const WINDOW_MS: u64 = 30_000;
 
 /// A time window, with the number of bytes that had been sent at its start.
 #[derive(Debug, Clone, Copy)]

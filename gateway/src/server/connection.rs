@@ -26,6 +26,8 @@ use crate::server::connection_timeouts::ConnectionAction;
 use crate::server::eviction::evicted;
 use crate::server::http2::Http2Server;
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
+#[cfg(target_os = "linux")]
+use crate::server::send_queue;
 use crate::server::tls::Tls;
 use crate::shared_state::GatewayState;
 
@@ -69,6 +71,11 @@ impl ConnectionHandler {
     }
 
     async fn serve_socket(self, stream: TcpStream, claim: Arc<PlaceClaim>) {
+        // a sandbox can lack these options, and must still serve
+        #[cfg(target_os = "linux")]
+        if let Err(error) = send_queue::limit(&stream, self.state.config.bytes_per_s_min) {
+            tracing::debug!(%error, "cannot limit the send queue");
+        }
         let ends = match stream
             .set_nodelay(true)
             .and_then(|()| ConnectionEnds::of(&stream))

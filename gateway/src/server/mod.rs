@@ -11,4 +11,6 @@ mod http2_response;
 mod http2_retained_streams;
 pub(crate) mod listener;
 mod responder;
+#[cfg(target_os = "linux")]
+mod send_queue;
 pub(crate) mod tls;

@@ -150,7 +150,7 @@ fn preflight(stream: u32) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn unread_heads_count_in_the_buffer() {
+async fn unread_heads_count_in_the_buffer_and_leave_little_in_the_kernel() {
     let server = start_with(GatewayConfig {
         cors_origins: CorsOrigins::Any,
         ..GatewayConfig::default()
@@ -173,4 +173,19 @@ async fn unread_heads_count_in_the_buffer() {
     timeout(Duration::from_mins(1), counted)
         .await
         .expect("the heads count");
+    if cfg!(target_os = "linux") {
+        let client_port = client.local_addr().unwrap().port();
+        let queued = || send_queue_bytes(server.address.port(), client_port);
+        // a read of the table can miss a socket while others close
+        let bytes = (0..10).find_map(|_| queued()).unwrap();
+        assert!(bytes < 256 * 1024, "{bytes}");
+    }
+}
+
+/// The bytes in the kernel's send queue of the socket with these ports.
+fn send_queue_bytes(local_port: u16, remote_port: u16) -> Option<u64> {
+    let ports = format!(":{local_port:04X} 0100007F:{remote_port:04X} 01 "); // 01 is ESTABLISHED
+    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let (_, queues) = table.split_once(&ports)?;
+    u64::from_str_radix(&queues[..8], 16).ok()
 }

@@ -81,7 +81,7 @@ fn busy_connection_without_a_key_is_evicted() {
 fn key_with_all_connections_loses_them_only_to_other_keys() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
-        let root = close(&server, &LIMIT).await;
+        let root = close(&server, &[&LIMIT[..], &["--idle-timeout", "3s"]].concat()).await;
         let (_, greedy) = key(&root, &["read".to_owned()]).await;
         let credentials = [("authorization", greedy.authorization().unwrap())];
         let open_socket = || connect(&greedy, "/api/v1/ws", &credentials);
@@ -89,7 +89,7 @@ fn key_with_all_connections_loses_them_only_to_other_keys() {
         for _ in 0..3 {
             sockets.push(open_socket().await.unwrap());
         }
-        // gets the place of the connection that has created the key, when that is idle
+        // gets the place of the connection that has created the key, after its idle timeout
         let busy = tokio::spawn(busy_connection(&server, &with_key(&greedy)).await);
         assert_eq!(open_socket().await.err(), Some(429));
         let answer = raw_http::exchange(server.http().address().port(), PROBE, PATIENCE).await;

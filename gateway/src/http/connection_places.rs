@@ -3,6 +3,7 @@
 //! The caller of a new connection is unknown, so the listener has spare places for it. Only a request with valid credentials evicts
 //! a busy connection. A connection counts for the caller of its latest such request, because a proxy uses it for many callers.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,17 +39,30 @@ pub(crate) struct ClaimGuard(pub(crate) Arc<PlaceClaim>);
 #[derive(Default)]
 struct Table {
     by_id: HashMap<u64, Place>,
-    by_caller: HashMap<Arc<str>, BTreeSet<Rank>>,
+    by_caller: HashMap<Arc<str>, CallerPlaces>,
     /// Each caller with the number of its places.
     by_count: BTreeSet<(usize, Arc<str>)>,
-    /// The ids of idle connections, with the start of their idle time.
-    idle: BTreeSet<(Instant, u64)>,
+    /// For each caller with an idle connection: the number of its places, and its connection that has been idle longest.
+    idle_by_count: BTreeSet<(usize, Reverse<IdlePlace>)>,
+}
+
+/// The places of one caller.
+#[derive(Default)]
+struct CallerPlaces {
+    ranks: BTreeSet<Rank>,
+    idle: BTreeSet<IdlePlace>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct IdlePlace {
+    since: Instant,
+    id: u64,
 }
 
 struct Place {
     caller: Arc<str>,
     rank: Rank,
-    idle_since: Option<Instant>,
+    idle: Option<IdlePlace>,
     lost: CancellationToken,
 }
 
@@ -83,7 +97,7 @@ impl PlaceClaim {
     /// Counts the connection of `request` for `caller`, if the caller has a name. This can evict another connection.
     ///
     /// # Errors
-    /// `overloaded` if all places are busy, and the caller has its share of them. The connection then stays unauthenticated.
+    /// `overloaded` if all places are in use, and the caller has its share of them, all busy. The connection then stays unauthenticated.
     pub(crate) fn take_for(request: &Parts, caller: &Caller) -> Result<(), ApiError> {
         match (request.extensions.get::<Arc<Self>>(), caller.shared_name()) {
             (Some(claim), Some(name)) => claim.take(name, caller.is_admin()),
@@ -104,8 +118,12 @@ impl PlaceClaim {
         }
         let had_other_caller = table.remove(self.id).is_some();
         if table.by_id.len() >= self.places.places_max {
-            let held = table.by_caller.get(&caller).map_or(0, BTreeSet::len);
-            let victim = table.victim(held, is_admin);
+            let own = table.by_caller.get(&caller);
+            let held = own.map_or(0, |own| own.ranks.len());
+            let victim = table
+                .idle_victim(held)
+                .or_else(|| Some(own?.idle.first()?.id))
+                .or_else(|| table.busy_victim(held, is_admin));
             let evicted = victim.and_then(|id| table.remove(id));
             evicted.ok_or_else(|| share_in_use(held))?.lost.cancel();
         }
@@ -115,7 +133,7 @@ impl PlaceClaim {
                 has_one_caller: !had_other_caller,
                 id: self.id,
             },
-            idle_since: None,
+            idle: None,
             lost: self.lost.clone(),
         });
         self.set_authenticated();
@@ -128,7 +146,7 @@ impl PlaceClaim {
         table.by_id.get(&self.id).map(|place| place.caller.clone())
     }
 
-    /// Records whether the connection is idle. An idle one loses its place to any caller.
+    /// Records whether the connection is idle. An idle one loses its place to its own caller, or to one with fewer places.
     pub(crate) fn set_idle(&self, is_idle: bool) {
         self.places.table.lock().set_idle(self.id, is_idle);
     }
@@ -161,58 +179,71 @@ impl Drop for ClaimGuard {
 }
 
 impl Table {
-    /// Chooses the connection that makes room for a caller with `held` places.
-    fn victim(&self, held: usize, is_admin: bool) -> Option<u64> {
-        if let Some((_, id)) = self.idle.first() {
-            return Some(*id);
-        }
+    /// Chooses an idle connection of a caller with more than `held` places. The caller with the most loses one first.
+    fn idle_victim(&self, held: usize) -> Option<u64> {
+        let (most, Reverse(idle)) = self.idle_by_count.last()?;
+        (*most > held).then_some(idle.id)
+    }
+
+    /// Chooses the busy connection that makes room for a caller with `held` places.
+    fn busy_victim(&self, held: usize, is_admin: bool) -> Option<u64> {
         let (most, caller) = self.by_count.last()?;
         // Without the margin, two callers would take a place from each other forever. An administrator has to get in
         // also if each other caller has one place.
         let margin = usize::from(!is_admin || held > 0);
-        let rank = self.by_caller.get(caller)?.last()?;
+        let rank = self.by_caller.get(caller)?.ranks.last()?;
         (*most > held + margin).then_some(rank.id)
     }
 
     fn insert(&mut self, place: Place) {
-        self.change_ranks(&place.caller, |ranks| ranks.insert(place.rank));
+        self.change(&place.caller, |places| places.ranks.insert(place.rank));
         self.by_id.insert(place.rank.id, place);
     }
 
     fn remove(&mut self, id: u64) -> Option<Place> {
         self.set_idle(id, false);
         let place = self.by_id.remove(&id)?;
-        self.change_ranks(&place.caller, |ranks| ranks.remove(&place.rank));
+        self.change(&place.caller, |places| places.ranks.remove(&place.rank));
         Some(place)
     }
 
-    /// Adds or removes a connection of `caller`, and updates its count.
-    fn change_ranks(
-        &mut self,
-        caller: &Arc<str>,
-        change: impl FnOnce(&mut BTreeSet<Rank>) -> bool,
-    ) {
-        let mut ranks = self.by_caller.remove(caller).unwrap_or_default();
-        self.by_count.remove(&(ranks.len(), caller.clone()));
-        let has_changed = change(&mut ranks);
-        debug_assert!(has_changed, "each place has one rank");
-        if !ranks.is_empty() {
-            self.by_count.insert((ranks.len(), caller.clone()));
-            self.by_caller.insert(caller.clone(), ranks);
+    /// Adds or removes an entry in the places of `caller`, and updates the indexes by count.
+    fn change(&mut self, caller: &Arc<str>, change: impl FnOnce(&mut CallerPlaces) -> bool) {
+        let mut places = self.by_caller.remove(caller).unwrap_or_default();
+        self.by_count.remove(&(places.ranks.len(), caller.clone()));
+        if let Some(key) = places.idle_key() {
+            self.idle_by_count.remove(&key);
+        }
+        let has_changed = change(&mut places);
+        debug_assert!(has_changed, "each place has one entry");
+        self.idle_by_count.extend(places.idle_key());
+        if !places.ranks.is_empty() {
+            self.by_count.insert((places.ranks.len(), caller.clone()));
+            self.by_caller.insert(caller.clone(), places);
         }
     }
 
     fn set_idle(&mut self, id: u64, is_idle: bool) {
-        let Some(place) = self.by_id.get_mut(&id) else {
+        let place = self.by_id.get_mut(&id);
+        let Some(place) = place.filter(|place| place.idle.is_some() != is_idle) else {
             return;
         };
-        if let Some(since) = place.idle_since {
-            self.idle.remove(&(since, id));
+        let caller = place.caller.clone();
+        if let Some(idle) = place.idle.take() {
+            self.change(&caller, |places| places.idle.remove(&idle));
+        } else {
+            let since = Instant::now();
+            let idle = IdlePlace { since, id };
+            place.idle = Some(idle);
+            self.change(&caller, |places| places.idle.insert(idle));
         }
-        place.idle_since = is_idle.then(Instant::now);
-        if let Some(since) = place.idle_since {
-            self.idle.insert((since, id));
-        }
+    }
+}
+
+impl CallerPlaces {
+    /// The entry of the caller in [`Table::idle_by_count`]; `None` if all its connections are busy.
+    fn idle_key(&self) -> Option<(usize, Reverse<IdlePlace>)> {
+        Some((self.ranks.len(), Reverse(*self.idle.first()?)))
     }
 }
 
@@ -278,8 +309,35 @@ mod tests {
         held[1].0.set_idle(true);
         held[0].0.set_idle(true);
         held[1].0.take("b".into(), false).unwrap();
-        assert_eq!(connect_all(&places, "b").len(), 1);
+        assert!(connect(&places, "c").is_some());
         assert_eq!(lost(&held), [true, false, false]);
+    }
+
+    #[test]
+    fn idle_connection_goes_only_to_a_caller_with_fewer_places() {
+        let places = ConnectionPlaces::new(5);
+        let held = ["a", "a", "b", "b", "c"].map(|caller| connect(&places, caller).unwrap());
+        held[0].0.set_idle(true);
+        held[4].0.set_idle(true);
+        assert!(connect(&places, "b").is_none());
+        held[3].0.set_idle(true);
+        let _replacement = connect(&places, "b").unwrap();
+        assert_eq!(lost(&held), [false, false, false, true, false]);
+        assert!(connect(&places, "c").is_some());
+        assert_eq!(lost(&held), [true, false, false, true, false]);
+    }
+
+    #[test]
+    fn new_caller_replaces_the_longest_idle_connection_of_the_largest_callers() {
+        let places = ConnectionPlaces::new(4);
+        let held = ["a", "b", "c", "c"].map(|caller| connect(&places, caller).unwrap());
+        for guard in &held[..3] {
+            guard.0.set_idle(true);
+        }
+        let _first = connect(&places, "d").unwrap();
+        assert_eq!(lost(&held), [false, false, true, false]);
+        let _second = connect(&places, "e").unwrap();
+        assert_eq!(lost(&held), [true, false, true, false]);
     }
 
     #[test]
@@ -301,7 +359,7 @@ mod tests {
         drop(guard);
         claim.take("a".into(), false).unwrap();
         let table = places.table.lock();
-        assert!(table.by_id.is_empty() && table.idle.is_empty());
+        assert!(table.by_id.is_empty() && table.idle_by_count.is_empty());
         assert!(table.by_caller.is_empty() && table.by_count.is_empty());
     }
 }

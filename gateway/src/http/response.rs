@@ -155,13 +155,25 @@ impl HandlerBody {
 /// Body of a gRPC response.
 pub(crate) struct GrpcBody {
     body: tonic::body::Body,
-    /// Ends an endless stream when the gateway shuts down.
+    /// Ends a stream of the health or reflection service when the gateway shuts down.
     shutdown: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
     on_frame: Option<Box<dyn Fn() + Send + Sync>>,
     largest_piece_bytes: usize,
 }
 
 impl GrpcBody {
+    /// Returns whether the health or reflection service sends this body. Valid until the body is polled.
+    pub(crate) fn is_health_or_reflection(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
+    /// Keeps `guard` until the client has the body, or leaves. Replaces the function of [`Self::on_frame`].
+    pub(crate) fn keep(&mut self, guard: impl Send + Sync + 'static) {
+        self.on_frame(move || {
+            let _guard = &guard;
+        });
+    }
+
     /// Sets a function that is called whenever the connection takes a frame.
     pub(crate) fn on_frame(&mut self, on_frame: impl Fn() + Send + Sync + 'static) {
         self.on_frame = Some(Box::new(on_frame));
@@ -210,7 +222,7 @@ fn shutdown_trailers() -> HeaderMap {
     ])
 }
 
-/// Builds a gRPC response. `shutdown` ends the body of an endless stream.
+/// Builds a gRPC response. Only the health and reflection services have `shutdown`, which ends their endless streams.
 pub(crate) fn rpc(
     response: Response<tonic::body::Body>,
     shutdown: Option<CancellationToken>,

@@ -60,11 +60,12 @@ impl Responder {
         match content.source_mut() {
             BodySource::Events(stream) => stream.keep(guard),
             BodySource::Handler(body) => body.keep(guard),
-            // a gRPC stream may be endless: it counts as activity only when the client reads a message
-            BodySource::Rpc(rpc) => {
+            // these streams need no key and may be endless: they count as activity only when the client reads a message
+            BodySource::Rpc(rpc) if rpc.is_health_or_reflection() => {
                 let activity = guard.activity().clone();
                 rpc.on_frame(move || drop(activity.clone().begin_request()));
             }
+            BodySource::Rpc(rpc) => rpc.keep(guard),
             BodySource::Whole(..) => {}
         }
         let (mut head, content) = response.into_parts();

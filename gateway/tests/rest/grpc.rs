@@ -15,6 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use oprc_gateway::{Access, GatewayConfig};
 use oprc_types::access::{ApiKey, Token};
 use oprc_types::rate_limits::RateLimits;
+use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -324,6 +325,28 @@ async fn running_call_finishes_during_shutdown() {
         .await
         .unwrap()
         .unwrap();
+}
+
+#[tokio::test]
+async fn connection_with_a_quiet_event_stream_is_not_idle() {
+    let server = start_with(GatewayConfig {
+        idle_ms: 1_000,
+        ..GatewayConfig::default()
+    })
+    .await;
+    let mut sender = connect(&server).await;
+    let message = framed(&[field(1, b"Counter"), field(2, b"alice")].concat());
+    let watch = request(&server, "/oprc.v1.EventService/Watch", Full::new(message));
+    let events = sender.send_request(watch).await.unwrap();
+    assert!(!events.headers().contains_key("grpc-status"));
+    // each silent connection lasts for one idle period
+    for _ in 0..2 {
+        let mut silent = TcpStream::connect(server.address).await.unwrap();
+        let closed = timeout(Duration::from_mins(1), silent.read_u8()).await;
+        assert!(closed.unwrap().is_err());
+    }
+    let check = request(&server, CHECK, Full::new(framed(b"")));
+    assert_eq!(sender.send_request(check).await.unwrap().status(), 200);
 }
 
 /// A gateway that ends no request or connection because of a timeout.

@@ -32,6 +32,8 @@ use crate::error::OdgmError;
 
 /// A file in the database's directory. It exists after [`StateDb::guard_large_values`].
 const GUARD_RECORDS_FILE: &str = "GUARD_RECORDS";
+/// Above this size, a copy of a batch costs more than handing the tasks of the thread to another one.
+const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// The open state database.
 pub(crate) struct StateDb {
@@ -204,6 +206,9 @@ impl StateDb {
             .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
         if !can_hand_over {
             return self.db.write_opt(batch, &self.without_wal);
+        }
+        if batch.size_in_bytes() > COPIED_BATCH_BYTES_MAX {
+            return block_in_place(|| self.db.write_opt(batch, &self.without_wal));
         }
         // A write consumes its batch, even if it fails.
         let copy = WriteBatch::from_data(batch.data());

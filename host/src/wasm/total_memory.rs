@@ -26,7 +26,7 @@ const CODE_DIVISOR: usize = 4;
 /// Free slots of the main engine may keep one part in this many of the usable memory. Only classes without a team cause that, so
 /// no memory is set aside for it. Ordinary turns that fill the memory for guests leave at most a seventh.
 const KEPT_DIVISOR: usize = 4;
-/// Page tables may take one part in this many of the usable memory. This is about what the other parts leave.
+/// Page tables may take one part in this many of the usable memory. No memory is set aside for them.
 const PAGE_TABLE_DIVISOR: usize = 16;
 /// All compilations together may use one part in this many of the usable memory.
 const COMPILER_DIVISOR: usize = 3;

@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use oprc_types::limits::KIB;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -74,9 +75,12 @@ impl Drop for OriginSocket {
     }
 }
 
-/// Waits until the server has acknowledged all but the last 3 KiB. Only then is a socket with the smallest buffer writable.
+/// Waits until all bytes are sent, and all but the last 3 KiB are acknowledged. With these options, only then is the socket writable.
 async fn drain(socket: OwnedFd) -> io::Result<()> {
-    TcpSocket::from_std_stream(socket.try_clone()?.into()).set_send_buffer_size(0)?;
+    let options = SockRef::from(&socket);
+    options.set_send_buffer_size(0)?;
+    #[cfg(target_os = "linux")]
+    options.set_tcp_notsent_lowat(1)?;
     TcpStream::from_std(socket.into())?.writable().await
 }
 

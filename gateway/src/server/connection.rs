@@ -11,6 +11,7 @@ use hyper::header::UPGRADE;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -171,11 +172,23 @@ async fn serve_http1(
     upgraded: &UpgradedSessions,
     close: &CancellationToken,
 ) -> hyper::Result<()> {
+    let pacing = responder.pacing().map(Mutex::new); // hyper calls the service through a shared reference
     let service = service_fn(|mut request: Request<Incoming>| {
         if request.headers().contains_key(UPGRADE) {
             request.extensions_mut().insert(upgraded.clone());
         }
-        responder.clone().respond(request.map(IncomingBody::Http1))
+        let pacer = pacing
+            .as_ref()
+            .and_then(|pacing| pacing.lock().start_request());
+        let responder = responder.clone();
+        async move {
+            if let Some(pacer) = pacer {
+                // otherwise the wait would count as idle time, or as a slow head
+                let _active = responder.activity.clone().begin_request();
+                pacer.wait_for_request().await;
+            }
+            responder.respond(request.map(IncomingBody::Http1)).await
+        }
     });
     // `connection_timeouts` limits the time for a head: hyper's timeout would include the time between requests
     let connection = http1::Builder::new()

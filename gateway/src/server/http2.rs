@@ -18,13 +18,12 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::Access;
 use crate::http::counted_io::{ByteCounts, CountedIo};
 use crate::http::request::http2_body::OpenBodies;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::response_buffer::STREAM;
+use crate::server::connection_pacer::FramePacer;
 use crate::server::http2_frame_allowance::FrameAllowance;
-use crate::server::http2_frame_pacer::{FramePacer, Pacing};
 use crate::server::http2_response;
 use crate::server::http2_retained_streams::{RetainedStreams, TrackedBytes};
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
@@ -74,7 +73,7 @@ impl Http2Server {
         let mut bodies = OpenBodies::default();
         let mut retained = RetainedStreams::new(byte_counts.clone());
         let mut allowance = FrameAllowance::new(byte_counts.clone());
-        let mut pacer = FramePacer::new(byte_counts.clone(), self.pacing());
+        let mut pacer = FramePacer::new(byte_counts.clone(), self.responder.pacing());
         let mut silence = pin!(silence(connection.ping_pong(), &byte_counts));
         let mut is_closing = false;
         loop {
@@ -93,19 +92,6 @@ impl Http2Server {
                 }
             }
         }
-    }
-
-    /// Returns `None` on a gateway without authentication, which has no other callers to protect.
-    fn pacing(&self) -> Option<Pacing> {
-        let responder = &self.responder;
-        let is_open = matches!(responder.state.config.access, Access::Open);
-        (!is_open).then(|| {
-            Pacing::new(
-                responder.state.hubs.clone(),
-                responder.claim.clone(),
-                responder.outcomes.clone(),
-            )
-        })
     }
 
     /// Reads and writes frames. Afterwards, h2 has no part of a request left.

@@ -2,11 +2,11 @@
 
 pub(crate) mod connection;
 mod connection_monitor;
+mod connection_pacer;
 mod connection_timeouts;
 mod eviction;
 mod http2;
 mod http2_frame_allowance;
-mod http2_frame_pacer;
 mod http2_response;
 mod http2_retained_streams;
 pub(crate) mod listener;

@@ -12,7 +12,7 @@ use crate::http::response::{ApiResponse, BodySource};
 use crate::http::{cors, request_spans};
 use crate::response_buffer::BufferFull;
 use crate::server::connection_monitor::ConnectionActivity;
-use crate::server::http2_frame_pacer::Outcomes;
+use crate::server::connection_pacer::{Outcomes, Pacing};
 use crate::shared_state::GatewayState;
 
 /// Largest request head (request line and headers). A larger one gets 431, or 414 if the request line alone
@@ -30,6 +30,18 @@ pub(super) struct Responder {
 }
 
 impl Responder {
+    /// Returns the credit of a new connection; `None` on a gateway without authentication, which has no other callers to protect.
+    pub(super) fn pacing(&self) -> Option<Pacing> {
+        let is_open = matches!(self.state.config.access, Access::Open);
+        (!is_open).then(|| {
+            Pacing::new(
+                self.state.hubs.clone(),
+                self.claim.clone(),
+                self.outcomes.clone(),
+            )
+        })
+    }
+
     /// Handles one request, and marks the connection as active until the response is complete.
     ///
     /// # Errors

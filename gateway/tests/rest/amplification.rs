@@ -124,6 +124,29 @@ async fn paced_connections_get_all_their_responses() {
     drop(senders);
 }
 
+#[tokio::test]
+async fn paced_http1_connections_get_all_their_responses() {
+    let token = Token::new(1, [1; 32]);
+    let server = start_with(GatewayConfig {
+        access: Access::Keys {
+            root: Some(token.hash()),
+            jwt: None,
+        },
+        ..GatewayConfig::default()
+    })
+    .await;
+    let key = format!("Authorization: Bearer {}\r\n", token.reveal());
+    let pipelines = ["", key.as_str()].map(|key| {
+        let head = format!("HEAD /api/v1/classes/Unknown HTTP/1.1\r\nHost: localhost\r\n{key}");
+        format!("{head}\r\n").repeat(19) + &head + "Connection: close\r\n\r\n"
+    });
+    let connections = (0..12).map(|index| server.raw(pipelines[index % 2].as_bytes()));
+    let answers = timeout(Duration::from_mins(1), join_all(connections)).await;
+    for answer in answers.unwrap() {
+        assert_eq!(answer.matches("HTTP/1.1 4").count(), 20, "{answer}");
+    }
+}
+
 /// The HTTP/2 frame of a preflight request. Its response has no body, and repeats 15,000 bytes that HPACK inflates.
 fn preflight(stream: u32) -> Vec<u8> {
     let mut block = Vec::new();

@@ -6,7 +6,7 @@
 //!
 //! A message keeps its permit only until other tasks have run. So a client that does not read delays no other socket.
 //!
-//! HTTP/2 connections without credit wait for the same permits before each batch of frames.
+//! Connections without credit wait for the same permits before each HTTP/1.1 request or batch of HTTP/2 frames.
 
 use std::sync::Arc;
 
@@ -38,6 +38,11 @@ impl MessagePacer {
     /// Waits until an HTTP/2 connection may read a batch of frames.
     pub(crate) async fn wait_for_frames(&self) {
         self.pass(FRAME_BATCH_PERMITS).await;
+    }
+
+    /// Waits until an HTTP/1.1 connection may handle a request. It counts as a small message, because it starts no task.
+    pub(crate) async fn wait_for_request(&self) {
+        self.pass(1).await;
     }
 
     async fn pass(&self, permits: u32) {

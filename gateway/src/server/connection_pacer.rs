@@ -1,4 +1,4 @@
-//! Decides when an HTTP/2 connection reads its next batch of frames.
+//! Decides when a connection reads its next batch of HTTP/2 frames, or handles its next HTTP/1.1 request.
 //!
 //! 12 bytes start a request and its task, and no limit of a caller covers a request that is rejected or needs no key. If thousands
 //! of connections read a batch each, every call would wait behind their tasks.
@@ -6,6 +6,8 @@
 //! So frames cost credit, and only successful requests with credentials earn it. A connection without credit waits at the pacer of
 //! its caller before each batch. All unauthenticated connections share one pacer. A connection writes also while it waits, and a
 //! pacer waits for no client or timer. So pacing rejects nothing, and a client that does not read delays no other one.
+//!
+//! Pipelined HTTP/1.1 requests keep the task of their connection runnable, with the same effect. So each of them costs credit too.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +17,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use crate::event_stream::hubs::HubRegistry;
+use crate::event_stream::hubs::{HubRegistry, MessagePacer};
 use crate::http::connection_places::PlaceClaim;
 use crate::http::counted_io::ByteCounts;
 use crate::http::frame_scanner::COSTLY_FRAME_COST;
@@ -30,6 +32,9 @@ const BASE_CREDIT: usize = 8 * COSTLY_FRAME_COST;
 const REFILL_INTERVAL: Duration = Duration::from_secs(1);
 /// What a successful request earns: enough for its head, its trailers and some control frames.
 const SUCCESS_CREDIT: usize = 4 * COSTLY_FRAME_COST;
+/// What an HTTP/1.1 request costs. The base credit lasts for three, and a success earns more than it has cost.
+const HTTP1_REQUEST_COST: usize = 3 * COSTLY_FRAME_COST;
+const _: () = assert!(HTTP1_REQUEST_COST < SUCCESS_CREDIT);
 /// What any other request loses, so that saved credit permits no flood.
 const FAILURE_CREDIT: usize = 3 * SUCCESS_CREDIT;
 /// Enough to open all streams of a connection at once.
@@ -37,7 +42,7 @@ const CREDIT_MAX: usize = 12 * BATCH_COST;
 /// The name of the pacer for connections without a caller. The name of a caller has a prefix, such as `key:`.
 const UNAUTHENTICATED: &str = "unauthenticated";
 
-/// The responses of a connection since its last batch.
+/// The responses of a connection since the last update of its credit.
 #[derive(Default)]
 pub(super) struct Outcomes {
     successes: AtomicUsize,
@@ -122,6 +127,16 @@ impl Pacing {
         }
     }
 
+    /// Pays for an HTTP/1.1 request. Without credit, it returns the pacer at which the request has to wait.
+    pub(super) fn start_request(&mut self) -> Option<MessagePacer> {
+        self.update_credit();
+        if self.credit == 0 {
+            return Some(caller_pacer(&self.hubs, &self.claim));
+        }
+        self.credit = self.credit.saturating_sub(HTTP1_REQUEST_COST);
+        None
+    }
+
     /// Returns the cost that the connection may read now. If it is 0, the pacer wakes the task later.
     fn start_batch(&mut self, cx: &mut Context<'_>) -> usize {
         self.update_credit();
@@ -171,9 +186,13 @@ async fn wait_at_pacer(hubs: Arc<HubRegistry>, claim: Arc<PlaceClaim>) {
             return;
         }
     }
-    let caller = claim.caller();
-    let pacer = hubs.message_pacer(caller.as_deref().unwrap_or(UNAUTHENTICATED));
+    let pacer = caller_pacer(&hubs, &claim);
     pacer.wait_for_frames().await;
+}
+
+/// Returns the pacer of the latest caller of a connection, or the one for connections without a caller.
+fn caller_pacer(hubs: &HubRegistry, claim: &PlaceClaim) -> MessagePacer {
+    hubs.message_pacer(claim.caller().as_deref().unwrap_or(UNAUTHENTICATED))
 }
 
 #[cfg(test)]
@@ -283,6 +302,58 @@ mod tests {
         let success = response(Some("key:a"), StatusCode::OK);
         last.outcomes.record(&success);
         assert_eq!([last.read(), last.read()], [SUCCESS_CREDIT, 0]);
+    }
+
+    fn http1_pacing(hubs: &Arc<HubRegistry>, guard: &ClaimGuard) -> Pacing {
+        let mut pacing = Pacing::new(hubs.clone(), guard.0.clone(), Arc::default());
+        pacing.refilled_at += Duration::from_hours(1); // also on a slow machine
+        pacing
+    }
+
+    /// Returns whether a request had to wait before it got `response`.
+    fn has_waited(pacing: &mut Pacing, response: &ApiResponse) -> bool {
+        let pacer = pacing.start_request();
+        pacing.outcomes.record(response);
+        pacer.is_some()
+    }
+
+    #[test]
+    fn http1_request_waits_after_three_failures_until_one_succeeds() {
+        let guard = ConnectionPlaces::new(1).open();
+        let success = response(Some("key:a"), StatusCode::OK);
+        for failure in [
+            response(None, StatusCode::OK),
+            response(Some("key:a"), StatusCode::NOT_FOUND),
+        ] {
+            let mut pacing = http1_pacing(&HubRegistry::new(1, 0), &guard);
+            let waits = [(); 5].map(|()| has_waited(&mut pacing, &failure));
+            assert_eq!(waits, [false, false, false, true, true]);
+            assert!(has_waited(&mut pacing, &success));
+            assert!((0..1_000).all(|_| !has_waited(&mut pacing, &success)));
+        }
+    }
+
+    #[test]
+    fn http1_requests_of_a_caller_pass_64_at_a_time() {
+        let hubs = HubRegistry::new(1, 0);
+        let places = ConnectionPlaces::new(1);
+        let start_wait = |index| {
+            let guard = places.open();
+            if index == 65 {
+                guard.0.take("key:a".into(), false).unwrap();
+            }
+            let mut pacing = http1_pacing(&hubs, &guard);
+            pacing.credit = 0;
+            let pacer = pacing.start_request().unwrap();
+            let mut wait = Box::pin(async move { pacer.wait_for_request().await });
+            assert!(wait.as_mut().now_or_never().is_none());
+            wait
+        };
+        let mut waits: Vec<_> = (0..66).map(start_wait).collect();
+        let mut passes = |index: usize| waits[index].as_mut().now_or_never().is_some();
+        assert!(passes(65), "a caller with a key has its own pacer");
+        assert!(!passes(64));
+        assert!(passes(63));
     }
 
     #[test]

@@ -25,6 +25,7 @@ use crate::server::connection_monitor::{ConnectionActivity, ConnectionMonitor};
 use crate::server::connection_timeouts::ConnectionAction;
 use crate::server::eviction::evicted;
 use crate::server::http2::Http2Server;
+use crate::server::http2_send_places::ConnectionPlaces;
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
 use crate::server::tls::Tls;
 use crate::shared_state::GatewayState;
@@ -158,6 +159,7 @@ impl ConnectionHandler {
         }
         let server = Http2Server {
             responder,
+            send_places: ConnectionPlaces::new(),
             tasks: self.tasks.clone(),
             abort: self.abort.clone(),
         };

@@ -27,6 +27,7 @@ use crate::server::http2_frame_allowance::FrameAllowance;
 use crate::server::http2_frame_pacer::{FramePacer, Pacing};
 use crate::server::http2_response;
 use crate::server::http2_retained_streams::{RetainedStreams, TrackedBytes};
+use crate::server::http2_send_places::ConnectionPlaces;
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
 
 /// Headers of a request; one more gets 431, as from hyper for HTTP/1.1. h2 limits only their bytes, but a header can take one byte
@@ -53,6 +54,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Starts the requests of one connection.
 pub(super) struct Http2Server {
     pub(super) responder: Responder,
+    pub(super) send_places: ConnectionPlaces,
     /// Gets the tasks of the streams, so that shutdown waits for them.
     pub(super) tasks: TaskTracker,
     /// Ends these tasks at once when cancelled.
@@ -168,9 +170,10 @@ impl Http2Server {
         let request = Request::from_parts(head, body);
         let response = Box::pin(self.responder.clone().respond(request));
         let tracker = retained.track_response();
+        let places = self.send_places.for_stream();
         let task = async move {
             let _receive_guard = receive_guard;
-            http2_response::send(stream, response, tracker).await;
+            http2_response::send(stream, response, tracker, places).await;
         };
         let (handle, registration) = AbortHandle::new_pair();
         let task = STREAM.scope(handle, Abortable::new(task, registration));

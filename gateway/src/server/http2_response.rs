@@ -16,6 +16,7 @@ use hyper::{HeaderMap, Response, StatusCode};
 use crate::http::response::{ApiResponse, ResponseContent, empty};
 use crate::response_buffer::BufferFull;
 use crate::server::http2_retained_streams::{ResponseTracker, TrackedBytes};
+use crate::server::http2_send_places::StreamPlaces;
 
 /// Headers that HTTP/2 forbids (RFC 9113, section 8.2.2).
 const CONNECTION_HEADERS: [&str; 6] = [
@@ -32,8 +33,9 @@ pub(super) async fn send(
     mut stream: SendResponse<TrackedBytes>,
     response: impl Future<Output = Result<ApiResponse, BufferFull>> + Unpin,
     tracker: Arc<ResponseTracker>,
+    places: StreamPlaces,
 ) {
-    if let Err(error) = try_send(&mut stream, response, &tracker).await {
+    if let Err(error) = try_send(&mut stream, response, &tracker, &places).await {
         tracing::debug!(%error, "stream failed");
         stream.send_reset(Reason::INTERNAL_ERROR); // does nothing if the client has reset it
     }
@@ -50,6 +52,7 @@ async fn try_send(
     stream: &mut SendResponse<TrackedBytes>,
     response: impl Future<Output = Result<ApiResponse, BufferFull>> + Unpin,
     tracker: &Arc<ResponseTracker>,
+    places: &StreamPlaces,
 ) -> Result<(), h2::Error> {
     let response = tokio::select! {
         biased;
@@ -61,7 +64,7 @@ async fn try_send(
     let mut is_complete = body.is_end_stream();
     let mut stream = stream.send_response(Response::from_parts(head, ()), is_complete)?;
     while !is_complete {
-        is_complete = send_frame(&mut stream, &mut body, tracker).await?;
+        is_complete = send_frame(&mut stream, &mut body, tracker, places).await?;
     }
     Ok(())
 }
@@ -84,6 +87,7 @@ async fn send_frame(
     stream: &mut SendStream<TrackedBytes>,
     body: &mut ResponseContent,
     tracker: &Arc<ResponseTracker>,
+    places: &StreamPlaces,
 ) -> Result<bool, h2::Error> {
     let frame = tokio::select! {
         biased;
@@ -96,7 +100,14 @@ async fn send_frame(
     };
     match frame.map_err(|_| Reason::INTERNAL_ERROR)?.into_data() {
         Ok(data) => {
-            let data = TrackedBytes::new(data, tracker); // before the wait, which a reset can end
+            // before the waits: a reset can end them, and the minimum data rate applies only to a stream with an unsent piece
+            let mut data = TrackedBytes::new(data, tracker);
+            let place = tokio::select! {
+                biased;
+                place = places.acquire() => place.map_err(|_| Reason::INTERNAL_ERROR)?,
+                reset = poll_fn(|cx| stream.poll_reset(cx)) => return Err(reset?.into()),
+            };
+            data.occupy(place);
             if data.has_remaining() {
                 // only with data at hand: the window of an idle stream would be missing for the others
                 stream.reserve_capacity(1);
@@ -122,4 +133,84 @@ fn poll_window(
         ready!(stream.poll_capacity(cx)).ok_or(Reason::CANCEL)??;
     }
     Poll::Ready(Ok(()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures::{StreamExt as _, stream};
+    use h2::{client, server};
+    use hyper::Request;
+    use tokio::io::duplex;
+    use tokio::task::coop::unconstrained;
+
+    use super::*;
+    use crate::http::response::{BodySource, HandlerBody};
+    use crate::response_buffer::{BufferMemory, ConnectionBuffer};
+    use crate::server::http2_retained_streams::RetainedStreams;
+    use crate::server::http2_send_places::{ConnectionPlaces, SHARED_PLACES, STREAM_PLACES};
+
+    const PIECES: usize = 2 * SHARED_PLACES;
+
+    /// A response of [`PIECES`] single bytes. `taken` counts those that have left its body.
+    fn tiny_pieces(taken: Arc<AtomicUsize>, buffer: Arc<ConnectionBuffer>) -> ApiResponse {
+        let pieces = stream::iter(0..PIECES).map(move |_| {
+            taken.fetch_add(1, Ordering::Relaxed);
+            Ok::<_, tonic::Status>(Bytes::from_static(b"x"))
+        });
+        let body = HandlerBody::new(pieces.boxed());
+        let mut content = ResponseContent::from(BodySource::Handler(body));
+        content.count_in(buffer);
+        Response::new(content)
+    }
+
+    #[tokio::test]
+    async fn tiny_pieces_wait_for_places_and_all_arrive() {
+        let (near, far) = duplex(64 * 1024);
+        let mut builder = client::Builder::new();
+        builder.data_frame_budget(1024 * 1024);
+        let (requests, client) = builder.handshake::<_, Bytes>(near).await.unwrap();
+        tokio::spawn(client);
+        let handshake = server::Builder::new().handshake::<_, TrackedBytes>(far);
+        let mut server = handshake.await.unwrap();
+        let mut exchanges = Vec::new();
+        // the first stream takes all shared places
+        for queued in [STREAM_PLACES + SHARED_PLACES, STREAM_PLACES] {
+            let request = Request::get("http://localhost/").body(()).unwrap();
+            let mut sender = requests.clone().ready().await.unwrap();
+            let (answer, _) = sender.send_request(request, true).unwrap();
+            let (_, stream) = server.accept().await.unwrap().unwrap();
+            exchanges.push((stream, answer, queued));
+        }
+
+        // the connection is not polled, so h2 writes nothing
+        let places = ConnectionPlaces::new();
+        let retained = RetainedStreams::new(Arc::default());
+        let memory = BufferMemory::new(usize::MAX);
+        let mut answers = Vec::new();
+        for (stream, answer, queued) in exchanges {
+            let taken = Arc::new(AtomicUsize::new(0));
+            let buffer = ConnectionBuffer::new(&memory);
+            let response = std::future::ready(Ok(tiny_pieces(taken.clone(), buffer.clone())));
+            let tracker = retained.track_response();
+            let mut task = Box::pin(send(stream, response, tracker, places.for_stream()));
+            assert!(futures::poll!(unconstrained(task.as_mut())).is_pending());
+            // one more piece waits for a place
+            assert_eq!(taken.load(Ordering::Relaxed), queued + 1);
+            assert!(!buffer.is_empty());
+            tokio::spawn(task);
+            answers.push(answer);
+        }
+
+        tokio::spawn(async move { server.accept().await.is_none() });
+        for answer in answers {
+            let mut body = answer.await.unwrap().into_body();
+            let mut bytes = 0;
+            while let Some(piece) = body.data().await {
+                bytes += piece.unwrap().len();
+            }
+            assert_eq!(bytes, PIECES);
+        }
+    }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Buf;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::counted_io::ByteCounts;
 use crate::response_buffer::CountedBytes;
@@ -61,6 +62,7 @@ pub(super) struct ResponseTracker {
 pub(super) struct TrackedBytes {
     bytes: CountedBytes,
     tracker: Arc<ResponseTracker>,
+    place: Option<OwnedSemaphorePermit>,
 }
 
 impl TrackedBytes {
@@ -68,7 +70,13 @@ impl TrackedBytes {
         Self {
             bytes,
             tracker: tracker.clone(),
+            place: None,
         }
+    }
+
+    /// Keeps `place` until h2 has sent or dropped the piece.
+    pub(super) fn occupy(&mut self, place: OwnedSemaphorePermit) {
+        self.place = Some(place);
     }
 }
 

@@ -9,6 +9,7 @@ mod http2_frame_allowance;
 mod http2_frame_pacer;
 mod http2_response;
 mod http2_retained_streams;
+mod http2_send_places;
 pub(crate) mod listener;
 mod responder;
 pub(crate) mod tls;

@@ -8,7 +8,7 @@
 //! until its restart, and loads all components into the engine that keeps nothing.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Weak};
@@ -19,6 +19,7 @@ use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use super::engine_config::MEMORY_RESIDENT_BYTES;
+use super::proc_files::{field_bytes, read_again};
 
 /// The thread wakes after this many instances. They can add 64 MiB.
 const INSTANCES_PER_CHECK: usize = 128;
@@ -166,9 +167,7 @@ impl Meter {
         }
         self.measured_at = Some(now);
         let smaps = read_again(&mut self.smaps)?;
-        let page_bytes = smaps
-            .lines()
-            .find_map(|line| field_bytes(line, "KernelPageSize:"));
+        let page_bytes = field_bytes(&smaps, "KernelPageSize:");
         self.page_bytes = page_bytes.ok_or(io::ErrorKind::InvalidData)?;
         let metrics = pages.main_engine.pooling_allocator_metrics();
         let known = metrics.map_or(0, |metrics| metrics.unused_memory_bytes_resident());
@@ -222,14 +221,6 @@ impl Counters {
     }
 }
 
-/// Reads a file of `/proc` from its start.
-pub(super) fn read_again(file: &mut File) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    file.rewind()?;
-    file.read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
 /// Adds up the resident anonymous pages of all mappings without access rights; see `proc_pid_smaps(5)`.
 fn inaccessible_bytes(smaps: &str) -> usize {
     let mut is_inaccessible = false;
@@ -243,12 +234,6 @@ fn inaccessible_bytes(smaps: &str) -> usize {
         }
     }
     bytes
-}
-
-/// Parses a line such as `Rss:  16 kB`, if it starts with `name`.
-pub(super) fn field_bytes(line: &str, name: &str) -> Option<usize> {
-    let kib = line.strip_prefix(name)?.split_whitespace().next()?;
-    Some(kib.parse::<usize>().ok()? * KIB)
 }
 
 #[cfg(test)]

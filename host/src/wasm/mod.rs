@@ -52,6 +52,7 @@ mod object_fields;
 mod odgm_imports;
 mod overload;
 mod page_tables;
+mod proc_files;
 mod recorded_poll;
 mod resource_call;
 mod result_memory;

@@ -15,8 +15,8 @@ use oprc_types::limits::{MEMORY_MIB, MIB};
 use parking_lot::Mutex;
 use wasmtime::Engine;
 
-use super::kept_pages::{field_bytes, read_again};
 use super::overload::busy;
+use super::proc_files::{field_bytes, read_again};
 
 /// The host measures whenever linear memories have grown by this much in all. That can add 2 MiB of page tables.
 const GROWTH_PER_CHECK_BYTES: usize = 1_024 * MIB;
@@ -92,7 +92,7 @@ impl PageTables {
     /// Returns `VmPTE` of `proc_pid_status(5)` in bytes; `None` if the system does not show it.
     fn measure(&self) -> Option<usize> {
         let status = read_again(&mut self.status.as_ref()?.lock()).ok()?;
-        status.lines().find_map(|line| field_bytes(line, "VmPTE:"))
+        field_bytes(&status, "VmPTE:")
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use oprc_types::limits::MIB;
 
+use super::proc_files::field_bytes;
 use crate::fairness::{FairPool, PoolSize, runtime_threads};
 
 /// The reserve for all that has a fixed limit: the databases, stored calls, send queues and the free slots of the three engines.
@@ -107,11 +108,7 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
 /// `MemTotal` of proc(5), in bytes.
 fn physical_bytes() -> Option<usize> {
     let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = info
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: usize = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
+    field_bytes(&info, "MemTotal:")
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use super::compile_error::{CompileError, GiveUpReason};
 use super::config::LoadPurpose;
 use super::priority_queue::{Claim, PriorityQueue, Ticket};
 use crate::fairness::{Shareholder, ShareholderQueues};
+use crate::wasm::proc_files::field_bytes;
 
 const MIB: u64 = 1024 * 1024;
 /// Time between two measurements. A thread can fill about 20 MiB in it.
@@ -230,11 +231,7 @@ impl Drop for MeasuredProcess<'_> {
 /// `RssAnon` of proc(5): the memory of a process that the kernel cannot reclaim. Reading it waits for no disk.
 fn resident_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
+    field_bytes(&status, "RssAnon:")?.try_into().ok()
 }
 
 #[cfg(test)]

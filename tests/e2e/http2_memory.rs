@@ -19,6 +19,7 @@ const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
+const CONTINUATION: u8 = 9;
 /// Receivers ignore frames of unknown types.
 const UNKNOWN: u8 = 0xee;
 const ACK: u8 = 1;
@@ -171,6 +172,37 @@ fn unread_body_keeps_no_read_buffers() {
         }
         let growth_mib = growth_mib(&server, before_kib);
         assert!(growth_mib < 30, "{growth_mib} MiB");
+    });
+}
+
+/// See `vendor/h2`.
+#[test]
+fn hpack_table_keeps_no_decode_buffers() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        // GET http://localhost/, whose path is in Huffman code and enters the table (RFC 7541, 6.2.1)
+        let pseudo_headers = b"\x82\x86\x01\x09localhost\x44\x81\x63";
+        // a field `x` with 40,000 bytes of Huffman code
+        let large_field = [&b"\x00\x01x\xff\xc1\xb7\x02"[..], &vec![0; 40_000]].concat();
+        let mut clients = Vec::new();
+        let before_kib = server.ingress_kib();
+        for _ in 0..12 {
+            let mut client = RawClient::connect(&server).await;
+            client.open_all_windows().await;
+            for stream in batch_ids(0) {
+                client
+                    .send(HEADERS, END_STREAM, stream, pseudo_headers)
+                    .await;
+                for piece in large_field.chunks(16 * KIB) {
+                    client.send(CONTINUATION, 0, stream, piece).await;
+                }
+                client.send(CONTINUATION, END_HEADERS, stream, &[]).await;
+                client.skip_to(HEADERS).await;
+            }
+            clients.push(client);
+        }
+        let growth_mib = growth_mib(&server, before_kib);
+        assert!(growth_mib < 40, "{growth_mib} MiB");
     });
 }
 

@@ -46,6 +46,8 @@ pub(super) struct QueuedCommit {
     pub(super) others: Vec<(u64, CommitRecord)>,
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
+    /// Its positions in the entry, with those of `others`. At most [`ENTRY_COMMITS_MAX`].
+    pub(super) positions: usize,
     pub(super) work: QueuedWork,
     pub(super) caller: CommitCaller,
 }
@@ -198,12 +200,7 @@ impl Proposer {
         let mut positions = 0;
         while let Some(next) = self.received.front() {
             bytes += next.bytes;
-            positions += next.commit.positions();
-            positions += next
-                .others
-                .iter()
-                .map(|(_, other)| other.positions())
-                .sum::<usize>();
+            positions += next.positions;
             let is_full =
                 positions > ENTRY_COMMITS_MAX || (bytes > ENTRY_BYTES_MAX && !entry.is_empty());
             if is_full {

@@ -105,6 +105,7 @@ impl LocalLog {
                 commit: CommitRecord::default(),
                 others: Vec::new(),
                 bytes: 0,
+                positions: 0,
                 work: QueuedWork::default(),
                 caller: CommitCaller { reply, end },
             };

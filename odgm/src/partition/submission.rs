@@ -14,7 +14,7 @@ use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
 use super::send_limits::{SendLimits, SendingPart};
 use super::work_shares::QueuedWork;
-use crate::commit::{Commit, CommitReply};
+use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::raft::CROSS_PARTITION_VERSION;
 use crate::state_machine::ObjectWrite;
@@ -33,6 +33,23 @@ pub struct LinkedCommit {
 struct OtherPart {
     partition: Arc<Partition>,
     commit: CommitRecord,
+}
+
+/// Returns the positions that a commit and its other parts take in an entry.
+///
+/// # Errors
+/// `write-limit` if no entry has room for them. The commit would block all later ones of its log.
+fn checked_positions(commit: &CommitRecord, others: &[OtherPart]) -> Result<usize, Problem> {
+    let of_others: usize = others.iter().map(|other| other.commit.positions()).sum();
+    let positions = commit.positions() + of_others;
+    if positions <= ENTRY_COMMITS_MAX {
+        return Ok(positions);
+    }
+    let detail = format!(
+        "the commit of object {:?} changes {positions} objects; {ENTRY_COMMITS_MAX} are allowed",
+        commit.object
+    );
+    Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
 }
 
 /// A submitted commit. If it is dropped before the commit is proposed, the commit is withdrawn.
@@ -180,6 +197,7 @@ impl Partition {
             other_bytes += other.commit.bytes();
         }
         let bytes = Self::checked_bytes(&commit, other_bytes)?;
+        let positions = checked_positions(&commit, &others)?;
         let (work_bytes, work) = self.admit_work(&commit, &others).await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
         let has_share = work.permit.is_some() || work.team_permit.is_some();
@@ -206,6 +224,7 @@ impl Partition {
             commit,
             others: others.collect(),
             bytes: bytes + work_bytes,
+            positions,
             work,
             caller,
         });

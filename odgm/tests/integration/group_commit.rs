@@ -1,6 +1,13 @@
-//! Concurrent commits of all partitions share fsyncs.
+//! Concurrent commits of all partitions share entries and fsyncs.
 
-use crate::common::{increment, open};
+use std::time::Duration;
+
+use oprc_odgm::{Change, Commit};
+use oprc_types::error::Code;
+use oprc_types::wire::Tag;
+use tokio::time::timeout;
+
+use crate::common::{commit, committed, increment, open, write};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_commits_of_many_partitions_share_fsyncs() {
@@ -35,5 +42,30 @@ async fn concurrent_commits_of_many_partitions_share_fsyncs() {
         fsyncs * 2 < commits,
         "{fsyncs} fsyncs for {commits} commits"
     );
+    odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_with_more_objects_than_an_entry_is_rejected_and_blocks_no_other() {
+    let temp = tempfile::tempdir().unwrap();
+    let odgm = open(temp.path()).await;
+    let partition = odgm.partitions()[0].clone();
+    let create = |number: usize| {
+        let writes = vec![write("value", Some("1"))];
+        commit(
+            &partition,
+            &number.to_string(),
+            Tag::default(),
+            Change::Merge,
+            writes,
+        )
+    };
+    let create_all = |objects| Commit {
+        linked: (1..objects).map(create).collect(),
+        ..create(0)
+    };
+    let oversized = timeout(Duration::from_secs(30), partition.commit(create_all(4_097))).await;
+    assert_eq!(oversized.unwrap().unwrap_err().kind(), Code::WriteLimit);
+    assert_eq!(committed(&partition, create_all(4_096)).await.version, 1);
     odgm.shutdown().await;
 }

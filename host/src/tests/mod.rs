@@ -10,6 +10,7 @@ mod held_turns;
 mod instance_reuse;
 mod large_reads;
 mod loaded_classes;
+mod lost_answers;
 mod nested_calls;
 mod old_values;
 mod output_gate;

@@ -32,6 +32,8 @@ struct UsedBranches {
     by_group: BTreeMap<u64, Branch>,
     has_written: bool,
     must_roll_back: bool,
+    /// A call has left, and its branches are not known. A run makes one call at a time.
+    awaits_answer: bool,
     /// A called class of another owner.
     foreign: Option<ClassName>,
 }
@@ -128,12 +130,28 @@ impl TransactionScope {
             .and_then(|method| method.registration.get().cloned())
     }
 
+    /// Notes that a call leaves. The transaction cannot commit until [`Self::add_call`] or [`Self::add_refused_call`].
+    ///
+    /// A call without an answer may have changed objects in branches that the transaction commits. The error that ends the run
+    /// cannot say so, because the guest can cause another one.
+    pub(crate) fn await_answer(&self) {
+        let mut used = self.used.lock();
+        used.must_roll_back |= used.awaits_answer;
+        used.awaits_answer = true;
+    }
+
+    /// Notes that the call has not run.
+    pub(crate) fn add_refused_call(&self) {
+        self.used.lock().awaits_answer = false;
+    }
+
     /// Adds the branches of a call that has ended.
     ///
     /// # Errors
     /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too many objects or changes.
     pub(crate) fn add_call(&self, called: &CalledInTransaction) -> Result<(), Problem> {
         let mut used = self.used.lock();
+        used.awaits_answer = false;
         used.has_written |= called.has_written;
         used.must_roll_back |= called.must_roll_back;
         let added = used.add(&called.branches);
@@ -166,7 +184,8 @@ impl TransactionScope {
 
     /// Whether the transaction cannot commit any longer.
     pub(crate) fn must_roll_back(&self) -> bool {
-        self.used.lock().must_roll_back
+        let used = self.used.lock();
+        used.must_roll_back || used.awaits_answer
     }
 
     /// Whether calls have locked objects.

@@ -11,7 +11,7 @@ use oprc_types::wire::{
 use tokio::time::{Instant, sleep};
 
 use super::answer_memory::{RequestError, receive_until};
-use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure};
+use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
 use super::remote_objects::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::wasm::{CallOutcome, Callee};
@@ -52,7 +52,12 @@ pub(super) async fn call(
             until,
         );
         let memory = client.answer_memory(&answer_share);
-        let called = match receive_until(call, memory, until).await {
+        scope.await_answer();
+        let answer = receive_until(call, memory, until).await;
+        if matches!(&answer, Err(RequestError::Failed(problem)) if has_not_run(problem)) {
+            scope.add_refused_call();
+        }
+        let called = match answer {
             Ok(Answer::Transaction(TransactionResult {
                 result: Some(TransactionStepResult::Called(called)),
             })) => called,
@@ -115,6 +120,15 @@ async fn send(
                 .await
         }
         None => client.send_to_this_host(op, until).await,
+    }
+}
+
+/// Whether the problem in place of an answer is a refusal. The failure of a call that has run is part of its answer.
+fn has_not_run(problem: &Problem) -> bool {
+    match problem.execution() {
+        Execution::NotRun => true,
+        Execution::Unknown => false,
+        Execution::Unspecified => is_visible_to_guest(problem),
     }
 }
 

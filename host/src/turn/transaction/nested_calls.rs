@@ -369,25 +369,7 @@ async fn send_until_accepted(
 pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Problem> {
     match problem.kind() {
         Code::Yield => Err(problem),
-        Code::FunctionError
-        | Code::Trap
-        | Code::CpuLimit
-        | Code::MemoryLimit
-        | Code::WriteLimit
-        | Code::WallLimit
-        | Code::PayloadTooLarge
-        | Code::ObjectTooLarge
-        | Code::ReentrantCall
-        | Code::CallDepth
-        | Code::NotFound
-        | Code::Invalid
-        | Code::Unauthenticated
-        | Code::Denied
-        | Code::Conflict
-        | Code::Suspended => Ok(CallOutcome::Failed(problem)),
-        Code::DiskFull if problem.execution() == Execution::NotRun => {
-            Ok(CallOutcome::Failed(problem))
-        }
+        _ if is_visible_to_guest(&problem) => Ok(CallOutcome::Failed(problem)),
         Code::IdempotencyMismatch => Err(different_call(subject)),
         Code::NondeterministicRerun => {
             let detail = format!("{subject} was run again for this call: {}", problem.detail);
@@ -403,6 +385,30 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
                 ..Problem::new(Code::CallTimeout, detail)
             })
         }
+    }
+}
+
+/// Whether the calling guest gets this failure as the outcome of its call.
+pub(super) fn is_visible_to_guest(problem: &Problem) -> bool {
+    match problem.kind() {
+        Code::FunctionError
+        | Code::Trap
+        | Code::CpuLimit
+        | Code::MemoryLimit
+        | Code::WriteLimit
+        | Code::WallLimit
+        | Code::PayloadTooLarge
+        | Code::ObjectTooLarge
+        | Code::ReentrantCall
+        | Code::CallDepth
+        | Code::NotFound
+        | Code::Invalid
+        | Code::Unauthenticated
+        | Code::Denied
+        | Code::Conflict
+        | Code::Suspended => true,
+        Code::DiskFull => problem.execution() == Execution::NotRun,
+        _ => false,
     }
 }
 

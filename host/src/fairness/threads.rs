@@ -1,8 +1,10 @@
 //! The number of threads from which a host derives its step permits, its spare threads and the memory for their copies.
+//! Also the processor time of a thread.
 
 use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 
+use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Returns the number of runtime threads: one for each processor, unless `TOKIO_WORKER_THREADS` is set.
@@ -15,6 +17,13 @@ pub(crate) fn runtime_threads() -> usize {
         }
         _ => available_parallelism().map_or(1, NonZeroUsize::get),
     }
+}
+
+/// The processor time of this thread since its start, in nanoseconds.
+pub(crate) fn thread_nanos() -> u64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    // never negative, and no thread lives for 500 years
+    time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
 #[cfg(test)]

@@ -1,15 +1,17 @@
 //! Resolves the name of an origin, checks its addresses against the egress policy, and connects to one of them.
 
-use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::time::Duration;
 
 use oprc_types::egress::{Destination, EgressPolicy, Host};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::net::TcpStream;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use wasmtime_wasi_http::Error;
 
 use super::origin_socket::connect_to;
-use crate::fairness::{FairPool, Shareholder};
+use crate::fairness::{FairPool, Share, Shareholder, runtime_threads, thread_nanos};
 
 /// Addresses of one origin that are tried, one after the other.
 const ADDRESSES_MAX: usize = 4;
@@ -17,6 +19,8 @@ const ADDRESSES_MAX: usize = 4;
 /// Concurrent DNS lookups; half of them can be of one class. Each one occupies a thread until the system's resolver returns,
 /// even after its timeout.
 const LOOKUPS_MAX: usize = 64;
+/// On average, the lookups of one class or team use at most one part in this many of the processors.
+const PROCESSOR_DIVISOR: usize = 8;
 
 /// The system's DNS resolver, with a limit on concurrent lookups.
 pub(super) struct DnsResolver(FairPool);
@@ -38,12 +42,12 @@ impl DnsResolver {
             .await
             .map_err(|_| Error::ConnectionLimitReached)?;
         let name = name.to_owned();
-        let lookup = tokio::spawn(async move {
-            let addresses = lookup_host((name, port)).await.map(Iterator::collect);
-            drop(place);
-            addresses
+        let lookup = spawn_blocking(move || {
+            run_paced(place, || {
+                (name, port).to_socket_addrs().map(Iterator::collect)
+            })
         });
-        let dns_error = |error: std::io::Error| Error::DnsError {
+        let dns_error = |error: io::Error| Error::DnsError {
             rcode: Some(error.to_string()),
             info_code: None,
         };
@@ -55,6 +59,22 @@ impl DnsResolver {
             Err(_) => Err(Error::DnsTimeout),
         }
     }
+}
+
+/// Runs `lookup` on this thread, and keeps its `place` in proportion to its processor time.
+///
+/// The system's resolver needs tens of milliseconds for a name with thousands of addresses. No limit of a turn counts that time.
+fn run_paced<T>(place: Share, lookup: impl FnOnce() -> T) -> T {
+    let start = Instant::now();
+    let nanos_before = thread_nanos();
+    let result = lookup();
+    let cost = Duration::from_nanos(thread_nanos() - nanos_before);
+    let factor = (LOOKUPS_MAX / 2 * PROCESSOR_DIVISOR).div_ceil(runtime_threads());
+    tokio::spawn(async move {
+        sleep_until(start + cost * factor as u32).await;
+        drop(place);
+    });
+    result
 }
 
 /// Connects to an address of `destination` that `egress` allows. The DNS lookup counts for `holder`.
@@ -131,8 +151,6 @@ fn connect_error(error: &std::io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use oprc_types::egress::Scheme;
 
@@ -175,6 +193,26 @@ mod tests {
         assert_eq!(allowed(&["1.1.1.1"; 9]).unwrap().len(), ADDRESSES_MAX);
     }
 
+    async fn until_idle(resolver: &DnsResolver) {
+        while resolver.0.usage().in_use > 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn costly_lookup_keeps_its_place() {
+        let resolver = DnsResolver::new();
+        let start = Instant::now();
+        run_paced(resolver.0.take(&class("A")).unwrap(), || {
+            let end = thread_nanos() + 5_000_000;
+            while thread_nanos() < end {}
+        });
+        until_idle(&resolver).await;
+        // By the simulated clock, 32 such lookups use at most an eighth of the processors.
+        let processors = start.elapsed() * runtime_threads() as u32;
+        assert!(32 * Duration::from_millis(5) <= processors / 8);
+    }
+
     #[tokio::test]
     async fn dropped_lookup_holds_its_place_until_the_resolver_returns() {
         let resolver = DnsResolver::new();
@@ -188,14 +226,12 @@ mod tests {
                 .unwrap()
                 .is_empty()
         );
-        assert_eq!(lookups(), 0);
+        until_idle(&resolver).await;
         let mut dropped = Box::pin(resolver.resolve("localhost", 80, &class, deadline()));
         assert!(futures::poll!(&mut dropped).is_pending());
         drop(dropped);
         assert_eq!(lookups(), 1);
-        while lookups() > 0 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        until_idle(&resolver).await;
         // a lookup past the share of its class waits until its deadline
         let all: Vec<_> = (0..LOOKUPS_MAX / 2)
             .map(|_| resolver.0.take(&class).unwrap())

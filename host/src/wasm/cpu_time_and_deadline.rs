@@ -7,10 +7,10 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use oprc_types::error::{Code, Problem};
-use rustix::time::{ClockId, clock_gettime};
 use tokio::task::coop::unconstrained;
 
 use super::epoch_ticker::TICK;
+use crate::fairness::thread_nanos;
 
 /// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its poll, at the first or second
 /// tick. If more time passed, the thread was not running.
@@ -84,13 +84,6 @@ impl ExecutionTime {
 
 pub(super) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
-}
-
-/// The processor time of this thread since its start, in nanoseconds.
-pub(super) fn thread_nanos() -> u64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    // never negative, and no thread lives for 500 years
-    time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
 /// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`. Only a future that needs a second poll

@@ -21,10 +21,12 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
 use super::call_context::CallContext;
-use super::cpu_time_and_deadline::{nanos, thread_nanos};
+use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
-use crate::fairness::{FIRST_SLICE, FairPool, Shareholder, StepPermits, runtime_threads};
+use crate::fairness::{
+    FIRST_SLICE, FairPool, Shareholder, StepPermits, runtime_threads, thread_nanos,
+};
 
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);

@@ -32,6 +32,8 @@ const TERMINAL_FILTER: &str = "warn,guest=info,openraft=error";
 /// `oprc dev` runs a server, too, and reads the output of guests from the API. The output of tests is not for routine messages.
 const DEV_FILTER: &str = "warn,openraft=error";
 const CLIENT_FILTER: &str = "warn";
+/// Precedes every filter, which can name these libraries again. They warn about each bad message of a stranger, and can repeat it in full.
+const PROTOCOL_FILTER: &str = "rustls=off,h2=off,tungstenite=off";
 
 /// Capacity of the queue.
 const LINES_MAX: usize = 8_192;
@@ -150,7 +152,7 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
         .as_deref()
         .filter(|filter| !filter.trim().is_empty())
         .unwrap_or(default);
-    let filter = EnvFilter::try_new(directives)
+    let filter = EnvFilter::try_new(format!("{PROTOCOL_FILTER},{directives}"))
         .map_err(|error| Failure::Usage(format!("{directives:?} is not a log filter: {error}")))?;
     let (lines, queue) = sync_channel(LINES_MAX);
     let dropped = Arc::new(AtomicU64::new(0));

@@ -130,6 +130,55 @@ async fn certificates_are_replaced(kind: Kind) {
     classes(&server, &by_first).await.fails(1);
 }
 
+/// Returns `bytes` after their length of two bytes.
+fn vector(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u16).to_be_bytes(), bytes].concat()
+}
+
+/// A record with a `ClientHello` for the server `name` (RFC 8446, section 4.1.2; RFC 6066, section 3).
+fn client_hello(name: &[u8]) -> Vec<u8> {
+    let after = |prefix: &[u8], content: &[u8]| [prefix, &vector(content)].concat();
+    let extension = after(&[0, 0], &vector(&after(&[0], name)));
+    // version, random bytes, no session, one cipher suite, no compression
+    let head = [&[3, 3][..], &[0; 33], &[0, 2, 0x13, 1, 1, 0]].concat();
+    after(&[22, 3, 1], &after(&[1, 0], &after(&head, &extension)))
+}
+
+#[test]
+fn invalid_server_name_of_a_stranger_is_not_logged() {
+    run(async {
+        let temp = tempfile::tempdir().unwrap();
+        let files = Files::new(temp.path());
+        files.put(Authority::new(temp.path(), "gateway").issue());
+        let address = format!("127.0.0.1:{}", free_port());
+        let data = temp.path().join("data");
+        let args = [
+            "up",
+            "--listen",
+            &address,
+            "--data-dir",
+            data.to_str().unwrap(),
+        ];
+        let args: Vec<_> = args
+            .into_iter()
+            .chain(files.args())
+            .map(str::to_owned)
+            .collect();
+        let mut server = Process::spawn("up", &args, &temp.path().join("log"));
+        let connect = || async { TcpStream::connect(&address).await.ok() };
+        for _ in 0..20 {
+            let mut stranger = eventually("the gateway listens", connect).await;
+            stranger
+                .write_all(&client_hello(&[b'!'; 1_000]))
+                .await
+                .unwrap();
+            let _ = stranger.read_to_end(&mut Vec::new()).await;
+        }
+        server.kill();
+        assert!(!server.log().contains("!!!"), "{}", server.log());
+    });
+}
+
 #[test]
 fn client_certificates_can_be_required() {
     run(async {

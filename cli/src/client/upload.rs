@@ -68,7 +68,8 @@ fn next_chunk(parts: &mut VecDeque<Bytes>) -> Option<Bytes> {
 }
 
 fn multipart(component: Bytes, manifest: &str) -> (String, VecDeque<Bytes>) {
-    let boundary = boundary(&component, manifest);
+    // random, so that it occurs in neither part
+    let boundary = format!("oprc-{:032x}", rand::random::<u128>());
     let head = |name: &str, media_type: &str| {
         format!(
             "--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\nContent-Type: {media_type}\r\n\r\n"
@@ -87,21 +88,6 @@ fn multipart(component: Bytes, manifest: &str) -> (String, VecDeque<Bytes>) {
     )
 }
 
-/// A boundary that occurs in neither part.
-fn boundary(component: &[u8], manifest: &str) -> String {
-    let occurs = |boundary: &str| {
-        manifest.contains(boundary)
-            || component
-                .windows(boundary.len())
-                .any(|window| window == boundary.as_bytes())
-    };
-    let mut boundary = String::from("oprc-part");
-    while occurs(&boundary) {
-        boundary.push('-');
-    }
-    boundary
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,17 +102,19 @@ mod tests {
     #[test]
     fn multipart_body_has_both_parts() {
         let (content_type, parts) = multipart(Bytes::from_static(b"WASM"), "[class]");
-        assert_eq!(content_type, "multipart/form-data; boundary=oprc-part");
+        let boundary = content_type.trim_start_matches("multipart/form-data; boundary=");
         let expected = "--oprc-part\r\nContent-Disposition: form-data; name=\"manifest\"\r\nContent-Type: \
                         application/toml\r\n\r\n[class]\r\n--oprc-part\r\nContent-Disposition: form-data; \
                         name=\"component\"\r\nContent-Type: application/wasm\r\n\r\nWASM\r\n--oprc-part--\r\n";
-        assert_eq!(text(&parts), expected);
+        assert_eq!(text(&parts), expected.replace("oprc-part", boundary));
     }
 
     #[test]
     fn boundary_does_not_occur_in_a_part() {
-        let (content_type, _) = multipart(Bytes::from_static(b"x oprc-part y"), "# oprc-part-");
-        assert_eq!(content_type, "multipart/form-data; boundary=oprc-part--");
+        let (first, _) = multipart(Bytes::new(), "");
+        let hostile = first.clone() + &"-".repeat(100);
+        let (second, _) = multipart(hostile.into(), "");
+        assert!(second != first && second.len() == first.len(), "{second}");
     }
 
     #[test]

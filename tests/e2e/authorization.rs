@@ -316,6 +316,25 @@ async fn key_lifecycle(kind: Kind) {
     );
 }
 
+#[test]
+fn command_neither_chooses_between_two_keys_nor_prints_one() {
+    run(async {
+        let temp = tempfile::tempdir().unwrap();
+        let token = format!("oprc_{}_{}", "1".repeat(16), "2".repeat(64));
+        let both = [("OPRC_KEY_FILE", "root-key"), ("OPRC_KEY", &token)];
+        let swapped = [("OPRC_KEY_FILE", token.as_str())];
+        for (env, reason) in [(&both[..], "two keys"), (&swapped, "instead of a file")] {
+            let output = Cli::run(&["classes"], temp.path(), env, None)
+                .await
+                .fails(2);
+            assert!(
+                output.contains(reason) && !output.contains(&token),
+                "{output}"
+            );
+        }
+    });
+}
+
 /// A request fails if its key is revoked while it is in progress: during a slow upload, or during a wait.
 async fn revocation_ends_running_requests(kind: Kind) {
     let (server, root) = closed(kind).await;

@@ -31,7 +31,7 @@ pub(crate) struct ClientArgs {
         hide_short_help = true
     )]
     pub(crate) key: Option<Secret>,
-    /// File with the API key or JWT; overrides --key
+    /// File with the API key or JWT, instead of --key
     #[arg(long, env = "OPRC_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// PEM file with authorities to trust in addition to those of the system

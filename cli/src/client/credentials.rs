@@ -44,8 +44,17 @@ pub(super) fn with_certificates(
 /// The value of the header `Authorization`, if the flags name a token.
 pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Failure> {
     let (text, origin) = match (&args.key_file, &args.key) {
-        (Some(file), _) => {
+        // The one that is left in the environment can have far more rights than the one that the user means.
+        (Some(_), Some(_)) => {
+            let detail = "there are two keys: one in OPRC_KEY or --key, and one in OPRC_KEY_FILE or --key-file; unset one of them";
+            return Err(Failure::Usage(detail.into()));
+        }
+        (Some(file), None) => {
             let name = file.display().to_string();
+            if is_token(&name) && !file.exists() {
+                let detail = "OPRC_KEY_FILE or --key-file has a token instead of a file name; pass a token as OPRC_KEY";
+                return Err(Failure::Usage(detail.into()));
+            }
             let text = fs::read_to_string(file);
             (
                 text.map_err(|source| Failure::Read {
@@ -59,7 +68,7 @@ pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Fail
         (None, None) => return Ok(None),
     };
     let text = text.trim();
-    if Token::parse(text).is_none() && !is_jwt(text) {
+    if !is_token(text) {
         return Err(Failure::Usage(format!(
             "{origin} has no valid token; expected oprc_<16 digits>_<64 digits> or a JWT"
         )));
@@ -68,6 +77,10 @@ pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Fail
     let mut value = value.map_err(|_| Failure::Usage("the token has invalid characters".into()))?;
     value.set_sensitive(true);
     Ok(Some(value))
+}
+
+fn is_token(text: &str) -> bool {
+    Token::parse(text).is_some() || is_jwt(text)
 }
 
 /// Whether a text has the form of a JWT: three parts in base64url, and the first begins like a JSON

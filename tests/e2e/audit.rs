@@ -155,6 +155,9 @@ async fn check_command(server: &Server, administrator: &Http, operator: &str, lo
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     assert_eq!(exported, log[9..]);
+    let page = ["audit", "--after", "1", "--limit", "1", "--output", "json"];
+    let page = server.cli_with(&page, &env, None).await.ok();
+    assert_eq!(serde_json::from_str::<Value>(&page).unwrap(), log[1]);
     let shown = server
         .cli_with(&["audit", "--by", "key:root", "--limit", "1"], &env, None)
         .await

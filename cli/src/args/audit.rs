@@ -26,7 +26,7 @@ pub(crate) struct AuditArgs {
     /// Only records with a higher number, to continue an export
     #[arg(long, value_name = "NUMBER")]
     pub(crate) after: Option<u64>,
-    /// Show the newest records, up to this number [default: 100; all with --since or --after]
+    /// Show up to this number of records: the newest, or the next ones with --after [default: 100; all with --since or --after]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: Option<u32>,
     /// Keep printing new records

@@ -29,9 +29,9 @@ pub(crate) async fn run(args: AuditArgs) -> Result<(), Failure> {
     let mut printer = Printer {
         client: &client,
         format: args.client.output,
-        last: 0,
+        last: args.after.unwrap_or(0),
     };
-    if args.follow {
+    if args.follow && args.after.is_none() {
         // records that the filters exclude need not be read again
         let newest = Page::collect(&client, &PATH, &[("order", "newest")], None, 1).await?;
         if let Some(item) = newest.items.first() {
@@ -44,6 +44,12 @@ pub(crate) async fn run(args: AuditArgs) -> Result<(), Failure> {
         .limit
         .or((!shows_all).then_some(PAGE_ITEMS_DEFAULT as u32))
     {
+        // An export that continues must leave no gap.
+        Some(limit) if args.after.is_some() => {
+            let query = filters.query(None);
+            let next = Page::collect(&client, &PATH, &query, None, limit as usize).await?;
+            next.items.iter().try_for_each(|item| printer.print(item))?;
+        }
         Some(limit) => {
             let query = filters.query(Some(("order", "newest")));
             let newest = Page::collect(&client, &PATH, &query, None, limit as usize).await?;

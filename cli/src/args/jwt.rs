@@ -11,6 +11,8 @@ use crate::failure::Failure;
 const SUBJECT_CLAIM: &str = "sub";
 /// RFC 8693, 4.2.
 const SCOPES_CLAIM: &str = "scope";
+/// Subjects are often end users. Without a limit, four of them can take all call slots or HTTP handlers.
+const CONCURRENCY_DEFAULT: u64 = 64;
 
 /// Which JWTs a gateway accepts.
 #[derive(Debug, Clone, Default, Args)]
@@ -90,7 +92,7 @@ pub(crate) struct JwtArgs {
         hide_short_help = true
     )]
     pub(crate) jwt_burst: Option<u64>,
-    /// Maximum number of concurrent calls of each subject at this gateway [default: no limit]
+    /// Maximum number of concurrent calls of each subject at this gateway [default: 64]
     #[arg(
         long,
         env = "OPRC_JWT_CONCURRENCY",
@@ -135,7 +137,7 @@ impl JwtArgs {
             rate_limits: RateLimits {
                 calls_per_s: self.jwt_rate.unwrap_or_default(),
                 burst: self.jwt_burst.unwrap_or_default(),
-                concurrency: self.jwt_concurrency.unwrap_or_default(),
+                concurrency: self.jwt_concurrency.unwrap_or(CONCURRENCY_DEFAULT),
                 payload_kib: 0,
             },
         }))
@@ -232,6 +234,8 @@ mod tests {
         };
         let config = args.config().unwrap().unwrap();
         assert_eq!(config.rate_limits.values(), [1, 2, 3, 0]);
+        args.jwt_concurrency = None;
+        assert_eq!(args.config().unwrap().unwrap().rate_limits.concurrency, 64);
         args.jwt_rate = None;
         let error = args.config().unwrap_err().to_string();
         assert!(error.contains("--jwt-burst needs --jwt-rate"), "{error}");

@@ -175,7 +175,7 @@ pub(crate) fn expect_name(manifest: &Manifest, class: &ClassName) -> Result<(), 
         Some(name) if name != class => Err(ApiError::invalid(format!(
             "the manifest is for class {name}"
         ))
-        .hint("deploy to the path of that class, or change class.name in the manifest")),
+        .hint("deploy it under the name in the manifest, or change class.name in the manifest")),
         _ => Ok(()),
     }
 }

@@ -266,11 +266,37 @@ fn paced_streams_of_a_key_get_all_messages_in_order() {
 }
 
 #[test]
-fn key_needs_both_scopes() {
+fn client_with_only_call_gets_no_messages_of_other_connections() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let class = Class::deploy(&root, "Room", guests::prober(), METHODS).await;
+        let mut class = Class::deploy(&root, "Room", guests::prober(), METHODS).await;
+        let mut ann = Connection::open(&class.object("lobby")).await;
+        let (name, client) = key(&root, &[format!("call:{}", class.name)]).await;
+        class.http = client;
+        let object = class.object("lobby");
+        let mut eve = Connection::open(&object).await;
+        // the object sends bytes only to their sender, and texts to all
+        ann.send(Message::binary(vec![0xff])).await;
+        ann.send(Message::text("public")).await;
+        assert_eq!(eve.next().await, Message::text("public"));
+        let events = class.http.get(format!("{}/events", object.path()));
+        events.send().await.problem(Code::Denied);
+        root.delete(format!("/api/v1/keys/{name}"))
+            .send()
+            .await
+            .expect(204);
+        assert_eq!(eve.closed().await.0, 1008);
+    });
+}
+
+#[test]
+fn key_needs_both_scopes_without_on_connect() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let methods = "[class.socket]\non_message = \"receive\"";
+        let class = Class::deploy(&root, "Room", guests::prober(), methods).await;
         let path = path(&class.object("lobby"));
         let status = async |actions: &[&str], origin: &str| {
             let scopes: Vec<_> = actions

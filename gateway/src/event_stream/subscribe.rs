@@ -79,7 +79,13 @@ pub(crate) async fn subscribe(
     let subscriber = Arc::new(Subscriber::new(lease, filter, queue.clone()));
     let closed_by_client = CancellationToken::new();
     if caller.is_authenticated() {
-        let revoked = end_if_denied(state.clone(), caller.clone(), class.clone(), queue.clone());
+        let revoked = end_if_denied(
+            state.clone(),
+            caller.clone(),
+            request.action,
+            class.clone(),
+            queue.clone(),
+        );
         state
             .hubs
             .tasks
@@ -111,12 +117,13 @@ pub(crate) async fn subscribe(
 async fn end_if_denied(
     state: Arc<GatewayState>,
     caller: Caller,
+    action: Action,
     class: ClassName,
     queue: Arc<SubscriberQueue>,
 ) {
     state
         .authenticator
-        .permission_lost(&caller, Action::Read, &class, state.mesh.directory())
+        .permission_lost(&caller, action, &class, state.mesh.directory())
         .await;
     queue.end(StreamEnd::Denied);
 }

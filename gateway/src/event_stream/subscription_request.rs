@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use oprc_types::access::Action;
 use oprc_types::events::EventCursor;
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::wire::Condition;
@@ -21,6 +22,8 @@ pub(crate) struct SubscriptionRequest {
     pub(super) keys: String,
     pub(super) since: StartPosition,
     pub(super) content: EventContent,
+    /// The stream ends when its caller may no longer do this in the class.
+    pub(super) action: Action,
 }
 
 /// Where a stream begins.
@@ -47,7 +50,19 @@ impl SubscriptionRequest {
             keys,
             since: StartPosition::parse(since)?,
             content: EventContent::Changes,
+            action: Action::Read,
         })
+    }
+
+    /// A subscription for the WebSocket of an object, which passes on only the messages for its client.
+    pub(crate) const fn for_socket() -> Self {
+        Self {
+            prefix: String::new(),
+            keys: String::new(),
+            since: StartPosition::Now,
+            content: EventContent::Changes,
+            action: Action::Call,
+        }
     }
 
     /// Selects whether the events contain the values of the changed fields. By default they do not.
@@ -69,6 +84,7 @@ impl SubscriptionRequest {
             keys: String::new(),
             since: StartPosition::Now,
             content,
+            action: Action::Read,
         }
     }
 }

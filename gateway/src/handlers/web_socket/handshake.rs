@@ -50,7 +50,6 @@ pub(crate) async fn open_object(
     class: &ClassName,
     object: &ObjectId,
 ) -> Result<ApiResponse, ApiError> {
-    context.recheck_permission(Permission::InClass(Action::Read, class))?;
     let handshake = Handshake::read(context).await?;
     let RequestContext {
         state,
@@ -59,21 +58,20 @@ pub(crate) async fn open_object(
         ..
     } = context;
     let (_, deployed) = state.find_class(class, deadline.at).await?;
-    if deployed
-        .serving(CallTarget::Object(object))
-        .settings
-        .socket
-        .is_none()
-    {
+    let Some(methods) = &deployed.serving(CallTarget::Object(object)).settings.socket else {
         let detail = format!("objects of class {class} accept no WebSockets");
         return Err(
             ApiError::new(Code::NotFound, detail).hint("add [class.socket] to the manifest")
         );
+    };
+    // No code of the class could reject this client.
+    if methods.connect.is_none() {
+        context.recheck_permission(Permission::InClass(Action::Read, class))?;
     }
     let class_id = deployed.id;
     drop(deployed);
     // before the first call, so that the client gets what this call emits
-    let request = SubscriptionRequest::new(String::new(), String::new(), "")?;
+    let request = SubscriptionRequest::for_socket();
     let events = subscribe(state, caller, deadline.at, class, Some(object), request).await?;
     let class = class.clone();
     let object = object.clone();

@@ -6,6 +6,7 @@ use axum::extract::ws::Utf8Bytes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use oprc_types::access::Action;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::SocketMethods;
 use oprc_types::error::Code;
@@ -15,6 +16,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
 use super::requests::Client;
+use crate::auth::Permission;
 use crate::handlers::invocation_request::MethodAddress;
 use crate::http::api_error::{ApiError, retry_after_ms};
 use crate::http::request::body::UNCOUNTED_BYTES;
@@ -70,6 +72,11 @@ impl ObjectConnection {
     /// Those of the call; `not-found` for a message without a method; `overloaded` without memory for its arguments.
     pub(super) async fn call(&self, event: &ConnectionEvent) -> Result<(), ApiError> {
         let Some(method) = self.method(event) else {
+            // A deployment can have removed `on_connect` since the handshake.
+            if *event == ConnectionEvent::Connect {
+                let permission = Permission::InClass(Action::Read, &self.class);
+                self.client.caller.check(permission)?;
+            }
             return without_method(event);
         };
         let address = MethodAddress {

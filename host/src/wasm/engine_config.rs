@@ -116,7 +116,7 @@ pub(super) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Res
     Engine::new(compiler_config(component_bytes).concurrency_support(true))
 }
 
-/// Creates an engine that maps and unmaps the memories and the stack of each turn; see `page_tables.rs`.
+/// Creates an engine that maps and unmaps the memories and the stack of each turn; see `kernel_resources.rs`.
 ///
 /// It checks none of the limits on a component, so an engine with a pool must have loaded the component before.
 ///

@@ -15,9 +15,9 @@ use super::error_mapping;
 use super::grid_access::{NoAccess, ObjectAccess};
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::kept_pages::KeptPages;
+use super::kernel_resources::KernelResources;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
-use super::page_tables::PageTables;
 use super::stdio;
 use super::store_data::{StoreData, new_store};
 use crate::fairness::{FairPool, Share};
@@ -40,7 +40,7 @@ pub(super) struct RuntimeLimits {
     pub(super) idle: Arc<IdleInstances>,
     pub(super) long_steps: Arc<LongSteps>,
     pub(super) kept_pages: Arc<KeptPages>,
-    pub(super) page_tables: Arc<PageTables>,
+    pub(super) kernel_resources: Arc<KernelResources>,
     pub(super) http_client: HttpClient,
 }
 
@@ -59,7 +59,7 @@ impl RuntimeLimits {
 
     /// Returns whether new calls must not use the components in `engine`.
     pub(super) fn is_retired(&self, engine: &Engine) -> bool {
-        self.kept_pages.is_retired(engine) || self.page_tables.is_retired(engine)
+        self.kept_pages.is_retired(engine) || self.kernel_resources.is_retired(engine)
     }
 
     /// Returns the empty memory share of a turn.
@@ -96,8 +96,8 @@ impl<'p> InstanceRun<'p> {
         access: Box<dyn ObjectAccess>,
     ) -> Self {
         Self::with_store(limits, place, call, access, |mut data| {
-            if limits.page_tables.watches(engine) {
-                data.memory.page_tables = Some(Arc::clone(&limits.page_tables));
+            if limits.kernel_resources.watches(engine) {
+                data.memory.kernel_resources = Some(Arc::clone(&limits.kernel_resources));
             }
             new_store(engine, data)
         })

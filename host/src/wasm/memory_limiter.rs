@@ -5,8 +5,8 @@ use std::sync::Arc;
 use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiter;
 
+use super::kernel_resources::KernelResources;
 use super::overload::no_memory;
-use super::page_tables::PageTables;
 use crate::fairness::{Share, ShareReached};
 
 /// Elements of one table.
@@ -32,7 +32,7 @@ pub(super) struct MemoryLimiter {
     /// The turns of the class have their share of the host's memory.
     pub(super) exhausted: Option<ShareReached>,
     /// Counts the growth of linear memories, if it watches the engine of the instance.
-    pub(super) page_tables: Option<Arc<PageTables>>,
+    pub(super) kernel_resources: Option<Arc<KernelResources>>,
 }
 
 impl MemoryLimiter {
@@ -45,7 +45,7 @@ impl MemoryLimiter {
             reserved_bytes: 0,
             denied: false,
             exhausted: None,
-            page_tables: None,
+            kernel_resources: None,
         }
     }
 
@@ -150,8 +150,8 @@ impl ResourceLimiter for MemoryLimiter {
                 return Ok(false);
             }
         }
-        if let Some(page_tables) = &self.page_tables {
-            page_tables.count_growth(bytes, self.bytes())?;
+        if let Some(kernel_resources) = &self.kernel_resources {
+            kernel_resources.count_growth(bytes, self.bytes())?;
         }
         Ok(true)
     }

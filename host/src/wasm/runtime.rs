@@ -24,12 +24,12 @@ use super::error_mapping;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
 use super::kept_pages::KeptPages;
+use super::kernel_resources::KernelResources;
 use super::linkers::{EngineRights, Linkers};
 use super::loaded_components::LoadedComponents;
 use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::{no_memory, no_memory_to_load};
-use super::page_tables::PageTables;
 use super::runtime_config::RuntimeConfig;
 use super::store_data::StoreData;
 use super::total_memory::guest_memory;
@@ -110,7 +110,7 @@ impl Runtime {
             http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
             long_steps,
             kept_pages,
-            page_tables: Arc::new(PageTables::new(&engine, config.page_table_bytes_max)),
+            kernel_resources: Arc::new(KernelResources::new(&engine, config.page_table_bytes_max)),
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(
@@ -470,7 +470,7 @@ impl Shared {
         if !limits.kept_pages.admits(&component) {
             linker = self.linker(code.footprint, EngineRights::TEAM_ENGINE_ONLY)?;
         }
-        if limits.page_tables.is_retired(linker.engine()) {
+        if limits.kernel_resources.is_retired(linker.engine()) {
             let is_async = code.footprint.is_async;
             linker = self.linkers.select_without_pool(is_async, &limits.ticker)?;
         }

@@ -11,12 +11,12 @@ mod footprint;
 mod hostile;
 mod instance_reuse;
 mod kept_pages;
+#[cfg(target_os = "linux")]
+mod kernel_resources;
 mod limits;
 mod loaded_code;
 mod logs;
 mod many_cases;
-#[cfg(target_os = "linux")]
-mod page_tables;
 mod queued_writes;
 mod resource_memory;
 mod resources;

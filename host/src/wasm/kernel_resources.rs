@@ -25,7 +25,7 @@ const RETIRED_TURN_BYTES_MAX: usize = MEMORY_MIB.default as usize * MIB;
 
 /// Measures the page tables of the process, and decides whether the pools are retired.
 #[derive(Debug)]
-pub(super) struct PageTables {
+pub(super) struct KernelResources {
     /// Stays open, so that a lack of descriptors cannot stop the measurement. `None` on a system without `/proc`.
     status: Option<Mutex<File>>,
     bytes_max: usize,
@@ -36,7 +36,7 @@ pub(super) struct PageTables {
     main_engine: Engine,
 }
 
-impl PageTables {
+impl KernelResources {
     pub(super) fn new(main_engine: &Engine, bytes_max: usize) -> Self {
         Self {
             status: File::open("/proc/self/status").ok().map(Mutex::new),
@@ -105,25 +105,25 @@ mod tests {
     use super::*;
 
     /// Returns a limit of 8 KiB for a process with `kib` of page tables.
-    fn page_tables(kib: usize) -> PageTables {
+    fn kernel_resources(kib: usize) -> KernelResources {
         let mut status = tempfile::tempfile().unwrap();
         writeln!(status, "VmLib:\t 99 kB\nVmPTE:\t {kib} kB").unwrap();
-        PageTables {
+        KernelResources {
             status: Some(Mutex::new(status)),
-            ..PageTables::new(&Engine::default(), 8 * KIB)
+            ..KernelResources::new(&Engine::default(), 8 * KIB)
         }
     }
 
     #[test]
     fn page_tables_at_the_limit_change_nothing() {
-        let tables = page_tables(8);
+        let tables = kernel_resources(8);
         let counted = tables.count_growth(GROWTH_PER_CHECK_BYTES, usize::MAX);
         assert!(counted.is_ok() && !tables.is_exceeded());
     }
 
     #[test]
     fn page_tables_past_the_limit_stop_large_turns_from_the_next_check_on() {
-        let tables = page_tables(9);
+        let tables = kernel_resources(9);
         let grows = |bytes, turn_bytes| tables.count_growth(bytes, turn_bytes).is_ok();
         assert!(grows(GROWTH_PER_CHECK_BYTES - 1, usize::MAX));
         assert!(!grows(1, RETIRED_TURN_BYTES_MAX + 1));

@@ -18,7 +18,7 @@ const CLOCK: &str = "clock";
 const OVERCOMMIT_FILE: &str = "/proc/sys/vm/overcommit_memory";
 /// The limit on the memory mappings of a process.
 const MAPPINGS_FILE: &str = "/proc/sys/vm/max_map_count";
-/// About twice what the engines of a host can need. Each stack takes two mappings, and each linear memory up to four.
+/// About twice what the engines of a host can need. Each stack takes two mappings, and each linear memory about four.
 const MAPPINGS_MIN: u64 = 262_144;
 
 pub(super) fn check() -> Vec<Finding> {

@@ -1,10 +1,11 @@
-//! Limits the page tables that the kernel keeps for the free slots of the engine for teams and of the async engine.
+//! Limits the page tables and [memory mappings](super::memory_mappings) that the kernel keeps for the free slots of the
+//! engine for teams and of the async engine.
 //!
 //! A page table takes 4 KiB for 2 MiB of addresses, so 2 MiB for the largest memory. The pool returns the pages of a turn with
 //! `madvise`, which keeps these tables. Linux 6.14 can free them, but not the last one of a memory: turns with ever smaller memories
 //! leave all of them. One team can so leave 4 GiB in 2,048 slots, and the engine has no way to unmap a slot.
 //!
-//! Beyond the limit, the host retires both pools until its restart. It loads their components into engines without a pool, which
+//! Beyond either limit, the host retires both pools until its restart. It loads their components into engines without a pool, which
 //! unmap the memory of each turn.
 
 use std::fs::File;
@@ -15,6 +16,7 @@ use oprc_types::limits::{MEMORY_MIB, MIB};
 use parking_lot::Mutex;
 use wasmtime::Engine;
 
+use super::memory_mappings::MemoryMappings;
 use super::overload::busy;
 use super::proc_files::{field_bytes, read_again};
 
@@ -22,32 +24,41 @@ use super::proc_files::{field_bytes, read_again};
 const GROWTH_PER_CHECK_BYTES: usize = 1_024 * MIB;
 /// The memory that a call in progress may still have in a retired pool. Each could otherwise leave 2 MiB more of page tables.
 const RETIRED_TURN_BYTES_MAX: usize = MEMORY_MIB.default as usize * MIB;
+/// What the retirement means for an operator.
+const SLOWDOWN: &str =
+    "short turns of teams and async components are slower until the host restarts";
 
-/// Measures the page tables of the process, and decides whether the pools are retired.
+/// Measures the page tables and mappings of the process, and decides whether the pools are retired.
 #[derive(Debug)]
 pub(super) struct KernelResources {
     /// Stays open, so that a lack of descriptors cannot stop the measurement. `None` on a system without `/proc`.
     status: Option<Mutex<File>>,
-    bytes_max: usize,
+    page_table_bytes_max: usize,
     /// The growth of linear memories since the last measurement.
     growth_bytes: AtomicUsize,
+    mappings: MemoryMappings,
     is_exceeded: AtomicBool,
     /// Never retired here. Otherwise a team could slow down all classes.
     main_engine: Engine,
 }
 
 impl KernelResources {
-    pub(super) fn new(main_engine: &Engine, bytes_max: usize) -> Self {
+    pub(super) fn new(
+        main_engine: &Engine,
+        page_table_bytes_max: usize,
+        mappings_max: usize,
+    ) -> Self {
         Self {
             status: File::open("/proc/self/status").ok().map(Mutex::new),
-            bytes_max,
+            page_table_bytes_max,
             growth_bytes: AtomicUsize::new(0),
+            mappings: MemoryMappings::new(mappings_max),
             is_exceeded: AtomicBool::new(false),
             main_engine: main_engine.clone(),
         }
     }
 
-    /// Returns whether the turns in `engine` must call [`Self::count_growth`].
+    /// Returns whether the turns in `engine` must call [`Self::count_memory`] and [`Self::count_growth`].
     pub(super) fn watches(&self, engine: &Engine) -> bool {
         !Engine::same(engine, &self.main_engine) && engine.pooling_allocator_metrics().is_some()
     }
@@ -55,6 +66,15 @@ impl KernelResources {
     /// Returns whether new calls must not use the components in `engine`.
     pub(super) fn is_retired(&self, engine: &Engine) -> bool {
         self.is_exceeded() && self.watches(engine)
+    }
+
+    /// Counts a new linear memory, and the mappings if that is due.
+    pub(super) fn count_memory(&self) {
+        if let Some(mappings) = self.mappings.add_memory()
+            && !self.is_exceeded.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(mappings, "memory mappings exceed their limit; {SLOWDOWN}");
+        }
     }
 
     /// Counts that a linear memory grows by `bytes`, in a turn that then has `turn_bytes`. Measures the page tables if that is due.
@@ -65,7 +85,7 @@ impl KernelResources {
         let growth_bytes = self.growth_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if growth_bytes >= GROWTH_PER_CHECK_BYTES {
             self.growth_bytes.store(0, Ordering::Relaxed);
-            self.check();
+            self.check_page_tables();
         }
         if self.is_exceeded() && turn_bytes > RETIRED_TURN_BYTES_MAX {
             return Err(busy("the host is moving the class to another engine"));
@@ -77,14 +97,14 @@ impl KernelResources {
         self.is_exceeded.load(Ordering::Relaxed)
     }
 
-    fn check(&self) {
+    fn check_page_tables(&self) {
         if let Some(bytes) = self.measure()
-            && bytes > self.bytes_max
+            && bytes > self.page_table_bytes_max
             && !self.is_exceeded.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
                 mib = bytes / MIB,
-                "page tables exceed their limit; short turns of teams and async components are slower until the host restarts"
+                "page tables exceed their limit; {SLOWDOWN}"
             );
         }
     }
@@ -110,7 +130,7 @@ mod tests {
         writeln!(status, "VmLib:\t 99 kB\nVmPTE:\t {kib} kB").unwrap();
         KernelResources {
             status: Some(Mutex::new(status)),
-            ..KernelResources::new(&Engine::default(), 8 * KIB)
+            ..KernelResources::new(&Engine::default(), 8 * KIB, usize::MAX)
         }
     }
 

@@ -1,6 +1,6 @@
 //! The linkers of the three engines, with all that guests may import. Those for teams and for async components start at their first use.
 //!
-//! Engines without a pool replace these two if page tables exceed their limit; see `kernel_resources.rs`.
+//! Engines without a pool replace these two if page tables or mappings exceed their limit; see `kernel_resources.rs`.
 
 use std::sync::OnceLock;
 

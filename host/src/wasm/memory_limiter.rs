@@ -151,6 +151,9 @@ impl ResourceLimiter for MemoryLimiter {
             }
         }
         if let Some(kernel_resources) = &self.kernel_resources {
+            if current == 0 {
+                kernel_resources.count_memory();
+            }
             kernel_resources.count_growth(bytes, self.bytes())?;
         }
         Ok(true)

@@ -31,6 +31,7 @@ use super::long_steps::LongSteps;
 use super::memory_footprint::Footprint;
 use super::overload::{no_memory, no_memory_to_load};
 use super::runtime_config::RuntimeConfig;
+use super::runtime_usage::RuntimeUsage;
 use super::store_data::StoreData;
 use super::total_memory::guest_memory;
 use crate::fairness::{FairPool, PoolSize, Share, Shareholder};
@@ -57,25 +58,6 @@ struct LoadCounts {
     memory: Counter,
     disk: Counter,
     compiled: Counter,
-}
-
-/// The resources in use, for metrics.
-pub(crate) struct RuntimeUsage {
-    /// Places of the running turns and the idle instances.
-    pub(crate) instances: usize,
-    pub(crate) instances_max: usize,
-    /// Memory of the running turns and the idle instances.
-    pub(crate) memory_bytes: usize,
-    pub(crate) memory_bytes_max: usize,
-    /// Memory of the loaded components.
-    pub(crate) code_bytes: usize,
-    pub(crate) code_bytes_max: usize,
-    /// Component loads since the start, by source.
-    pub(crate) loads: [(&'static str, u64); 3],
-    /// Components that are being compiled or wait for it.
-    pub(crate) compilations: usize,
-    /// Compilations since the start that ended at a limit, or in a crash.
-    pub(crate) refused: u64,
 }
 
 impl Runtime {
@@ -110,7 +92,11 @@ impl Runtime {
             http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
             long_steps,
             kept_pages,
-            kernel_resources: Arc::new(KernelResources::new(&engine, config.page_table_bytes_max)),
+            kernel_resources: Arc::new(KernelResources::new(
+                &engine,
+                config.page_table_bytes_max,
+                config.mappings_max,
+            )),
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(

@@ -1,4 +1,4 @@
-//! The limit on the page tables that free slots keep.
+//! The limits on the page tables and memory mappings that free slots keep.
 
 use std::sync::Arc;
 
@@ -59,4 +59,22 @@ async fn page_tables_past_the_limit_move_teams_to_an_engine_without_a_pool() {
     assert_eq!(rejected.kind(), Code::InvalidComponent);
     let without_team = fixture.load(&super::guest("guest_types")).await.unwrap();
     assert!(has_pool(&without_team));
+}
+
+#[tokio::test]
+async fn mappings_past_the_limit_move_teams_to_an_engine_without_a_pool() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
+    config.turns_max = 16;
+    config.mappings_max = 0;
+    let runtime = Runtime::new(&config).unwrap();
+    // the host counts after 512 memories
+    for _ in 0..64 {
+        let component = load(&runtime, 8).await.unwrap();
+        assert!(has_pool(&component));
+        assert_eq!(call_json(&component, "grow", "[1]").await, "1");
+    }
+    let after = load(&runtime, 8).await.unwrap();
+    assert!(!has_pool(&after));
+    assert_eq!(call_json(&after, "grow", "[1]").await, "1");
 }

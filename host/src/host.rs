@@ -12,6 +12,7 @@ use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::components::backfill;
 use crate::components::class_registry::ClassRegistry;
 use crate::components::deploy::DeployContext;
 use crate::components::deployments::Deployments;
@@ -137,7 +138,7 @@ impl Host {
         let server = host.server(
             &mesh,
             &runtime,
-            fetcher,
+            fetcher.clone(),
             secret_keys,
             classes.clone(),
             turns.clone(),
@@ -159,6 +160,7 @@ impl Host {
         ));
         host.spawn(publish(mesh.event_publisher().await?, odgm.clone()));
         host.spawn(preload::run(odgm.clone(), classes, runtime.clone()));
+        host.spawn(backfill::run(odgm.clone(), fetcher));
         host.spawn(gc::run(odgm.clone(), runtime.clone()));
         host.spawn(instance_expiry::run(odgm.clone(), runtime.clone()));
         host.tasks.spawn(

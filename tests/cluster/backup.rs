@@ -1,7 +1,8 @@
 //! A backup of a busy cluster is one state, and a new cluster continues with it: no money is lost or made, although accounts in
 //! different partitions pay each other all the time. The same holds for a mark of the archive.
 
-use oprc_tests::{Bank, Cluster, Party, Plan, TransferKind, eventually, seed};
+use oprc_tests::{Bank, Class, Cluster, Party, Plan, TransferKind, eventually, guests, seed};
+use oprc_types::id::Digest;
 
 use crate::run_in_turn;
 
@@ -45,6 +46,34 @@ fn new_cluster_continues_with_a_backup() {
         for bank in &banks {
             bank.check_money().await;
         }
+    });
+}
+
+#[test]
+fn new_host_and_backup_get_the_component_of_an_earlier_version() {
+    run_in_turn(async {
+        let cluster = Plan::of(HOSTS).start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let class = Class::deploy(&cluster, "Replaced", guests::echo(), "").await;
+        class.redeploy(guests::counter(), "").await.expect(200);
+        let file = format!("components/{}", Digest::of(&guests::echo()));
+        let earlier = |host| cluster.data_dir(host).join(&file);
+
+        cluster.add_host().await;
+        cluster.settled(HOSTS + 1).await;
+        for host in cluster.hosts() {
+            let fetched = || async { earlier(host).exists().then_some(()) };
+            eventually("each host has the component", fetched).await;
+        }
+
+        std::fs::remove_file(earlier(cluster.catalog_leader().await)).unwrap();
+        // A backup can fail while replicas move to the new host.
+        eventually("a backup is created", || async {
+            let created = cluster.cli(&["backup", "create", "backups"]).await;
+            assert!(!created.err.contains("does not store"), "{created:?}");
+            (created.code == 0).then_some(())
+        })
+        .await;
     });
 }
 

@@ -271,7 +271,7 @@ async fn read_component(
         offset,
     };
     let op = |_| Op::ReadChunk(read.clone());
-    let answer = context
+    let mut answer = context
         .state
         .call_admitted(
             Target::Catalog,
@@ -279,8 +279,18 @@ async fn read_component(
             Idempotency::Natural,
             op,
         )
-        .await?;
-    let Answer::ChunkRead(chunk) = answer else {
+        .await;
+    // The leader may not have fetched the component yet.
+    if matches!(&answer, Err(error) if error.problem().kind() == Code::NotFound) {
+        for host in context.state.live_hosts() {
+            let op = Op::ReadChunk(read.clone());
+            if let Ok(chunk) = context.state.mesh.call(host, op, context.deadline.at).await {
+                answer = Ok(chunk);
+                break;
+            }
+        }
+    }
+    let Answer::ChunkRead(chunk) = answer? else {
         return Err(ApiError::unexpected_answer());
     };
     let length = chunk.data.len() as u64;

@@ -1,5 +1,6 @@
 //! The components of classes: deployment, transfer between hosts, preloading and removal.
 
+pub(crate) mod backfill;
 pub(crate) mod class_registry;
 pub(crate) mod deploy;
 pub(crate) mod deployments;

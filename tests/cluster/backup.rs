@@ -55,7 +55,7 @@ fn new_host_and_backup_get_the_component_of_an_earlier_version() {
         let cluster = Plan::of(HOSTS).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Replaced", guests::echo(), "").await;
-        class.redeploy(guests::counter(), "").await.expect(200);
+        class.redeploy(guests::counter(), "").await.expect(201);
         let file = format!("components/{}", Digest::of(&guests::echo()));
         let earlier = |host| cluster.data_dir(host).join(&file);
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
-use h2::Reason;
+use h2_upstream::Reason;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
@@ -32,7 +32,7 @@ const MANIFEST: &str =
 const PIECE_BYTES: usize = 4 * KIB;
 
 /// The body of a request without a length. Dropping it ends the body.
-struct BodyWriter(mpsc::UnboundedSender<Result<Bytes, h2::Error>>);
+struct BodyWriter(mpsc::UnboundedSender<Result<Bytes, h2_upstream::Error>>);
 
 impl BodyWriter {
     fn send(&self, bytes: Vec<u8>) {
@@ -52,7 +52,7 @@ type PendingResponse = BoxFuture<'static, hyper::Result<Response<Incoming>>>;
 async fn begin(class: &Class, version: Version, path: &str) -> (BodyWriter, PendingResponse) {
     let address = class.http.address();
     let io = TokioIo::new(TcpStream::connect(address).await.unwrap());
-    let (sender, pieces) = mpsc::unbounded::<Result<Bytes, h2::Error>>();
+    let (sender, pieces) = mpsc::unbounded::<Result<Bytes, h2_upstream::Error>>();
     let body = StreamBody::new(pieces.map(|piece| piece.map(Frame::data)));
     let mut request = Request::builder()
         .method("POST")

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::future::join_all;
-use h2::RecvStream;
+use h2_upstream::RecvStream;
 use hyper::header::AUTHORIZATION;
 use hyper::{Method, Request, Response};
 use oprc_tests::grpc::{call, pb};

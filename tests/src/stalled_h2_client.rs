@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use h2::RecvStream;
-use h2::client::{Builder, ResponseFuture, SendRequest};
+use h2_upstream::RecvStream;
+use h2_upstream::client::{Builder, ResponseFuture, SendRequest};
 use hyper::{Request, Response};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -70,7 +70,10 @@ impl StalledH2Client {
     ///
     /// # Errors
     /// If the connection is closed.
-    pub async fn ask(&mut self, request: Request<Bytes>) -> Result<ResponseFuture, h2::Error> {
+    pub async fn ask(
+        &mut self,
+        request: Request<Bytes>,
+    ) -> Result<ResponseFuture, h2_upstream::Error> {
         let (parts, body) = request.into_parts();
         let mut send = self.send.clone().ready().await?;
         let (answer, mut rest) = send.send_request(Request::from_parts(parts, ()), false)?;
@@ -85,7 +88,7 @@ impl StalledH2Client {
     pub async fn head_of(
         &mut self,
         request: Request<Bytes>,
-    ) -> Result<Response<RecvStream>, h2::Error> {
+    ) -> Result<Response<RecvStream>, h2_upstream::Error> {
         self.ask(request).await?.await
     }
 

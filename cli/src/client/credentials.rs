@@ -45,11 +45,11 @@ pub(super) fn with_certificates(
 pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Failure> {
     let (text, origin) = match (&args.key_file, &args.key) {
         // The one that is left in the environment can have far more rights than the one that the user means.
-        (Some(_), Some(_)) => {
+        (Some(_), Some(key)) if !key.reveal().is_empty() => {
             let detail = "there are two keys: one in OPRC_KEY or --key, and one in OPRC_KEY_FILE or --key-file; unset one of them";
             return Err(Failure::Usage(detail.into()));
         }
-        (Some(file), None) => {
+        (Some(file), _) => {
             let name = file.display().to_string();
             if is_token(&name) && !file.exists() {
                 let detail = "OPRC_KEY_FILE or --key-file has a token instead of a file name; pass a token as OPRC_KEY";

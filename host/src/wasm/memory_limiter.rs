@@ -138,7 +138,7 @@ impl ResourceLimiter for MemoryLimiter {
         &mut self,
         current: usize,
         desired: usize,
-        _: Option<usize>,
+        maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
         let bytes = desired.saturating_sub(current);
         if current == 0 && desired == self.reserved_bytes {
@@ -151,7 +151,8 @@ impl ResourceLimiter for MemoryLimiter {
             }
         }
         if let Some(kernel_resources) = &self.kernel_resources {
-            if current == 0 {
+            // a growth beyond the maximum fails, so a guest could repeat it
+            if current == 0 && maximum.is_none_or(|maximum| desired <= maximum) {
                 kernel_resources.count_memory();
             }
             kernel_resources.count_growth(bytes, self.bytes())?;

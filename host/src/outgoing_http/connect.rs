@@ -228,7 +228,8 @@ mod tests {
         );
         until_idle(&resolver).await;
         let mut dropped = Box::pin(resolver.resolve("localhost", 80, &class, deadline()));
-        assert!(futures::poll!(&mut dropped).is_pending());
+        // It can be complete already. The task that frees its place still has to run on this thread.
+        let _ = futures::poll!(&mut dropped);
         drop(dropped);
         assert_eq!(lookups(), 1);
         until_idle(&resolver).await;

@@ -270,7 +270,8 @@ fn client_with_only_call_gets_no_messages_of_other_connections() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let mut class = Class::deploy(&root, "Room", guests::prober(), METHODS).await;
+        let manifest = format!("{METHODS}\nneeds_read = false");
+        let mut class = Class::deploy(&root, "Room", guests::prober(), &manifest).await;
         let mut ann = Connection::open(&class.object("lobby")).await;
         let (name, client) = key(&root, &[format!("call:{}", class.name)]).await;
         class.http = client;
@@ -291,12 +292,11 @@ fn client_with_only_call_gets_no_messages_of_other_connections() {
 }
 
 #[test]
-fn key_needs_both_scopes_without_on_connect() {
+fn key_needs_both_scopes() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let methods = "[class.socket]\non_message = \"receive\"";
-        let class = Class::deploy(&root, "Room", guests::prober(), methods).await;
+        let class = Class::deploy(&root, "Room", guests::prober(), METHODS).await;
         let path = path(&class.object("lobby"));
         let status = async |actions: &[&str], origin: &str| {
             let scopes: Vec<_> = actions

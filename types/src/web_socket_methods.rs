@@ -4,7 +4,7 @@
 use serde::Deserialize;
 
 use crate::catalog::SocketMethods;
-use crate::error::Problem;
+use crate::error::{Code, Problem};
 use crate::id::MethodName;
 
 /// The table `[class.socket]`.
@@ -17,26 +17,34 @@ pub(crate) struct SocketTable {
     message: Option<String>,
     #[serde(rename = "on_close")]
     close: Option<String>,
+    needs_read: Option<bool>,
 }
 
 impl SocketTable {
     /// Validates the names of the methods.
     ///
     /// # Errors
-    /// `invalid` for a malformed name.
+    /// `invalid` for a malformed name, and for `needs_read = false` without `on_connect`.
     pub(crate) fn check(self) -> Result<SocketMethods, Problem> {
         let Self {
             connect,
             message,
             close,
+            needs_read,
         } = self;
         for name in [&connect, &message, &close].into_iter().flatten() {
             MethodName::parse(name)?;
+        }
+        let allows_without_read = needs_read == Some(false);
+        if allows_without_read && connect.is_none() {
+            let detail = "with needs_read = false, [class.socket] needs on_connect, which decides whether a client may join";
+            return Err(Problem::new(Code::Invalid, detail));
         }
         Ok(SocketMethods {
             connect,
             message,
             close,
+            allows_without_read,
         })
     }
 }
@@ -59,10 +67,19 @@ mod tests {
             connect: Some("join".into()),
             message: Some("say".into()),
             close: Some("leave".into()),
+            allows_without_read: false,
         };
         let text =
             "[class.socket]\non_connect = \"join\"\non_message = \"say\"\non_close = \"leave\"";
         assert_eq!(parse(text), Ok(Some(methods)));
+    }
+
+    #[test]
+    fn clients_without_read_need_on_connect() {
+        let text = "[class.socket]\nneeds_read = false";
+        assert!(parse(text).unwrap_err().contains("on_connect"));
+        let methods = parse(&format!("{text}\non_connect = \"join\"")).unwrap();
+        assert!(methods.unwrap().allows_without_read);
     }
 
     #[test]

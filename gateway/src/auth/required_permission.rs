@@ -55,7 +55,7 @@ pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Perm
             | Resource::HeldTurn(class, _),
             _,
         ) => Permission::InClass(Read, class),
-        // a WebSocket of an object without `on_connect` also needs `read`, which its handler checks
+        // by default, a WebSocket of an object also needs `read`, which its handler checks
         (
             Resource::Function(class, _)
             | Resource::Call(class, ..)

@@ -183,6 +183,7 @@ fn socket_text(socket: &SocketMethods) -> String {
         connect,
         message,
         close,
+        allows_without_read,
     } = socket;
     let methods = [
         ("on_connect", connect),
@@ -192,7 +193,8 @@ fn socket_text(socket: &SocketMethods) -> String {
     let calls = methods
         .into_iter()
         .filter_map(|(key, method)| Some(format!("{key} calls {}", method.as_ref()?)));
-    calls.collect::<Vec<_>>().join(", ")
+    let access = allows_without_read.then(|| "needs_read = false".to_owned());
+    calls.chain(access).collect::<Vec<_>>().join(", ")
 }
 
 fn trigger_text(trigger: &Trigger) -> String {

@@ -169,6 +169,7 @@ impl LoadedComponent {
             connect,
             message,
             close,
+            ..
         }) = &settings.socket
         else {
             return Ok(());

@@ -198,6 +198,9 @@ pub struct SocketMethods {
     /// When the connection has ended.
     #[prost(string, optional, tag = "3")]
     pub close: Option<String>,
+    /// Clients need only the scope `call`. The method `connect` decides which ones may join.
+    #[prost(bool, tag = "4")]
+    pub allows_without_read: bool,
 }
 
 /// The shape of a grid that belongs to one class.

@@ -26,6 +26,8 @@ pub const SUSPENSIONS_VERSION: u32 = 8;
 const UPLOADS_VERSION: u32 = 8;
 /// The version of log entries whose hosts know [`ClassSettings::deterministic`].
 pub const DETERMINISTIC_VERSION: u32 = 11;
+/// The version of log entries whose hosts know [`super::SocketMethods::allows_without_read`].
+const NEEDS_READ_VERSION: u32 = 13;
 
 impl CatalogView {
     /// Checks that every host knows the settings of a class.
@@ -62,8 +64,11 @@ impl CatalogView {
         if !settings.schedules.is_empty() {
             self.check_version(SCHEDULES_VERSION, "for schedules")?;
         }
-        if settings.socket.is_some() {
+        if let Some(socket) = &settings.socket {
             self.check_version(SOCKETS_VERSION, "for WebSockets of objects")?;
+            if socket.allows_without_read {
+                self.check_version(NEEDS_READ_VERSION, "for the setting `needs_read`")?;
+            }
         }
         if settings.limits.upload_mib > 0 {
             self.check_version(UPLOADS_VERSION, "for uploads")?;
@@ -230,6 +235,14 @@ mod tests {
         };
         let mut cases = settings_with_first_versions();
         cases.push((deterministic, DETERMINISTIC_VERSION));
+        let without_read = ClassSettings {
+            socket: Some(SocketMethods {
+                allows_without_read: true,
+                ..SocketMethods::default()
+            }),
+            ..ClassSettings::default()
+        };
+        cases.push((without_read, NEEDS_READ_VERSION));
         for (settings, version) in cases {
             assert!(
                 view(version).check_settings(&settings).is_ok(),

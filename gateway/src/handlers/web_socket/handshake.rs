@@ -64,8 +64,7 @@ pub(crate) async fn open_object(
             ApiError::new(Code::NotFound, detail).hint("add [class.socket] to the manifest")
         );
     };
-    // No code of the class could reject this client.
-    if methods.connect.is_none() {
+    if !methods.allows_without_read {
         context.recheck_permission(Permission::InClass(Action::Read, class))?;
     }
     let class_id = deployed.id;

@@ -137,6 +137,7 @@ impl ObjectConnection {
             connect,
             message,
             close,
+            ..
         } = class.settings.socket.as_ref()?;
         let name = match event {
             ConnectionEvent::Connect => connect,

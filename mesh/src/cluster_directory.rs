@@ -69,11 +69,26 @@ impl Directory {
     /// Stores the catalog of another host if it is newer than the known one. Returns `false` if it belongs to another
     /// cluster.
     pub fn update_catalog(&self, view: Arc<CatalogView>) -> bool {
+        self.update_catalog_and_leaders(view, &[])
+    }
+
+    /// As [`Self::update_catalog`], with the leaders that the other host knows. A task that sees the catalog also sees these.
+    pub(crate) fn update_catalog_and_leaders(
+        &self,
+        view: Arc<CatalogView>,
+        leaders: &[Leadership],
+    ) -> bool {
         let mut is_own = true;
         self.catalog.send_if_modified(|known| {
             let own = cluster_of(known);
             is_own = own == 0 || cluster_of(&view) == 0 || own == cluster_of(&view);
-            let is_newer = is_own && view.revision > known.revision;
+            if !is_own {
+                return false;
+            }
+            for leads in leaders {
+                self.update_leader(*leads);
+            }
+            let is_newer = view.revision > known.revision;
             if is_newer {
                 *known = view;
             }

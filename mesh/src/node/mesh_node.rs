@@ -169,11 +169,11 @@ impl MeshNode {
             catalog
                 .classes
                 .share_with(&self.directory.catalog().classes);
-            if !self.directory.update_catalog(Arc::new(catalog)) {
+            if !self
+                .directory
+                .update_catalog_and_leaders(Arc::new(catalog), &read.leaderships)
+            {
                 return CatalogSource::OtherCluster;
-            }
-            for leadership in read.leaderships {
-                self.directory.update_leader(leadership);
             }
             return CatalogSource::OwnCluster;
         }

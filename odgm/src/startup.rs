@@ -265,11 +265,7 @@ fn spawn_catalog_leadership(
         CancellationToken::new(), // It ends with the group.
     );
     tasks.spawn(follow);
-    tasks.spawn(
-        leadership
-            .clone()
-            .count_changes(catalog_group.watch_leader()),
-    );
+    tasks.spawn(leadership.clone().follow_log(catalog_group.watch_leader()));
 }
 
 /// Keeps the partitions, the logs and the log version of this host in line with the catalog.

@@ -78,13 +78,18 @@ impl HostLeaderships {
         self.set(group, None);
     }
 
-    /// Counts the changes of a group's leader until the group stops.
-    pub(crate) async fn count_changes(self: Arc<Self>, mut leader: LeaderWatch) {
-        let mut before = None;
+    /// Follows a log until it stops: counts the changes of its leader, and notifies [`Self::changed`].
+    ///
+    /// [`Self::follow`] is not enough for that. A new shared log gets its partitions only after its leader has reported to the catalog.
+    pub(crate) async fn follow_log(self: Arc<Self>, mut leader: LeaderWatch) {
+        let mut before = LeaderStatus::default();
         loop {
-            let now = leader.status().leader;
-            if now.is_some() && now != before {
+            let now = leader.status();
+            if now.leader.is_some() && now.leader != before.leader {
                 self.leader_changes.increment();
+            }
+            if now.leading_term != before.leading_term {
+                self.changed.notify_one();
             }
             before = now;
             if !leader.changed().await {

@@ -278,7 +278,7 @@ impl LocalPartitions {
             started => Arc::new(started?),
         };
         self.tasks
-            .spawn(self.leadership.clone().count_changes(group.watch_leader()));
+            .spawn(self.leadership.clone().follow_log(group.watch_leader()));
         let mut partitions = group.watch_partitions();
         let changed = self.changed.clone();
         self.tasks.spawn(async move {

@@ -145,6 +145,19 @@ async fn lost_leader_causes_an_election_without_a_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn election_in_a_log_without_partitions_wakes_the_reconciler() {
+    let network = LocalNetwork::new(12);
+    let host = Host::start(&network, TestDataDir::new()).await;
+    let leaderships = Arc::new(HostLeaderships::new(NodeId(host.node)));
+    let changed = leaderships.changed();
+    tokio::spawn(leaderships.follow_log(host.group.watch_leader()));
+    host.group.initialize([host.node].into()).await.unwrap();
+    let woken = tokio::time::timeout(Duration::from_mins(1), changed.notified());
+    woken.await.unwrap();
+    assert!(host.group.watch_leader().status().leading_term.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn drain_leaves_a_group_with_one_voter_as_it_is() {
     let network = LocalNetwork::new(12);
     let a = Host::start(&network, TestDataDir::new()).await;

@@ -144,7 +144,7 @@ impl OpenedDataDir {
             shared_catalog.clone(),
             leadership.clone(),
             tasks.clone(),
-            config.entries_in_flight,
+            &config,
         )?);
         let odgm = Odgm {
             peer_requests: PeerRequests {

@@ -1,4 +1,4 @@
-//! A team that exceeds its storage quota stops only its own writes and uploads.
+//! A team that exceeds its storage quota or its write rate stops only its own writes and uploads.
 
 use bytes::Bytes;
 use oprc_tests::metrics::Metrics;
@@ -155,5 +155,41 @@ fn team_past_its_quota_stops_only_itself() {
         data_past_the_quota_stops_only_its_team(&server, &root, &blue).await;
         dry_runs_count_for_their_team(&root, &blue).await;
         messages_to_classes_without_a_team_are_limited(&root, &blue).await;
+    });
+}
+
+#[test]
+fn team_past_its_write_rate_stops_only_its_large_writes() {
+    oprc_tests::run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let root = close(&server, &["--team-write-kib", "1"]).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let deploy = async |team: &str| {
+            let http = root.with_key(&team_token(&root, team).await);
+            Class::deploy(&http, team, guests::counter(), "").await
+        };
+        // It uses the rate of eight minutes.
+        let write = async |class: &Class, id: &str| {
+            class.object(id).put(&large_fields(MIB / 2)).send().await
+        };
+        let red = deploy("Red").await;
+        write(&red, "first").await.expect(201);
+        let problem = write(&red, "second").await.problem(Code::Overloaded);
+        assert!(
+            problem.to_string().contains("--team-write-kib"),
+            "{problem}"
+        );
+        let padded = format!(r#"{{"by": {} 1}}"#, " ".repeat(MIB / 8));
+        let call = red.object("o").method("increment");
+        let call = call.body("application/json", padded);
+        let refused = call.header("prefer", "respond-async").send().await;
+        refused.problem(Code::Overloaded);
+
+        assert_eq!(increment(&red).await, 200);
+        write(&deploy("Blue").await, "first").await.expect(201);
+        let without_team = Class::deploy(&root, "Gray", guests::counter(), "").await;
+        for id in ["first", "second"] {
+            write(&without_team, id).await.expect(201);
+        }
     });
 }

@@ -3,6 +3,8 @@
 //!
 //! Each comment says what happens beyond the limit. A test checks each limit at its value and one past it.
 
+use std::num::NonZeroU32;
+
 /// Bytes of a kibibyte.
 pub const KIB: usize = 1024;
 /// Bytes of a mebibyte.
@@ -18,6 +20,8 @@ pub const DEFAULT_GRID_PARTITIONS: u32 = 16;
 pub const GRID_PARTITIONS_MAX: u32 = 256;
 /// Disk space of the partitions that share a log, by default. Beyond it, the log is split.
 pub const SPLIT_LOG_MIB_DEFAULT: u64 = 8 * 1024;
+/// What a team can write per second on one host, by default. Beyond it, writes wait, and then fail with `overloaded`.
+pub const TEAM_WRITE_KIB_DEFAULT: NonZeroU32 = NonZeroU32::new(4 * 1024).unwrap();
 
 /// Length of class, method and function names; longer is `invalid`.
 pub const CLASS_NAME_BYTES_MAX: usize = 64;

@@ -44,6 +44,7 @@ mod tests {
             block_cache_mib: 1,
             disk_reserve_mib: None,
             team_quota_mib: None,
+            team_write_kib: oprc_types::limits::TEAM_WRITE_KIB_DEFAULT,
             logs: 0,
             split_logs: false,
             split_log_mib: 1,

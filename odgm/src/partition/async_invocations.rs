@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
@@ -10,6 +11,7 @@ use super::commit_work::SMALL_COMMIT_BYTES_MAX;
 use super::group_command::COMMAND_MAX;
 use super::handle::Partition;
 use super::problems::not_leader;
+use super::write_rates::WriteKind;
 use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredOutcome};
 use crate::error::OdgmError;
 use crate::state_machine::CommittedState as _;
@@ -48,6 +50,10 @@ impl Partition {
         adapt_to_log_version(&mut message, self.log.catalog.view().log_version());
         self.check_space_for_call(&message, is_from_team)?;
         let bytes = message.bytes();
+        if let Some(team) = self.team_of_call(&message) {
+            let rates = &self.log.write_rates;
+            rates.admit(team, bytes, WriteKind::New).await?;
+        }
         let share = self.wait_for_team_share(&message.class, bytes).await?;
         let permit = if share.is_none() && bytes > SMALL_COMMIT_BYTES_MAX {
             self.wait_for_call_budget(bytes).await?
@@ -72,6 +78,12 @@ impl Partition {
                 Err(not_leader(None))
             }
         }
+    }
+
+    /// The team whose write rate a call uses: that of its class, or else the account of its caller.
+    fn team_of_call(&self, message: &Message) -> Option<Team> {
+        let of_class = self.log.catalog.teams().of_name(&message.class);
+        of_class.or_else(|| Some(Team::of(message.async_invocation.as_ref()?.team.as_ref()?)))
     }
 
     /// Checks the disks, and the storage quota that a call counts for.

@@ -11,6 +11,7 @@ use super::batch_proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
 use super::pending_entries::CommitCaller;
 use super::pending_messages::MessageBudgets;
 use super::work_shares::{QueuedWork, WorkShares};
+use super::write_rates::WriteRates;
 use crate::catalog::SharedCatalog;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
@@ -22,6 +23,8 @@ pub(crate) struct LocalLog {
     pub(super) poison: Poison,
     pub(super) commits: mpsc::Sender<QueuedCommit>,
     pub(super) shares: WorkShares,
+    /// All logs of the host share them.
+    pub(super) write_rates: Arc<WriteRates>,
     pub(super) budgets: MessageBudgets,
     /// See [`Self::spawn`].
     tasks: TaskTracker,
@@ -42,6 +45,7 @@ impl LocalLog {
         group: Arc<Group>,
         entries_in_flight: usize,
         catalog: Arc<SharedCatalog>,
+        write_rates: Arc<WriteRates>,
         stop: CancellationToken,
     ) -> (Self, Proposer) {
         let (commits, queue) = mpsc::channel(QUEUED_COMMITS_MAX);
@@ -63,6 +67,7 @@ impl LocalLog {
                 poison,
                 commits,
                 shares: WorkShares::default(),
+                write_rates,
                 budgets: MessageBudgets::new(),
                 tasks: TaskTracker::new(),
                 catalog,

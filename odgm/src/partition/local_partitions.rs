@@ -21,7 +21,9 @@ use tokio_util::task::TaskTracker;
 use super::handle::Partition;
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
+use super::write_rates::WriteRates;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::peers::peer_client::PeerClient;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
@@ -42,6 +44,7 @@ pub(crate) struct LocalPartitions {
     leadership: Arc<HostLeaderships>,
     tasks: TaskTracker,
     entries_in_flight: usize,
+    write_rates: Arc<WriteRates>,
     /// See [`Self::set_catalog_current`].
     is_catalog_current: AtomicBool,
     /// Locked while partitions start and stop.
@@ -81,7 +84,7 @@ impl LocalPartitions {
         catalog: Arc<SharedCatalog>,
         leadership: Arc<HostLeaderships>,
         tasks: TaskTracker,
-        entries_in_flight: usize,
+        config: &OdgmConfig,
     ) -> Result<Self, OdgmError> {
         let store = &context.store;
         let mut stored: BTreeSet<u64> = store.state.groups()?.into_iter().collect();
@@ -104,7 +107,8 @@ impl LocalPartitions {
             changed: Arc::default(),
             leadership,
             tasks,
-            entries_in_flight,
+            entries_in_flight: config.entries_in_flight,
+            write_rates: Arc::new(WriteRates::new(config.team_write_kib)),
             is_catalog_current: AtomicBool::new(false),
             stopped: Mutex::new(StoppedGroups {
                 leftovers,
@@ -291,6 +295,7 @@ impl LocalPartitions {
             group,
             self.entries_in_flight,
             self.catalog.clone(),
+            self.write_rates.clone(),
             stop.clone(),
         );
         self.tasks.spawn(proposer.run(stop));

@@ -25,3 +25,4 @@ mod send_limits;
 pub(crate) mod submission;
 pub(crate) mod timer_windows;
 mod work_shares;
+pub(crate) mod write_rates;

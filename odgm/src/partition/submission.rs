@@ -14,6 +14,7 @@ use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
 use super::send_limits::{SendLimits, SendingPart};
 use super::work_shares::QueuedWork;
+use super::write_rates::WriteKind;
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::raft::CROSS_PARTITION_VERSION;
@@ -95,7 +96,7 @@ impl PendingCommit {
     }
 }
 
-/// Whether a commit is checked against the disk's reserve and the quotas of teams.
+/// Whether a commit is checked against the disk's reserve, and the quotas and write rates of teams.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Space {
     Needed,
@@ -198,6 +199,12 @@ impl Partition {
         }
         let bytes = Self::checked_bytes(&commit, other_bytes)?;
         let positions = checked_positions(&commit, &others)?;
+        if space == Space::Needed
+            && let Some(team) = self.team_of_commit(&commit)
+        {
+            let rates = &self.log.write_rates;
+            rates.admit(team, bytes, WriteKind::of(&commit)).await?;
+        }
         let (work_bytes, work) = self.admit_work(&commit, &others).await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
         let has_share = work.permit.is_some() || work.team_permit.is_some();

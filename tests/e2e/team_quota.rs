@@ -6,7 +6,7 @@ use oprc_tests::values::large_fields;
 use oprc_tests::{Class, Http, Kind, Server, eventually, guests};
 use oprc_types::error::Code;
 use oprc_types::id::Digest;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::authorization::close;
 
@@ -33,6 +33,12 @@ fn large_component() -> Bytes {
     component.push((size >> 21) as u8);
     component.resize(component.len() + size, 0);
     component.into()
+}
+
+/// About 400 KB that do not compress well.
+fn random_text() -> String {
+    let random = |number: u32| Digest::of(&number.to_be_bytes()).to_string();
+    (0..6_000).map(random).collect()
 }
 
 async fn increment(class: &Class) -> u16 {
@@ -120,8 +126,7 @@ async fn messages_to_classes_without_a_team_are_limited(root: &Http, blue: &Clas
     let gray = root.with_key(made.expect(201).json()["token"].as_str().unwrap());
     let audit = Class::deploy(root, "Audit", guests::counter(), "").await;
     let mailer = Class::deploy(&gray, "Gray", guests::mailer(), "").await;
-    let random = |number: u32| Digest::of(&number.to_be_bytes()).to_string();
-    let payload: String = (0..6_000).map(random).collect();
+    let payload = random_text();
     let send = async |class: &str| {
         let message = json!({ "class": class, "function": "nope", "payload": payload });
         mailer.object("o").invoke("send-to-function", message).await
@@ -142,6 +147,38 @@ async fn messages_to_classes_without_a_team_are_limited(root: &Http, blue: &Clas
     .await;
     assert_eq!(call_later(root).await, 202);
     assert_eq!(increment(blue).await, 200);
+}
+
+#[test]
+fn asynchronous_calls_with_the_scope_call_have_a_quota() {
+    oprc_tests::run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let root = close(&server, &["--team-quota-mib", "1"]).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.messages]\nattempts = 100";
+        let class = Class::deploy(&root, "Open", guests::prober(), manifest).await;
+        let client = async |name: &str, scope: &str| {
+            let key = json!({ "name": name, "scopes": [scope] });
+            let made = root.post("/api/v1/keys").json(&key).send().await;
+            class.through(&root.with_key(made.expect(201).json()["token"].as_str().unwrap()))
+        };
+        let call_later = async |class: &Class, method: &str, arguments: &Value| {
+            let call = class.object("o").method(method).json(arguments);
+            call.header("prefer", "respond-async").send().await.status
+        };
+        let hostile = client("hostile", "call").await;
+        // The other calls wait behind its retries.
+        assert_eq!(call_later(&hostile, "explode", &json!({})).await, 202);
+        let large = json!({ "token": random_text() });
+        eventually("the key's calls are refused", || async {
+            (call_later(&hostile, "append", &large).await == 507).then_some(())
+        })
+        .await;
+        for (name, scope) in [("other", "call"), ("backend", "invoke")] {
+            let caller = client(name, scope).await;
+            assert_eq!(call_later(&caller, "explode", &json!({})).await, 202);
+        }
+    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::access::{Action, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Team, Token};
+use oprc_types::access::{Action, ClassPatterns, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Team, Token};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
@@ -82,6 +82,25 @@ impl Caller {
                 None => "jwt:*".to_owned(),
             },
         }
+    }
+
+    /// Names the storage account for the caller's asynchronous calls, if `class` has no team: the patterns of its team, or else its key.
+    /// JWTs without a team have one together. `None` for other callers that can deploy or write the class, and so need no calls to fill it.
+    pub(crate) fn storage_account(&self, class: &ClassName) -> Option<ClassPatterns> {
+        let deployable = self.deployable_classes()?;
+        if !deployable.patterns.is_empty() {
+            return Some(deployable);
+        }
+        if self.scopes.allow(Action::Invoke, Some(class)) {
+            return None;
+        }
+        let name = match self.principal.as_ref()? {
+            Principal::Key { name, .. } => name.to_string(),
+            Principal::Jwt(_) => "jwt:*".to_owned(),
+        };
+        Some(ClassPatterns {
+            patterns: vec![name],
+        })
     }
 
     /// The limits that apply to the caller at this gateway.

@@ -66,8 +66,7 @@ pub(crate) async fn submit(
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
     let target = Target::Invocation(class, object, id);
-    let deployable = caller.deployable_classes();
-    let team = deployable.filter(|classes| !classes.patterns.is_empty());
+    let team = caller.storage_account(class);
     let operation = |revision| {
         Op::Submit(Submit {
             is_from_team: team.is_some(),

@@ -30,7 +30,7 @@ const CALL_TEAM_VERSION: u32 = 13;
 
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
-    /// for the object. `is_from_team` says whether the caller's key belongs to a team. A large call first waits for the
+    /// for the object. `is_from_team` says whether the caller has a storage account. A large call first waits for the
     /// [share](super::work_shares) of its class's team, or for the log's budget if there is no team.
     ///
     /// # Errors

@@ -4,7 +4,8 @@
 //! quota, a host reads them in the background. Each sender then has an *account* with a quota of its own. So a team can stop only
 //! its own messages.
 //!
-//! A sender is a team: its classes, and its keys and tokens that make asynchronous calls. An account has the form of a team whose
+//! A sender is a team: its classes, and its keys and tokens that make asynchronous calls. A caller with only the scope `call`
+//! is a sender too, whose pattern is its name. An account has the form of a team whose
 //! only pattern matches no class. So checks, overdrafts, reports and metrics treat it like any other full receiver.
 
 use std::collections::BTreeMap;

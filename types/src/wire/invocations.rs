@@ -13,10 +13,10 @@ pub struct Submit {
     /// with a client's key. For a function, the id determines the partition that stores the call.
     #[prost(message, required, tag = "1")]
     pub invoke: Invoke,
-    /// The caller can deploy some classes, but not all. The storage quota then also limits calls of a class without a team.
+    /// The caller belongs to a team, or has only the scope `call`. The storage quota then also limits calls of a class without a team.
     #[prost(bool, tag = "2")]
     pub is_from_team: bool,
-    /// With `is_from_team`: the classes that the caller can deploy. Older gateways leave it out.
+    /// With `is_from_team`: the classes that the caller can deploy, or else its name. Older gateways leave it out.
     #[prost(message, optional, tag = "3")]
     pub team: Option<ClassPatterns>,
 }

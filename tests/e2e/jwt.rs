@@ -105,16 +105,11 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
             .to_string();
         assert!(result.contains(missing), "{result}");
     }
-    // a caller without permissions is authenticated all the same
-    let idle = root.with_key(&mint.token("bob", "openid profile"));
-    idle.get(hers.object("o").path())
-        .send()
-        .await
-        .problem(Code::Denied);
-    assert_eq!(
-        idle.get("/api/v1/classes").send().await.expect(200).json()["items"],
-        json!([])
-    );
+    // also routes that need no particular scope, or check it later
+    let stranger = root.with_key(&mint.token("bob", "openid profile"));
+    for path in [&hers.object("o").path(), "/api/v1/classes", "/api/v1/ws"] {
+        stranger.get(path).send().await.problem(Code::Denied);
+    }
     by_grpc(&server, &class, &alice, &mint).await;
     let url = server.url();
     let shown = [("OPRC_SERVER", url.as_str()), ("OPRC_KEY", alice.as_str())];

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::caller_share_pool::{CallerPool, CallerShare, FREE_FACTOR, NoUnits};
+use super::subject_shares::{is_subject, subjects_max};
 
 /// The calls in the class of a new call count a quarter more. A caller with one stuck class can thus still call its other classes.
 const SAME_CLASS_DIVISOR: usize = 4;
@@ -35,7 +36,7 @@ impl CallShares {
             return Ok(None);
         }
         // counted before the check, so that concurrent calls see each other
-        let share = self.0.take(caller, 1)?;
+        let share = self.0.take_if(caller, 1, |held| held.may_take(1, slots))?;
         let held = self.0.held_by(caller) - 1;
         let held_max = slots.saturating_sub(in_use).saturating_mul(FREE_FACTOR);
         let is_within = |same_class: usize| held + same_class / SAME_CLASS_DIVISOR < held_max;
@@ -49,11 +50,20 @@ impl CallShares {
 
     /// The calls that the largest other caller has beyond the most that one can get of `slots`. It has such calls only after the
     /// number of slots has fallen. They must not count against `caller`, because they can last for minutes.
+    /// For a key, all subjects of JWTs together are such a caller too.
     pub(super) fn excess_of_others(&self, caller: &str, slots: usize) -> usize {
         if caller.is_empty() {
             return 0;
         }
         let held_max = slots - slots / (FREE_FACTOR + 1);
-        self.0.most_held_except(caller).saturating_sub(held_max)
+        let excess = self.0.most_held_except(caller).saturating_sub(held_max);
+        if is_subject(caller) {
+            return excess;
+        }
+        excess.max(
+            self.0
+                .held_by_subjects()
+                .saturating_sub(subjects_max(slots)),
+        )
     }
 }

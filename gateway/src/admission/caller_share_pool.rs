@@ -2,7 +2,7 @@
 //!
 //! A client decides how long it sends a body or reads a stream. So a caller may only hold three times as much as is still free:
 //! one alone gets three quarters, and always leaves something to the next one. The hosts share their places among classes by the
-//! same rule (`host/src/fairness/class_share_pool.rs`).
+//! same rule (`host/src/fairness/class_share_pool.rs`). The subjects of JWTs also have [one share together](super::subject_shares).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution};
 use parking_lot::Mutex;
 
+use super::subject_shares::{Held, is_subject};
 use crate::http::api_error::ApiError;
 
 /// How many times the free units one caller may hold.
@@ -27,6 +28,8 @@ struct Usage {
     in_use: usize,
     /// The units of each caller with a name.
     by_caller: HashMap<Arc<str>, usize>,
+    /// The units of all subjects of JWTs.
+    by_subjects: usize,
 }
 
 /// The units that a caller holds until this is dropped.
@@ -64,26 +67,29 @@ impl CallerPool {
         caller: &str,
         units: usize,
     ) -> Result<CallerShare, NoUnits> {
-        self.take_within(caller, units, usize::MAX)
+        self.take_if(caller, units, |_| true)
     }
 
-    /// As [`Self::take`], but a caller with a name can hold at most `held_max` units.
+    /// As [`Self::take`], but a caller with a name also needs `is_allowed` for what it holds so far.
     ///
     /// # Errors
     /// [`NoUnits`]
-    pub(super) fn take_within(
+    pub(super) fn take_if(
         self: &Arc<Self>,
         caller: &str,
         units: usize,
-        held_max: usize,
+        is_allowed: impl FnOnce(Held) -> bool,
     ) -> Result<CallerShare, NoUnits> {
         let mut usage = self.usage.lock();
         let free = (self.units_max - usage.in_use).checked_sub(units);
         let free = free.ok_or(NoUnits::AllInUse(self.units_max))?;
         // plus one: otherwise no caller could take the last unit
-        let held_max = held_max.min(FREE_FACTOR.saturating_mul(free.saturating_add(1)));
+        let held_max = FREE_FACTOR.saturating_mul(free.saturating_add(1));
+        let is_allowed = |held: Held| {
+            held.own + units <= held_max && held.may_take(units, self.units_max) && is_allowed(held)
+        };
         let caller = (!caller.is_empty())
-            .then(|| usage.take_share(caller, units, held_max))
+            .then(|| usage.take_share(caller, units, is_allowed))
             .transpose()?;
         usage.in_use += units;
         Ok(CallerShare {
@@ -103,6 +109,11 @@ impl CallerPool {
         usage.by_caller.get(caller).copied().unwrap_or(0)
     }
 
+    /// The units of all subjects of JWTs.
+    pub(super) fn held_by_subjects(&self) -> usize {
+        self.usage.lock().by_subjects
+    }
+
     /// The most units that any other caller with a name holds. Visits all of them.
     pub(super) fn most_held_except(&self, caller: &str) -> usize {
         let usage = self.usage.lock();
@@ -119,20 +130,27 @@ impl CallerPool {
 }
 
 impl Usage {
-    /// Counts units for a caller, unless it would then hold more than `held_max`.
+    /// Counts units for a caller, if what it holds `is_allowed`.
     fn take_share(
         &mut self,
         caller: &str,
         units: usize,
-        held_max: usize,
+        is_allowed: impl FnOnce(Held) -> bool,
     ) -> Result<Arc<str>, NoUnits> {
         let known = self.by_caller.get_key_value(caller);
         let (name, held) = known.map_or_else(
             || (Arc::from(caller), 0),
             |(name, held)| (name.clone(), *held),
         );
-        if held + units > held_max {
+        let by_subjects = is_subject(caller).then_some(self.by_subjects);
+        if !is_allowed(Held {
+            own: held,
+            by_subjects,
+        }) {
             return Err(NoUnits::ShareInUse(held));
+        }
+        if by_subjects.is_some() {
+            self.by_subjects += units;
         }
         self.by_caller.insert(name.clone(), held + units);
         Ok(name)
@@ -144,6 +162,9 @@ impl Drop for CallerShare {
         let mut usage = self.pool.usage.lock();
         usage.in_use -= self.units;
         let Some(caller) = &self.caller else { return };
+        if is_subject(caller) {
+            usage.by_subjects -= self.units;
+        }
         if let Some(held) = usage.by_caller.get_mut(caller) {
             *held -= self.units;
             if *held == 0 {
@@ -159,7 +180,7 @@ impl NoUnits {
         let detail = match self {
             Self::AllInUse(max) => format!("the gateway has {max} {units}, which is its limit"),
             Self::ShareInUse(held) => {
-                format!("this API key has {held} {units}, which is its fair share at this gateway")
+                format!("this caller has {held} {units}, which is its fair share at this gateway")
             }
         };
         ApiError::new(Code::Overloaded, detail).execution(Execution::NotRun)
@@ -193,6 +214,21 @@ mod tests {
         );
         drop((first, second));
         assert_eq!((pool.in_use(), pool.usage.lock().by_caller.len()), (0, 0));
+    }
+
+    #[test]
+    fn subjects_leave_units_to_further_subjects_and_to_keys() {
+        let pool = CallerPool::new(1_024);
+        let subject = |number| take_all(&pool, &format!("jwt:{number}"));
+        let first = subject(0);
+        assert_eq!(first.len(), 640);
+        assert!(pool.take("jwt:large", 17).is_err() && pool.take("jwt:large", 16).is_ok());
+        let others: Vec<_> = (1..=64).map(subject).collect();
+        assert!(others.iter().all(|held| held.len() == 4));
+        assert!(subject(65).is_empty());
+        assert_eq!(take_all(&pool, "key:a").len(), 96);
+        drop((first, others));
+        assert_eq!(pool.held_by_subjects(), 0);
     }
 
     #[test]

@@ -13,6 +13,10 @@ use crate::http::api_error::ApiError;
 
 /// Handlers of a caller without a limit `concurrency`: a quarter of the places that one class can have on a host.
 const HANDLERS_DEFAULT: usize = 256;
+/// While the subjects of JWTs have this many handlers together, half of the places of a class ...
+const CROWDED_HANDLERS: usize = 512;
+/// ... each can have this many. A browser opens six connections to a server.
+const CROWDED_SUBJECT_HANDLERS: usize = 8;
 
 /// The running handlers of all callers.
 pub(super) struct HandlerLimits(Arc<CallerPool>);
@@ -32,12 +36,18 @@ impl HandlerLimits {
         rates: RateLimits,
         is_admin: bool,
     ) -> Result<CallerShare, ApiError> {
-        let max = match rates.concurrency {
+        let mut max = match rates.concurrency {
             0 if is_admin => usize::MAX,
             0 => HANDLERS_DEFAULT,
             concurrency => usize::try_from(concurrency).unwrap_or(usize::MAX),
         };
-        self.0.take_within(caller, 1, max).map_err(|_| {
+        let share = self.0.take_if(caller, 1, |held| {
+            if held.by_subjects >= Some(CROWDED_HANDLERS) {
+                max = max.min(CROWDED_SUBJECT_HANDLERS);
+            }
+            held.own < max
+        });
+        share.map_err(|_| {
             let detail =
                 format!("this caller has {max} running HTTP handlers, its limit at this gateway");
             ApiError::new(Code::Overloaded, detail)
@@ -52,6 +62,16 @@ mod tests {
     use super::*;
 
     const ATTEMPTS: usize = 4 * HANDLERS_DEFAULT;
+
+    #[test]
+    fn subjects_get_few_handlers_while_they_have_many_together() {
+        let limits = HandlerLimits::new();
+        let held = ["jwt:a", "jwt:b", "jwt:c", "key:d"].map(|caller| {
+            let admit = || limits.admit(caller, RateLimits::default(), false).ok();
+            std::iter::from_fn(admit).collect::<Vec<_>>()
+        });
+        assert_eq!(held.map(|shares| shares.len()), [256, 256, 8, 256]);
+    }
 
     #[test]
     fn caller_gets_handlers_up_to_its_limit() {

@@ -163,7 +163,7 @@ fn one_key_cannot_take_the_places_of_others() {
         .unwrap();
     let error = expect_overloaded(admission.reserve_body_memory("key:a", 100 * UNIT_BYTES));
     assert!(
-        error.problem().detail.contains("this API key has 700 KiB"),
+        error.problem().detail.contains("this caller has 700 KiB"),
         "{}",
         error.problem().detail
     );
@@ -226,11 +226,34 @@ fn key_with_a_stuck_class_can_call_its_other_classes() {
 }
 
 #[test]
-fn many_callers_can_use_all_slots() {
+fn many_keys_can_use_all_slots() {
     let admission = admission(100, 0);
-    let call = |number| admission.admit_call(&format!("jwt:{number}"), "A", None, unlimited());
+    let call = |number| admission.admit_call(&format!("key:{number}"), "A", None, unlimited());
     let _all: Vec<_> = (0..100).map(|number| call(number % 20).unwrap()).collect();
     expect_overloaded(call(20));
+}
+
+#[test]
+fn many_subjects_leave_slots_to_keys() {
+    let admission = admission(1_024, 0);
+    let admit = |caller: &str, class| {
+        let request = admission
+            .admit_request(RequestKind::Call, caller, unlimited())
+            .ok()?;
+        Some((
+            request,
+            admission
+                .admit_call(caller, class, None, unlimited())
+                .ok()?,
+        ))
+    };
+    let subjects = (0..2_000).filter_map(|number| admit(&format!("jwt:{number}"), "A"));
+    let calls: Vec<_> = subjects.collect();
+    assert_eq!(calls.len(), 952);
+    let of_key = || std::iter::from_fn(|| admit("key:a", "B")).collect::<Vec<_>>();
+    assert_eq!(of_key().len(), 72);
+    admission.latency.set_limit(64);
+    assert_eq!(of_key().len(), 4);
 }
 
 #[test]

@@ -1,16 +1,18 @@
 //! Limits of the tenants that share a gateway: callers or classes. Each has its own rate and concurrency
 //! limits, and none may use the fair share of another. In the share of a class, each other team counts as one tenant.
+//! In the share of a key, so do all subjects of JWTs.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX, Team};
+use oprc_types::access::{KEY_CALLER_PREFIX, Team};
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
 
 use super::rate_limiter::RateLimiter;
+use super::subject_shares::is_subject;
 use crate::fair_share;
 
 /// For this time after a rejection, a tenant counts as wanting more than it has.
@@ -23,6 +25,8 @@ const CLEANUP_INTERVAL_MS: u64 = 10_000;
 /// their rates differ. The catalog limits their number. Subjects of JWTs in it have only its fair share.
 const TENANTS_MAX: usize = 10_000;
 const OVERFLOW: &str = "";
+/// The team of all subjects of JWTs. No real team has this number.
+const SUBJECTS_TEAM: u64 = 1;
 
 /// The tenants of one kind.
 pub(super) struct TenantLimits {
@@ -34,7 +38,7 @@ pub(super) struct TenantLimits {
 struct Tenant {
     /// The entry is shared by subjects of JWTs. Together they would use up the limits that are meant for one.
     has_many_subjects: bool,
-    /// The number of the team of a class; 0 without one.
+    /// The number of the team of a class, or [`SUBJECTS_TEAM`]; 0 without one.
     team: AtomicU64,
     in_progress: AtomicUsize,
     last_request_ms: AtomicU64,
@@ -190,6 +194,8 @@ impl TenantLimits {
         tenant.last_request_ms.store(now_ms, Ordering::Relaxed);
         if let Some(team) = team {
             tenant.team.store(team.number(), Ordering::Relaxed);
+        } else if is_subject(name) {
+            tenant.team.store(SUBJECTS_TEAM, Ordering::Relaxed);
         }
         tenant
     }
@@ -209,7 +215,7 @@ impl TenantLimits {
         }
         let overflow = || {
             Arc::new(Tenant {
-                has_many_subjects: name.starts_with(JWT_CALLER_PREFIX),
+                has_many_subjects: is_subject(name),
                 ..Tenant::default()
             })
         };

@@ -20,7 +20,9 @@ use parking_lot::RwLock;
 use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
-use super::errors::{jwt_rejected, keys_not_loaded, malformed, unauthenticated, unconfirmed};
+use super::errors::{
+    jwt_rejected, keys_not_loaded, malformed, no_scopes, unauthenticated, unconfirmed,
+};
 use super::jwt::{IssuerKeysError, JwtVerifier, VerifiedToken, is_jwt};
 use super::permission::Permission;
 use super::required_credentials::Access;
@@ -117,6 +119,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// As [`Self::authenticate_token`]; `overloaded` if too many new JWTs of `source` wait for their check.
+    /// `denied` for a JWT without scopes, so that other users of the issuer get no shares of the gateway.
     pub(crate) async fn authenticate(
         &self,
         headers: &HeaderMap,
@@ -133,6 +136,9 @@ impl Authenticator {
             // boxed, because it is rare and would enlarge the future of every connection
             None => Box::pin(self.verify_new_jwt(jwt, text, source)).await?,
         };
+        if token.scopes().is_empty() {
+            return Err(no_scopes());
+        }
         Ok(Caller {
             scopes: token.scopes().clone(),
             principal: Some(Principal::Jwt(token)),

@@ -46,7 +46,8 @@ impl RejectionLog {
         address: Option<IpAddr>,
         problem: &Problem,
     ) {
-        if problem.kind() != Code::Unauthenticated || !headers.contains_key(AUTHORIZATION) {
+        let is_rejection = matches!(problem.kind(), Code::Unauthenticated | Code::Denied);
+        if !is_rejection || !headers.contains_key(AUTHORIZATION) {
             return;
         }
         let Some(omitted) = self.addresses.lock().take(address, Instant::now()) else {

@@ -196,6 +196,11 @@ impl Scopes {
         (!self.allow(Action::Deploy, None)).then(|| self.classes(&[Action::Deploy]))
     }
 
+    /// Whether the holder has no scope.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The classes of the scopes for one of these actions.
     fn classes(&self, actions: &[Action]) -> ClassPatterns {
         let matching = self.0.iter().filter_map(|scope| match scope {

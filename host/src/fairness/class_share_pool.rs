@@ -21,6 +21,8 @@ use super::step_permits::LEASE;
 
 /// Levels of nested calls.
 const LEVELS: usize = CALL_DEPTH.cap as usize;
+/// A team leaves the units of the other levels to the nested calls of others.
+const TEAM_LEVELS: usize = LEVELS - CALL_DEPTH.default as usize;
 
 /// Units that classes share. Clones share them too.
 #[derive(Debug, Clone)]
@@ -54,6 +56,7 @@ pub(crate) struct PoolSize {
     pub(crate) factor: usize,
     /// Further units for nested calls whose class has its share. A call with more waiting callers may use more of them, so that
     /// the deepest one always gets some, and its callers go on. Without them, callers could wait for each other's units.
+    /// The class with the most of them has these limits for itself, and the other classes have them together.
     pub(crate) nested: usize,
 }
 
@@ -62,6 +65,8 @@ struct Usage {
     shared: usize,
     nested: usize,
     by_holder: HashMap<Shareholder, Held>,
+    /// Usually empty.
+    nested_by_holder: HashMap<Shareholder, usize>,
 }
 
 /// The shared units that one class holds.
@@ -77,6 +82,8 @@ struct Held {
 struct ClassUsage {
     shared: usize,
     nested: usize,
+    /// The part of `nested` that counts against the limit of a level.
+    competing_nested: usize,
     held: Held,
 }
 
@@ -217,9 +224,16 @@ impl FairPool {
 
 impl Usage {
     fn of(&self, holder: &Shareholder) -> ClassUsage {
+        let largest = self.nested_by_holder.values().max().copied().unwrap_or(0);
+        let is_largest = self.nested_by_holder.get(holder) == Some(&largest);
         ClassUsage {
             shared: self.shared,
             nested: self.nested,
+            competing_nested: if is_largest {
+                largest
+            } else {
+                self.nested - largest
+            },
             held: self.by_holder.get(holder).copied().unwrap_or_default(),
         }
     }
@@ -227,6 +241,12 @@ impl Usage {
     fn remove(&mut self, share: &Share) {
         self.shared -= share.shared;
         self.nested -= share.nested;
+        if let Some(nested) = self.nested_by_holder.get_mut(&share.holder) {
+            *nested -= share.nested;
+            if *nested == 0 {
+                self.nested_by_holder.remove(&share.holder);
+            }
+        }
         if let Some(held) = self.by_holder.get_mut(&share.holder) {
             held.remove(share);
             if held.total == 0 {
@@ -254,9 +274,10 @@ impl ClassUsage {
         free.is_some_and(|free| self.held.total + units <= size.factor * (free + 1))
     }
 
-    /// Whether a task with `depth` waiting callers may take this many of the units for nested calls.
-    fn has_nested_room(&self, size: PoolSize, depth: usize, units: usize) -> bool {
-        self.nested + units <= size.nested / LEVELS * depth.min(LEVELS)
+    /// Whether a task may take this many of the units for nested calls; see [`Share::levels`].
+    fn has_nested_room(&self, size: PoolSize, levels: usize, units: usize) -> bool {
+        self.nested + units <= size.nested
+            && self.competing_nested + units <= size.nested / LEVELS * levels
     }
 
     /// The most units for which [`Self::has_room`] is true, or 0.
@@ -307,11 +328,18 @@ impl Share {
                 usage.nested = usage.nested.saturating_sub(share.nested);
                 if share.holder == self.holder {
                     usage.held.remove(share);
+                    usage.competing_nested = usage.competing_nested.saturating_sub(share.nested);
                 }
             }
         });
         usage.has_room(*size, units + self.spare(usage.held, units))
-            || usage.has_nested_room(*size, self.depth, units)
+            || usage.has_nested_room(*size, self.levels(), units)
+    }
+
+    /// The levels whose units for nested calls the task may use.
+    fn levels(&self) -> usize {
+        let is_team = matches!(self.holder, Shareholder::Team(_));
+        self.depth.min(if is_team { TEAM_LEVELS } else { LEVELS })
     }
 
     /// The room that the class must still have after the share has taken this many units.
@@ -336,7 +364,11 @@ impl Share {
             self.shared += units;
             return Ok(());
         }
-        if before.has_nested_room(*size, self.depth, units) {
+        if before.has_nested_room(*size, self.levels(), units) {
+            *usage
+                .nested_by_holder
+                .entry(self.holder.clone())
+                .or_default() += units;
             usage.nested += units;
             self.nested += units;
             return Ok(());

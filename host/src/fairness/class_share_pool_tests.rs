@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use futures::FutureExt as _;
+use oprc_types::catalog::ClassSettings;
 
 use super::*;
 
@@ -61,6 +62,33 @@ fn factor_of_three_allows_three_quarters() {
     assert!(other.grow(26).is_err() && other.grow(18).is_ok());
     drop(share);
     assert!(other.grow(50).is_ok());
+}
+
+#[test]
+fn deep_calls_of_a_team_leave_units_for_a_chain_of_another_team() {
+    let pool = FairPool::with_size(PoolSize {
+        shared: 0,
+        factor: 1,
+        nested: LEVELS,
+    });
+    let nested = |team, depth| {
+        let team = Shareholder::Team(ClassSettings::of_team(team).team().unwrap());
+        let mut share = pool.share(team, depth);
+        share.grow(1).ok().map(|()| share)
+    };
+    let hostile: Vec<_> = std::iter::from_fn(|| nested("Red*", LEVELS)).collect();
+    assert_eq!(hostile.len(), TEAM_LEVELS);
+    let mut chain = Vec::new();
+    for depth in 1..=CALL_DEPTH.default as usize {
+        chain.push(nested("Blue*", depth).unwrap());
+        assert!(
+            nested("Green*", depth).is_none(),
+            "the rest is for deeper calls"
+        );
+    }
+    assert!(nested("Blue*", LEVELS).is_none());
+    drop((hostile, chain));
+    assert!(pool.0.usage.lock().nested_by_holder.is_empty());
 }
 
 #[test]

@@ -70,7 +70,10 @@ fn new_host_and_backup_get_the_component_of_an_earlier_version() {
         // A backup can fail while replicas move to the new host.
         eventually("a backup is created", || async {
             let created = cluster.cli(&["backup", "create", "backups"]).await;
-            assert!(!created.err.contains("does not store"), "{created:?}");
+            assert!(
+                !created.err.contains("no live host provides"),
+                "{created:?}"
+            );
             (created.code == 0).then_some(())
         })
         .await;

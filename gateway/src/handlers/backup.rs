@@ -7,7 +7,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, ready};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
 use oprc_mesh::cluster_client::{Idempotency, Target};
@@ -261,6 +262,14 @@ async fn read_state(context: &RequestContext<'_>, query: &Query<'_>) -> Result<P
     })
 }
 
+/// Asks all hosts at once, so that a stalled one does not hide the others.
+async fn read_from_any_host(context: &RequestContext<'_>, read: &ReadChunk) -> Option<Answer> {
+    let mesh = &context.state.mesh;
+    let ask = |host| mesh.call(host, Op::ReadChunk(read.clone()), context.deadline.at);
+    let answers: FuturesUnordered<_> = context.state.live_hosts().into_iter().map(ask).collect();
+    answers.filter_map(|answer| ready(answer.ok())).next().await
+}
+
 async fn read_component(
     context: &RequestContext<'_>,
     digest: &Digest,
@@ -282,13 +291,12 @@ async fn read_component(
         .await;
     // The leader may not have fetched the component yet.
     if matches!(&answer, Err(error) if error.problem().kind() == Code::NotFound) {
-        for host in context.state.live_hosts() {
-            let op = Op::ReadChunk(read.clone());
-            if let Ok(chunk) = context.state.mesh.call(host, op, context.deadline.at).await {
-                answer = Ok(chunk);
-                break;
-            }
-        }
+        answer = read_from_any_host(context, &read).await.ok_or_else(|| {
+            let detail = format!("no live host provides component {digest}");
+            ApiError::new(Code::NotFound, detail).hint(
+                "start the stopped hosts, deploy the component again with --dry-run, or purge the class that has used it",
+            )
+        });
     }
     let Answer::ChunkRead(chunk) = answer? else {
         return Err(ApiError::unexpected_answer());

@@ -16,13 +16,16 @@ use super::fetch::ComponentFetcher;
 
 /// The pause before each pass over the components.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The pause doubles up to this time while components are missing.
+const INTERVAL_MAX: Duration = Duration::from_mins(5);
 
 /// Fetches the missing components of the catalog, one at a time. Returns when the catalog closes.
 pub(crate) async fn run(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
     let mut views = odgm.catalog().watch();
     let mut stored = BTreeSet::new();
+    let mut pause = INTERVAL;
     loop {
-        sleep(INTERVAL).await;
+        sleep(pause).await;
         views.mark_unchanged();
         let used = odgm.catalog().components();
         let digests = used
@@ -36,7 +39,14 @@ pub(crate) async fn run(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
             }
             yield_now().await; // thousands of stored components need no wait
         }
-        if stored == used && views.changed().await.is_err() {
+        if let Some(first) = used.difference(&stored).next() {
+            let missing = used.len() - stored.len();
+            tracing::warn!(missing, %first, "cannot fetch components that backups and rollbacks need; retrying");
+            pause = INTERVAL_MAX.min(2 * pause);
+            continue;
+        }
+        pause = INTERVAL;
+        if views.changed().await.is_err() {
             return;
         }
     }

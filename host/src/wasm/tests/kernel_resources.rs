@@ -23,18 +23,22 @@ async fn load(runtime: &Runtime, memories: usize) -> Result<Arc<LoadedComponent>
     runtime.load(&digest, &team, LoadPurpose::Deployment).await
 }
 
+fn start(set_limit: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
+    config.turns_max = 16;
+    set_limit(&mut config);
+    let runtime = Runtime::new(&config).unwrap();
+    Fixture { runtime, dir }
+}
+
 fn has_pool(component: &LoadedComponent) -> bool {
     component.engine.pooling_allocator_metrics().is_some()
 }
 
 #[tokio::test]
 async fn page_tables_past_the_limit_move_teams_to_an_engine_without_a_pool() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
-    config.turns_max = 8;
-    config.page_table_bytes_max = 0;
-    let runtime = Runtime::new(&config).unwrap();
-    let fixture = Fixture { runtime, dir };
+    let fixture = start(|config| config.page_table_bytes_max = 0);
     let before = load(&fixture.runtime, 1).await.unwrap();
     assert!(has_pool(&before));
     // together more than the 1 GiB after which the host measures
@@ -63,18 +67,14 @@ async fn page_tables_past_the_limit_move_teams_to_an_engine_without_a_pool() {
 
 #[tokio::test]
 async fn mappings_past_the_limit_move_teams_to_an_engine_without_a_pool() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
-    config.turns_max = 16;
-    config.mappings_max = 0;
-    let runtime = Runtime::new(&config).unwrap();
+    let fixture = start(|config| config.mappings_max = 0);
     // the host counts after 512 memories
     for _ in 0..64 {
-        let component = load(&runtime, 8).await.unwrap();
+        let component = load(&fixture.runtime, 8).await.unwrap();
         assert!(has_pool(&component));
         assert_eq!(call_json(&component, "grow", "[1]").await, "1");
     }
-    let after = load(&runtime, 8).await.unwrap();
+    let after = load(&fixture.runtime, 8).await.unwrap();
     assert!(!has_pool(&after));
     assert_eq!(call_json(&after, "grow", "[1]").await, "1");
 }

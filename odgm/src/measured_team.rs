@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use oprc_types::access::{ClassPattern, Team};
 use oprc_types::catalog::{CatalogView, NodeState};
+use oprc_types::clock::now_ms;
 use oprc_types::limits::MIB_U64;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -161,6 +162,7 @@ impl StoredPartition {
             for range in self.ranges(team) {
                 *bytes += self.state.db().estimate_bytes(&range);
             }
+            *bytes += self.state.expiry_bytes(team.id, now_ms())?;
             for (sender, sent_bytes) in &outboxes {
                 if team.patterns.iter().any(|pattern| pattern.matches(sender)) {
                     *bytes += self.spread.weigh(*sent_bytes);

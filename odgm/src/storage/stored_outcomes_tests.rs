@@ -3,13 +3,15 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_types::catalog::ClassSettings;
+use oprc_types::id::Digest;
 use oprc_types::wire::{Invoked, Tag};
 
 use super::*;
 use crate::commit::{Change, CommitOutcome, CommitReply, StoredResult};
 use crate::state_machine::apply_batch;
 use crate::state_machine::messaging::MessageTransaction;
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::{CommitBatch, CommitRecord, PurgeClass};
 use crate::storage::{PageRange, Reader};
 use crate::testing::{TestDataDir, apply_at, commit, id};
 
@@ -164,4 +166,30 @@ fn expired_outcome_is_deleted_with_its_result() {
         .unwrap();
     assert!(outcomes.is_empty());
     assert_eq!(group.earliest_expiry_ms(), u64::MAX);
+}
+
+#[test]
+fn expiry_records_count_for_their_team_after_a_purge_until_they_are_due() {
+    const CALLS: u64 = 1_000;
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let [red, blue] = ["Red*", "Blue*"].map(|team| ClassSettings::of_team(team).team().unwrap());
+    let calls = (0..CALLS).map(|number| CommitRecord {
+        team: red.number(),
+        ..call(&Digest::of(&number.to_be_bytes()).to_string())
+    });
+    apply_at(&group, 1, &calls.collect::<Vec<_>>());
+    let mut batch = WriteBatch::default();
+    let purge = PurgeClass {
+        class: 1,
+        ..PurgeClass::default()
+    };
+    group.put_purge(&mut batch, &purge).unwrap();
+    group.db.write(batch).unwrap();
+    group.db.flush_through(group.db.sequence()).unwrap();
+
+    let bytes_per_call = |team, now_ms| group.expiry_bytes(team, now_ms).unwrap() / CALLS;
+    assert!(bytes_per_call(red, HOUR) >= 32);
+    assert_eq!(bytes_per_call(blue, HOUR), 0);
+    assert_eq!(bytes_per_call(red, HOUR + 1), 0);
 }

@@ -5,16 +5,17 @@
 //! outboxes are not ordered by class. Events count for no class, because the event log has a fixed limit.
 //!
 //! Small records that exist only beside a counted one are left out: the bounds and ready record of a queue, the totals of waiting
-//! calls, the name of a timer, and the expiry time of an outcome.
+//! calls, and the name of a timer.
 
 use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
 
-use oprc_types::access::{ClassPattern, ClassPatterns};
+use oprc_types::access::{ClassPattern, ClassPatterns, Team};
 use prost::Message as _;
 
-use super::group_state::{GroupState, decode};
+use super::group_state::{GroupState, decode, get};
 use super::key_encoding::prefix_end;
+use super::records::{ClassUsageRecord, OutcomeSpace};
 use super::state_db::StateDb;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{Message, MessageStore as _, TimerTotals, message_keys};
@@ -104,6 +105,29 @@ impl GroupState {
             ranges.push(start.clone()..all.end.clone());
         }
         ranges
+    }
+
+    /// Estimates the size of the expiry records of a team's outcomes. They outlast the purge of their class.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn expiry_bytes(&self, team: Team, now_ms: u64) -> Result<u64, OdgmError> {
+        let space = self.space();
+        let mut id_bytes = 0;
+        for ids in [OutcomeSpace::ShortIds, OutcomeSpace::LongIds] {
+            let key = space.class_usage(team.number(), ids as u8);
+            let record = get::<ClassUsageRecord>(&self.db, &key, "the usage of a team's outcomes")?;
+            id_bytes += record.unwrap_or_default().usage.bytes;
+        }
+        let Some(end) = prefix_end(space.outcome_expiries_prefix()).filter(|_| id_bytes > 0) else {
+            return Ok(0);
+        };
+        // Only commits delete the records that are due, so these must not stop commits.
+        let of_all_teams = self
+            .db
+            .estimate_bytes(&(space.outcome_expiry(now_ms, 0)..end));
+        // The other half is in the outcomes.
+        Ok(of_all_teams.min(id_bytes / 2))
     }
 
     /// Estimates the size of the timers of all classes. This reads no records.

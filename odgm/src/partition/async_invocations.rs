@@ -52,7 +52,9 @@ impl Partition {
         let bytes = message.bytes();
         if let Some(team) = self.team_of_call(&message) {
             let rates = &self.log.write_rates;
-            rates.admit(team, bytes, WriteKind::New).await?;
+            rates
+                .admit(self.raft(), team, bytes, WriteKind::New)
+                .await?;
         }
         let share = self.wait_for_team_share(&message.class, bytes).await?;
         let permit = if share.is_none() && bytes > SMALL_COMMIT_BYTES_MAX {

@@ -203,7 +203,9 @@ impl Partition {
             && let Some(team) = self.team_of_commit(&commit)
         {
             let rates = &self.log.write_rates;
-            rates.admit(team, bytes, WriteKind::of(&commit)).await?;
+            rates
+                .admit(self.raft(), team, bytes, WriteKind::of(&commit))
+                .await?;
         }
         let (work_bytes, work) = self.admit_work(&commit, &others).await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.

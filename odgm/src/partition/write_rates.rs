@@ -11,16 +11,20 @@ use std::time::Duration;
 
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::KIB;
+use oprc_types::limits::{KIB, MIB_U64};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::commit_work::SMALL_COMMIT_BYTES_MAX;
+use crate::raft::Group;
 use crate::state_machine::holds::HoldChange;
 use crate::storage::records::CommitRecord;
 
 /// A team can be ahead of its rate by this time, and by one write.
 const BURST: Duration = Duration::from_mins(1);
+/// While a snapshot is sent, the log keeps all entries, but only up to 2 GiB. So a team's rate halves after each such amount.
+const PINNED_BYTES_PER_HALVING: u64 = 256 * MIB_U64;
+const HALVINGS_MAX: u64 = 6;
 
 /// What the teams have written.
 pub(crate) struct WriteRates {
@@ -34,6 +38,15 @@ pub(crate) struct WriteRates {
 struct Flow {
     team: Team,
     is_large: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Write {
+    team: Team,
+    bytes: usize,
+    kind: WriteKind,
+    /// What the team has written to the log during the snapshot that is being sent.
+    pinned_bytes: u64,
 }
 
 /// Decides how long a write may wait before it is rejected.
@@ -71,17 +84,26 @@ impl WriteRates {
         }
     }
 
-    /// Waits until a team may write `bytes`, and counts them.
+    /// Waits until a team may write `bytes` to a log, and counts them.
     ///
     /// # Errors
     /// `overloaded` if the wait would be too long. The bytes do not count then.
     pub(super) async fn admit(
         &self,
+        log: &Group,
         team: Team,
         bytes: usize,
         kind: WriteKind,
     ) -> Result<(), Problem> {
-        let wait = self.reserve(team, bytes, kind, Instant::now())?;
+        let pinned_bytes = log.log_pins().written_bytes(log.id(), team);
+        let write = Write {
+            team,
+            bytes,
+            kind,
+            pinned_bytes,
+        };
+        let wait = self.reserve(write, Instant::now())?;
+        log.log_pins().count_write(log.id(), team, bytes as u64);
         if !wait.is_zero() {
             Box::pin(sleep(wait)).await; // Boxed, because it would make the future of each commit larger.
         }
@@ -89,13 +111,15 @@ impl WriteRates {
     }
 
     /// Counts a write, and returns how long it must wait.
-    fn reserve(
-        &self,
-        team: Team,
-        bytes: usize,
-        kind: WriteKind,
-        now: Instant,
-    ) -> Result<Duration, Problem> {
+    fn reserve(&self, write: Write, now: Instant) -> Result<Duration, Problem> {
+        let Write {
+            team,
+            bytes,
+            kind,
+            pinned_bytes,
+        } = write;
+        let halvings = (pinned_bytes / PINNED_BYTES_PER_HALVING).min(HALVINGS_MAX);
+        let kib_per_s = (self.kib_per_s.get() >> halvings).max(1);
         let is_large = bytes > SMALL_COMMIT_BYTES_MAX;
         let flow = Flow { team, is_large };
         let mut ends = self.ends.lock();
@@ -105,29 +129,28 @@ impl WriteRates {
         let end = ends.entry(flow).or_insert(now);
         let wait = end.saturating_duration_since(now + BURST);
         if wait > kind.wait_max() {
-            return Err(self.exceeded(wait));
+            return Err(exceeded(kib_per_s, wait));
         }
-        let cost = Duration::from_secs(bytes as u64) / KIB as u32 / self.kib_per_s.get();
+        let cost = Duration::from_secs(bytes as u64) / KIB as u32 / kib_per_s;
         *end = now.max(*end) + cost;
         Ok(wait)
     }
+}
 
-    fn exceeded(&self, wait: Duration) -> Problem {
-        let detail = format!(
-            "the team of the class writes more than {} KiB per second on this host",
-            self.kib_per_s
-        );
-        Problem::new(Code::Overloaded, detail)
-            .with_execution(Execution::NotRun)
-            .retry_after_ms(wait.as_millis() as u64)
-            .hint("write less, or ask an operator to raise --team-write-kib on the hosts")
-    }
+fn exceeded(kib_per_s: u32, wait: Duration) -> Problem {
+    let detail =
+        format!("the team of the class writes more than {kib_per_s} KiB per second on this host");
+    Problem::new(Code::Overloaded, detail)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(wait.as_millis() as u64)
+        .hint("write less, or ask an operator to raise --team-write-kib on the hosts")
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use oprc_types::catalog::ClassSettings;
+    use oprc_types::limits::{MIB, TEAM_WRITE_KIB_DEFAULT};
 
     use super::WriteKind::{Finishing, New};
     use super::*;
@@ -138,7 +161,13 @@ mod tests {
         let start = Instant::now();
         move |team, bytes, kind, at| {
             let team = ClassSettings::of_team(team).team().unwrap();
-            let wait = rates.reserve(team, bytes, kind, start + Duration::from_secs(at));
+            let write = Write {
+                team,
+                bytes,
+                kind,
+                pinned_bytes: 0,
+            };
+            let wait = rates.reserve(write, start + Duration::from_secs(at));
             wait.ok().map(|wait| wait.as_secs())
         }
     }
@@ -155,6 +184,25 @@ mod tests {
         assert_eq!(waits(Finishing, 0), [3, 4, 5, 6, 7, 8, 9, 10]);
         assert_eq!(waits(New, 10), [1, 2]);
         assert_eq!(waits(New, 1_000), burst, "a long pause earns one burst");
+    }
+
+    #[test]
+    fn team_needs_hours_to_outrun_a_snapshot_with_large_writes() {
+        let rates = WriteRates::new(TEAM_WRITE_KIB_DEFAULT);
+        let start = Instant::now();
+        let mut now = start;
+        for mib in 0..2_048 {
+            let write = Write {
+                team: ClassSettings::of_team("Red*").team().unwrap(),
+                bytes: MIB,
+                kind: New,
+                pinned_bytes: mib * MIB_U64,
+            };
+            while let Err(problem) = rates.reserve(write, now) {
+                now += Duration::from_millis(problem.retry_after_ms);
+            }
+        }
+        assert_eq!((now - start).as_secs() / 3_600, 3);
     }
 
     #[test]

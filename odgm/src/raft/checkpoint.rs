@@ -9,6 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio_util::sync::CancellationToken;
 
 use super::group::Group;
+use super::log_pins::LogPins;
 use super::log_sizes::largest_log;
 use crate::error::OdgmError;
 use crate::storage::log_writer::LogWriter;
@@ -17,6 +18,8 @@ use crate::storage::{DatabaseSnapshot, StateDb, StateView};
 /// Size of the entries that the logs of a host keep after a checkpoint, for replicas that are slightly behind. Beyond it, the
 /// largest logs are purged further.
 const KEPT_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// A log can have this size while a replica receives a snapshot or catches up. Beyond it, the replica needs another snapshot.
+const NEEDED_LOG_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// Pause after a checkpoint that has left work. Only writes make the next one due, and a quiet or full host has none.
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
@@ -83,6 +86,16 @@ pub(crate) async fn take(
             .first_pinned(group.id(), host_bytes, Instant::now())
             .filter(|_| !is_disk_low)
     };
+    let kept_bytes = largest_log(
+        groups.iter().map(|group| group.log_bytes()).collect(),
+        log_bytes_max,
+    );
+    // A slow replica must not fill the disk.
+    let needed_bytes = if is_disk_low {
+        kept_bytes
+    } else {
+        NEEDED_LOG_BYTES_MAX
+    };
     for (group, space) in changed.into_iter().zip(spaces) {
         let checkpoint = StateView {
             view: view.clone(),
@@ -99,14 +112,12 @@ pub(crate) async fn take(
         } else {
             group.state().set_checkpoint(checkpoint);
         }
-        group.snapshot_and_purge().await;
+        group.snapshot_and_purge(needed_bytes).await;
     }
-    let kept_bytes = largest_log(
-        groups.iter().map(|group| group.log_bytes()).collect(),
-        log_bytes_max,
-    );
     for group in groups {
-        group.purge_excess(kept_bytes, first_pinned(&group)).await;
+        group
+            .purge_excess(kept_bytes, needed_bytes, first_pinned(&group))
+            .await;
     }
     Ok(has_work_left)
 }
@@ -125,26 +136,29 @@ impl Group {
     }
 
     /// Whether another replica will need the log, because a snapshot is sent to it or the log was split.
-    fn is_log_needed(&self) -> bool {
-        self.rpc()
-            .snapshot_senders()
-            .log_pins
-            .contains(self.id(), self.log_bytes())
+    /// A snapshot counts only while the log has at most `needed_bytes`.
+    fn is_log_needed(&self, needed_bytes: u64) -> bool {
+        (self.log_pins().contains(self.id()) && self.log_bytes() <= needed_bytes)
             || self.is_splitting()
+    }
+
+    /// The pinned logs of the host.
+    pub(crate) fn log_pins(&self) -> &LogPins {
+        &self.rpc().snapshot_senders().log_pins
     }
 
     /// Declares the applied state a snapshot, after which openraft purges the log before it, except for a number of entries.
     /// Does nothing while another replica will need the log.
-    async fn snapshot_and_purge(&self) {
-        if !self.is_log_needed() {
+    async fn snapshot_and_purge(&self, needed_bytes: u64) {
+        if !self.is_log_needed(needed_bytes) {
             // an error means that the group has stopped; then there is nothing to purge
             let _ = self.raft().trigger().snapshot().await;
         }
     }
 
     /// Purges the oldest entries of a log with more than `bytes_max` bytes, if the last snapshot covers them and no other
-    /// replica will need them. The entries from `first_pinned` on remain.
-    async fn purge_excess(&self, bytes_max: u64, first_pinned: Option<u64>) {
+    /// replica will need them. The entries from `first_pinned` on remain. Beyond `needed_bytes`, it waits for no replica.
+    async fn purge_excess(&self, bytes_max: u64, needed_bytes: u64, first_pinned: Option<u64>) {
         let Some(last) = self.log().memory.lock().sizes.excess(bytes_max) else {
             return;
         };
@@ -159,9 +173,13 @@ impl Group {
             .snapshot
             .map(|snapshot| snapshot.index);
         if let Some(covered) = covered
-            && !self.is_log_needed()
+            && !self.is_log_needed(needed_bytes)
         {
+            let is_too_large = self.log_bytes() > needed_bytes;
             let _ = self.raft().trigger().purge_log(last.min(covered)).await;
+            if is_too_large {
+                self.peers().interrupt_streams(covered);
+            }
         }
     }
 

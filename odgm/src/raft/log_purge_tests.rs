@@ -122,6 +122,36 @@ async fn checkpoint_waits_for_the_archive_unless_disk_space_is_low() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn large_log_waits_for_other_replicas_unless_disk_space_is_low() {
+    for (dir, waits) in [
+        (TestDataDir::without_reserve(), true),
+        (TestDataDir::full(), false),
+    ] {
+        let network = LocalNetwork::new(9);
+        let host = Host::start(&network, dir).await;
+        let group = &host.group;
+        group.initialize(BTreeSet::from([host.node])).await.unwrap();
+        committed(&[&host], "large", &"v".repeat(100_000)).await;
+        until("an applied entry", || group.has_new_entries().then_some(())).await;
+        let take =
+            |bytes_max| checkpoint::take(&host.dir.store.state, vec![group.clone()], bytes_max);
+        take(u64::MAX).await.unwrap();
+        until("a snapshot", || {
+            group.raft().data_metrics().borrow_watched().snapshot
+        })
+        .await;
+
+        let _pin = group.log_pins().pin(group.id());
+        let stream_begun = tokio::time::Instant::now();
+        take(0).await.unwrap();
+        assert_eq!(group.peers().is_interrupted(stream_begun, 0), !waits);
+        if !waits {
+            until("a purged log", || group.purged()).await;
+        }
+    }
+}
+
 /// The replica needs entries that are purged, so it gets a snapshot, while writes continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_that_needs_purged_entries_catches_up_during_writes() {

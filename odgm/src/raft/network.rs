@@ -175,6 +175,7 @@ impl Peer {
 struct Pipeline<'p, S> {
     peer: &'p Peer,
     requests: S,
+    begun: Instant,
     has_ended: bool,
     timeout: Duration,
     in_flight: VecDeque<InFlightRequest>,
@@ -302,6 +303,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         match reply {
             Ok(Body::Appended(appended)) => {
                 let response = self.peer.append_response(&appended, request.sent_at);
+                let last = request.bounds.last.filter(|_| request.bounds.bytes > 0);
+                if last.is_some_and(|last| self.peer.peers.is_interrupted(self.begun, last.index)) {
+                    return Err(self
+                        .peer
+                        .unreachable("its replica is too far behind")
+                        .into());
+                }
                 Ok(response.into_stream_result(request.bounds.prev, request.bounds.last))
             }
             Ok(other) => Err(self.peer.unexpected(&other)),
@@ -349,6 +357,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let pipeline = Pipeline {
             peer: self,
             requests: input,
+            begun: Instant::now(),
             has_ended: false,
             timeout,
             in_flight: VecDeque::new(),

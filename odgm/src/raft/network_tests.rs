@@ -134,3 +134,17 @@ async fn late_reply_does_not_confirm_a_later_request() {
     let joint = [[1, 2, 3].into(), [1, 3, 4].into()];
     assert_eq!(replication.peers.majority_reached_at(&joint, 1), None);
 }
+
+#[tokio::test]
+async fn interruption_ends_only_streams_that_are_behind() {
+    let mut replication = Replication::start();
+    for (prev, needed, acknowledged) in [(1, 2, Some(2)), (2, 4, None)] {
+        replication.request(prev, 1);
+        let (number, _) = replication.receive().await;
+        replication.peers.interrupt_streams(needed);
+        replication.accept(number);
+        assert_eq!(replication.acknowledged.next().await, acknowledged);
+    }
+    let later = Instant::now() + Duration::from_millis(1);
+    assert!(!replication.peers.is_interrupted(later, 3));
+}

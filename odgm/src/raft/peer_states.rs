@@ -22,6 +22,8 @@ struct HostSets {
     accepting: BTreeSet<u64>,
     /// For each host, when the latest request was sent that it has acknowledged.
     reached_at: BTreeMap<u64, Instant>,
+    /// The time and index of the last [`PeerStates::interrupt_streams`].
+    interruption: Option<(Instant, u64)>,
 }
 
 impl PeerStates {
@@ -60,6 +62,18 @@ impl PeerStates {
             .copied()
             .filter(has_majority)
             .max()
+    }
+
+    /// Makes the running streams of entries fail if they have not reached `index`. openraft purges nothing while a stream needs
+    /// one of the entries to be purged. After the failure it purges, and sends a snapshot if the replica then needs one.
+    pub(super) fn interrupt_streams(&self, index: u64) {
+        self.0.lock().interruption = Some((Instant::now(), index));
+    }
+
+    /// Whether a stream must fail that has `begun` at this time and has `reached` this index.
+    pub(super) fn is_interrupted(&self, begun: Instant, reached: u64) -> bool {
+        let interruption = self.0.lock().interruption;
+        interruption.is_some_and(|(at, index)| begun <= at && reached < index)
     }
 
     /// The hosts whose replicas have accepted entries or a heartbeat since the last call.

@@ -8,7 +8,7 @@ use oprc_types::error::Code;
 use oprc_types::id::Digest;
 use serde_json::{Value, json};
 
-use crate::authorization::close;
+use crate::authorization::{close, key};
 
 const QUOTA_MIB: usize = 4;
 const MIB: usize = 1 << 20;
@@ -157,16 +157,12 @@ fn asynchronous_calls_with_the_scope_call_have_a_quota() {
         let _logs_on_panic = server.show_logs_on_panic();
         let manifest = "[class.messages]\nattempts = 100";
         let class = Class::deploy(&root, "Open", guests::prober(), manifest).await;
-        let client = async |name: &str, scope: &str| {
-            let key = json!({ "name": name, "scopes": [scope] });
-            let made = root.post("/api/v1/keys").json(&key).send().await;
-            class.through(&root.with_key(made.expect(201).json()["token"].as_str().unwrap()))
-        };
+        let client = async |scope: &str| class.through(&key(&root, &[scope.to_owned()]).await.1);
         let call_later = async |class: &Class, method: &str, arguments: &Value| {
             let call = class.object("o").method(method).json(arguments);
             call.header("prefer", "respond-async").send().await.status
         };
-        let hostile = client("hostile", "call").await;
+        let hostile = client("call").await;
         // The other calls wait behind its retries.
         assert_eq!(call_later(&hostile, "explode", &json!({})).await, 202);
         let large = json!({ "token": random_text() });
@@ -174,8 +170,8 @@ fn asynchronous_calls_with_the_scope_call_have_a_quota() {
             (call_later(&hostile, "append", &large).await == 507).then_some(())
         })
         .await;
-        for (name, scope) in [("other", "call"), ("backend", "invoke")] {
-            let caller = client(name, scope).await;
+        for scope in ["call", "invoke"] {
+            let caller = client(scope).await;
             assert_eq!(call_later(&caller, "explode", &json!({})).await, 202);
         }
     });
@@ -216,14 +212,22 @@ fn team_past_its_write_rate_stops_only_its_large_writes() {
             problem.to_string().contains("--team-write-kib"),
             "{problem}"
         );
-        let padded = format!(r#"{{"by": {} 1}}"#, " ".repeat(MIB / 8));
-        let call = red.object("o").method("increment");
-        let call = call.body("application/json", padded);
-        let refused = call.header("prefer", "respond-async").send().await;
-        refused.problem(Code::Overloaded);
-
+        let padded = format!(r#"{{"by": {} 1}}"#, " ".repeat(MIB / 2));
+        let call_later = async |class: &Class| {
+            let call = class.object("later").method("increment");
+            let call = call.body("application/json", padded.clone());
+            call.header("prefer", "respond-async").send().await.status
+        };
+        assert_eq!(call_later(&red).await, 429);
         assert_eq!(increment(&red).await, 200);
-        write(&deploy("Blue").await, "first").await.expect(201);
+
+        // An end user has a rate of its own.
+        let blue = deploy("Blue").await;
+        let (_, user) = key(&root, &["call".to_owned()]).await;
+        for status in [202, 429] {
+            assert_eq!(call_later(&blue.through(&user)).await, status);
+        }
+        write(&blue, "first").await.expect(201);
         let without_team = Class::deploy(&root, "Gray", guests::counter(), "").await;
         for id in ["first", "second"] {
             write(&without_team, id).await.expect(201);

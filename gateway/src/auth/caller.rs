@@ -84,8 +84,8 @@ impl Caller {
         }
     }
 
-    /// Names the storage account for the caller's asynchronous calls, if `class` has no team: the patterns of its team, or else its key.
-    /// JWTs without a team have one together. `None` for other callers that can deploy or write the class, and so need no calls to fill it.
+    /// Names the account for the caller's asynchronous calls of `class`: the patterns of its team, its key, or the scope of its JWT.
+    /// `None` for other callers that can deploy or write the class, and so need no calls to fill it.
     pub(crate) fn storage_account(&self, class: &ClassName) -> Option<ClassPatterns> {
         let deployable = self.deployable_classes()?;
         if !deployable.patterns.is_empty() {
@@ -96,7 +96,7 @@ impl Caller {
         }
         let name = match self.principal.as_ref()? {
             Principal::Key { name, .. } => name.to_string(),
-            Principal::Jwt(_) => "jwt:*".to_owned(),
+            Principal::Jwt(_) => format!("jwt:{}", self.scopes.pattern_for_calls(class)?.as_str()),
         };
         Some(ClassPatterns {
             patterns: vec![name],

@@ -82,10 +82,15 @@ impl Partition {
         }
     }
 
-    /// The team whose write rate a call uses: that of its class, or else the account of its caller.
+    /// Whose write rate a call uses: that of its caller's account, because the class cannot refuse it. Or else that of the class's team.
     fn team_of_call(&self, message: &Message) -> Option<Team> {
-        let of_class = self.log.catalog.teams().of_name(&message.class);
-        of_class.or_else(|| Some(Team::of(message.async_invocation.as_ref()?.team.as_ref()?)))
+        let account = message
+            .async_invocation
+            .as_ref()?
+            .team
+            .as_ref()
+            .map(Team::of);
+        account.or_else(|| self.log.catalog.teams().of_name(&message.class))
     }
 
     /// Checks the disks, and the storage quota that a call counts for.

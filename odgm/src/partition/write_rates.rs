@@ -1,27 +1,30 @@
 //! Limits the bytes per second that each team adds to the logs that this host leads.
 //!
 //! The storage quota does not count overwritten values. But followers receive all of them, databases compact them, and the archive
-//! keeps them. Beyond a burst, a write therefore waits for its place in the rate (virtual scheduling: ITU-T I.371, annex A).
+//! keeps them. So a team can be only a burst ahead of its rate (virtual scheduling: ITU-T I.371, annex A).
 //!
 //! Small and large writes each have the whole rate. So a client that sends large values does not stop the other calls of its team.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{KIB, MIB_U64};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::commit_work::SMALL_COMMIT_BYTES_MAX;
 use crate::raft::Group;
 use crate::state_machine::holds::HoldChange;
 use crate::storage::records::CommitRecord;
 
-/// A team can be ahead of its rate by this time, and by one write.
-const BURST: Duration = Duration::from_mins(1);
+/// A write that has waited this long is rejected.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// A flow without writes is forgotten after this time.
+const IDLE_MAX: Duration = Duration::from_mins(1);
 /// While a snapshot is sent, the log keeps all entries, but only up to 2 GiB. So a team's rate halves after each such amount.
 const PINNED_BYTES_PER_HALVING: u64 = 256 * MIB_U64;
 const HALVINGS_MAX: u64 = 6;
@@ -29,32 +32,24 @@ const HALVINGS_MAX: u64 = 6;
 /// What the teams have written.
 pub(crate) struct WriteRates {
     kib_per_s: NonZeroU32,
-    /// When the admitted writes would have ended at the rate.
-    ends: Mutex<HashMap<Flow, Instant>>,
+    /// By team, and by whether the writes are large.
+    flows: Mutex<HashMap<(Team, bool), Arc<Flow>>>,
 }
 
 /// The writes that share one rate.
-#[derive(PartialEq, Eq, Hash)]
 struct Flow {
-    team: Team,
-    is_large: bool,
+    /// When the admitted writes would have ended at the rate.
+    end: Mutex<Instant>,
+    /// The waiting writes of each [`WriteKind`]. Only the first one watches `end`.
+    queues: [tokio::sync::Mutex<()>; 2],
 }
 
-#[derive(Clone, Copy)]
-struct Write {
-    team: Team,
-    bytes: usize,
-    kind: WriteKind,
-    /// What the team has written to the log during the snapshot that is being sent.
-    pinned_bytes: u64,
-}
-
-/// Decides how long a write may wait before it is rejected.
+/// Decides which writes go first.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum WriteKind {
     /// Its turn has had no effect yet.
     New,
-    /// It continues a held turn, or stores how a call or message has ended. It may wait longer, so new writes cannot starve it.
+    /// It continues a held turn, or stores how a call or message has ended. New writes must not starve it.
     Finishing,
 }
 
@@ -68,10 +63,11 @@ impl WriteKind {
         }
     }
 
-    fn wait_max(self) -> Duration {
+    /// How far a flow can be ahead of its rate before such a write.
+    fn burst(self) -> Duration {
         match self {
-            Self::New => Duration::from_secs(2),
-            Self::Finishing => Duration::from_secs(10),
+            Self::New => Duration::from_mins(1),
+            Self::Finishing => Duration::from_secs(75),
         }
     }
 }
@@ -80,14 +76,14 @@ impl WriteRates {
     pub(crate) fn new(kib_per_s: NonZeroU32) -> Self {
         Self {
             kib_per_s,
-            ends: Mutex::default(),
+            flows: Mutex::default(),
         }
     }
 
-    /// Waits until a team may write `bytes` to a log, and counts them.
+    /// Waits until a team may write `bytes` to a log, and then counts them.
     ///
     /// # Errors
-    /// `overloaded` if the wait would be too long. The bytes do not count then.
+    /// `overloaded` after [`WAIT_MAX`].
     pub(super) async fn admit(
         &self,
         log: &Group,
@@ -95,51 +91,66 @@ impl WriteRates {
         bytes: usize,
         kind: WriteKind,
     ) -> Result<(), Problem> {
-        let pinned_bytes = log.log_pins().written_bytes(log.id(), team);
-        let write = Write {
-            team,
-            bytes,
-            kind,
-            pinned_bytes,
-        };
-        let wait = self.reserve(write, Instant::now())?;
-        log.log_pins().count_write(log.id(), team, bytes as u64);
-        if !wait.is_zero() {
-            Box::pin(sleep(wait)).await; // Boxed, because it would make the future of each commit larger.
+        let pins = log.log_pins();
+        let kib_per_s = self.rate_after(pins.written_bytes(log.id(), team));
+        let cost = Duration::from_secs(bytes as u64) / KIB as u32 / kib_per_s;
+        let flow = self.flow(team, bytes);
+        if let Err(wait) = flow.try_take(cost, kind, Instant::now()) {
+            // Boxed, because it would make the future of each commit larger.
+            let taken = Box::pin(timeout(WAIT_MAX, flow.take(cost, kind))).await;
+            taken.map_err(|_| exceeded(kib_per_s, wait.max(WAIT_MAX)))?;
         }
+        pins.count_write(log.id(), team, bytes as u64);
         Ok(())
     }
 
-    /// Counts a write, and returns how long it must wait.
-    fn reserve(&self, write: Write, now: Instant) -> Result<Duration, Problem> {
-        let Write {
-            team,
-            bytes,
-            kind,
-            pinned_bytes,
-        } = write;
+    /// The KiB per second of a team that has written this much during a snapshot.
+    fn rate_after(&self, pinned_bytes: u64) -> u32 {
         let halvings = (pinned_bytes / PINNED_BYTES_PER_HALVING).min(HALVINGS_MAX);
-        let kib_per_s = (self.kib_per_s.get() >> halvings).max(1);
-        let is_large = bytes > SMALL_COMMIT_BYTES_MAX;
-        let flow = Flow { team, is_large };
-        let mut ends = self.ends.lock();
-        if !ends.contains_key(&flow) {
-            ends.retain(|_, end| *end > now);
+        (self.kib_per_s.get() >> halvings).max(1)
+    }
+
+    fn flow(&self, team: Team, bytes: usize) -> Arc<Flow> {
+        let key = (team, bytes > SMALL_COMMIT_BYTES_MAX);
+        let mut flows = self.flows.lock();
+        if let Some(flow) = flows.get(&key) {
+            return flow.clone();
         }
-        let end = ends.entry(flow).or_insert(now);
-        let wait = end.saturating_duration_since(now + BURST);
-        if wait > kind.wait_max() {
-            return Err(exceeded(kib_per_s, wait));
+        let now = Instant::now();
+        flows.retain(|_, flow| Arc::strong_count(flow) > 1 || *flow.end.lock() + IDLE_MAX > now);
+        let flow = Arc::new(Flow {
+            end: Mutex::new(now),
+            queues: Default::default(),
+        });
+        flows.insert(key, flow.clone());
+        flow
+    }
+}
+
+impl Flow {
+    /// Counts a write that takes `cost` at the rate, or returns how long it must wait.
+    fn try_take(&self, cost: Duration, kind: WriteKind, now: Instant) -> Result<(), Duration> {
+        let mut end = self.end.lock();
+        let wait = end.saturating_duration_since(now + kind.burst());
+        if !wait.is_zero() {
+            return Err(wait);
         }
-        let cost = Duration::from_secs(bytes as u64) / KIB as u32 / kib_per_s;
         *end = now.max(*end) + cost;
-        Ok(wait)
+        Ok(())
+    }
+
+    /// Counts a write after its wait. Otherwise turns that time out and run again could use up the rate without writing.
+    async fn take(&self, cost: Duration, kind: WriteKind) {
+        let _first = self.queues[kind as usize].lock().await;
+        while let Err(wait) = self.try_take(cost, kind, Instant::now()) {
+            sleep(wait).await;
+        }
     }
 }
 
 fn exceeded(kib_per_s: u32, wait: Duration) -> Problem {
     let detail =
-        format!("the team of the class writes more than {kib_per_s} KiB per second on this host");
+        format!("the team or caller writes more than {kib_per_s} KiB per second on this host");
     Problem::new(Code::Overloaded, detail)
         .with_execution(Execution::NotRun)
         .retry_after_ms(wait.as_millis() as u64)
@@ -149,70 +160,72 @@ fn exceeded(kib_per_s: u32, wait: Duration) -> Problem {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use futures::FutureExt as _;
     use oprc_types::catalog::ClassSettings;
-    use oprc_types::limits::{MIB, TEAM_WRITE_KIB_DEFAULT};
+    use oprc_types::limits::TEAM_WRITE_KIB_DEFAULT;
 
     use super::WriteKind::{Finishing, New};
     use super::*;
 
-    /// Returns a function that writes at a time in seconds, with a rate of 1 KiB per second. It returns the wait in seconds.
-    fn writer() -> impl Fn(&str, usize, WriteKind, u64) -> Option<u64> {
-        let rates = WriteRates::new(NonZeroU32::MIN);
-        let start = Instant::now();
-        move |team, bytes, kind, at| {
-            let team = ClassSettings::of_team(team).team().unwrap();
-            let write = Write {
-                team,
-                bytes,
-                kind,
-                pinned_bytes: 0,
-            };
-            let wait = rates.reserve(write, start + Duration::from_secs(at));
-            wait.ok().map(|wait| wait.as_secs())
-        }
+    const SECOND: Duration = Duration::from_secs(1);
+    const HOUR: Duration = Duration::from_hours(1);
+
+    fn team(pattern: &str) -> Team {
+        ClassSettings::of_team(pattern).team().unwrap()
+    }
+
+    fn rates() -> WriteRates {
+        WriteRates::new(TEAM_WRITE_KIB_DEFAULT)
     }
 
     #[test]
-    fn writes_past_the_burst_wait_and_are_then_rejected() {
-        let write = writer();
-        let waits = |kind, at| -> Vec<u64> {
-            let all = std::iter::from_fn(|| write("Red*", KIB, kind, at));
-            all.take(100).collect()
+    fn finishing_writes_go_on_after_the_burst_of_new_ones() {
+        let flow = rates().flow(team("Red*"), 1);
+        let start = Instant::now();
+        let admitted = |kind, now| {
+            (0..100)
+                .map_while(|_| flow.try_take(SECOND, kind, now).ok())
+                .count()
         };
-        let burst = [vec![0; 61], vec![1, 2]].concat();
-        assert_eq!(waits(New, 0), burst);
-        assert_eq!(waits(Finishing, 0), [3, 4, 5, 6, 7, 8, 9, 10]);
-        assert_eq!(waits(New, 10), [1, 2]);
-        assert_eq!(waits(New, 1_000), burst, "a long pause earns one burst");
+        assert_eq!(admitted(New, start), 61);
+        assert_eq!(flow.try_take(SECOND, New, start), Err(SECOND));
+        assert_eq!(admitted(Finishing, start), 15);
+        assert_eq!(admitted(New, start + 20 * SECOND), 5);
+        assert_eq!(
+            admitted(New, start + HOUR),
+            61,
+            "a long pause earns one burst"
+        );
     }
 
-    #[test]
-    fn team_needs_hours_to_outrun_a_snapshot_with_large_writes() {
-        let rates = WriteRates::new(TEAM_WRITE_KIB_DEFAULT);
-        let start = Instant::now();
-        let mut now = start;
-        for mib in 0..2_048 {
-            let write = Write {
-                team: ClassSettings::of_team("Red*").team().unwrap(),
-                bytes: MIB,
-                kind: New,
-                pinned_bytes: mib * MIB_U64,
-            };
-            while let Err(problem) = rates.reserve(write, now) {
-                now += Duration::from_millis(problem.retry_after_ms);
-            }
-        }
-        assert_eq!((now - start).as_secs() / 3_600, 3);
+    #[tokio::test]
+    async fn waiting_write_counts_only_when_it_is_admitted() {
+        let flow = rates().flow(team("Red*"), 1);
+        flow.take(New.burst() + SECOND / 10, New).await;
+        flow.take(HOUR, New).await;
+        let end = *flow.end.lock();
+        assert!(end <= Instant::now() + New.burst() + HOUR);
+        assert!(flow.take(HOUR, Finishing).now_or_never().is_none());
+        assert_eq!(*flow.end.lock(), end);
     }
 
     #[test]
     fn large_writes_stop_neither_small_ones_nor_other_teams() {
-        let write = writer();
+        let rates = rates();
+        let is_admitted = |pattern, bytes| {
+            let flow = rates.flow(team(pattern), bytes);
+            flow.try_take(HOUR, New, Instant::now()).is_ok()
+        };
         let large = SMALL_COMMIT_BYTES_MAX + 1;
-        assert_eq!(write("Red*", 100 * KIB, New, 0), Some(0));
-        assert_eq!(write("Red*", SMALL_COMMIT_BYTES_MAX, New, 0), Some(0));
-        assert_eq!(write("Blue*", large, New, 0), Some(0));
-        assert_eq!(write("Red*", large, New, 37), None);
-        assert_eq!(write("Red*", large, New, 38), Some(2));
+        assert!(is_admitted("Red*", large));
+        assert!(is_admitted("Red*", SMALL_COMMIT_BYTES_MAX) && is_admitted("Blue*", large));
+        assert!(!is_admitted("Red*", large));
+    }
+
+    #[test]
+    fn rate_halves_while_a_team_writes_during_a_snapshot() {
+        let step = PINNED_BYTES_PER_HALVING;
+        let kib_per_s = [step - 1, step, 6 * step, u64::MAX].map(|bytes| rates().rate_after(bytes));
+        assert_eq!(kib_per_s, [4_096, 2_048, 64, 64]);
     }
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::caller_share_pool::{CallerPool, CallerShare, FREE_FACTOR, NoUnits};
-use super::subject_shares::{is_subject, subjects_max};
+use super::subject_shares::{Held, is_subject, subjects_max};
 
 /// The calls in the class of a new call count a quarter more. A caller with one stuck class can thus still call its other classes.
 const SAME_CLASS_DIVISOR: usize = 4;
@@ -20,7 +20,8 @@ impl CallShares {
         Self(CallerPool::new(usize::MAX)) // `Admission` limits the total
     }
 
-    /// Counts a call of `caller` until the share is dropped. `in_use` of all `slots` are in use without this call.
+    /// Counts a call of `caller` until the share is dropped. `in_use` of all `slots` are in use without this call,
+    /// and without the `excess` from [`Self::excess_of_others`].
     /// `class_calls` returns the calls in progress of its class.
     ///
     /// # Errors
@@ -29,6 +30,7 @@ impl CallShares {
         &self,
         caller: &str,
         in_use: usize,
+        excess: usize,
         slots: usize,
         class_calls: impl FnOnce() -> usize,
     ) -> Result<Option<CallerShare>, NoUnits> {
@@ -36,7 +38,14 @@ impl CallShares {
             return Ok(None);
         }
         // counted before the check, so that concurrent calls see each other
-        let share = self.0.take_if(caller, 1, |held| held.may_take(1, slots))?;
+        let share = self.0.take_if(caller, 1, |held| {
+            let by_subjects = held.by_subjects.map(|calls| calls.saturating_sub(excess));
+            Held {
+                by_subjects,
+                ..held
+            }
+            .may_take(1, slots)
+        })?;
         let held = self.0.held_by(caller) - 1;
         let held_max = slots.saturating_sub(in_use).saturating_mul(FREE_FACTOR);
         let is_within = |same_class: usize| held + same_class / SAME_CLASS_DIVISOR < held_max;

@@ -15,6 +15,7 @@ use super::handler_limits::HandlerLimits;
 use super::keyed_semaphores::KeyedSemaphores;
 use super::latency_monitor::LatencyMonitor;
 use super::load_metrics::{AdmissionLoad, RejectionCounters};
+use super::subject_shares::{is_subject, subjects_max};
 use super::tenant_limits::{Capacity, LimitReached, TenantLimits, TenantPermit};
 use crate::http::api_error::ApiError;
 use crate::response_buffer::BufferMemory;
@@ -261,7 +262,9 @@ impl Admission {
             }
         }
         // no rejection is recorded for the class: a caller could otherwise claim shares for classes that it does not use
-        let share = self.call_shares.take(caller, in_use, slots, class_calls);
+        let share = self
+            .call_shares
+            .take(caller, in_use, calls - in_use, slots, class_calls);
         let share = share.map_err(|reached| reached.error("calls in progress"))?;
         let capacity = Capacity {
             in_use: calls,
@@ -280,7 +283,12 @@ impl Admission {
 
     /// How many of the `calls` in progress count against a new one of `caller`; see [`CallShares::excess_of_others`].
     fn calls_against(&self, caller: &str, calls: usize, limit: usize) -> usize {
-        if calls < limit || limit >= self.calls_max {
+        let excess_from = if is_subject(caller) {
+            subjects_max(limit)
+        } else {
+            limit
+        };
+        if calls < excess_from || limit >= self.calls_max {
             return calls;
         }
         let excess = self

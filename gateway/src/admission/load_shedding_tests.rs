@@ -257,6 +257,14 @@ fn many_subjects_leave_slots_to_keys() {
 }
 
 #[test]
+fn calls_of_one_subject_do_not_lock_out_others_after_the_limit_has_fallen() {
+    let admission = admission(1_024, 0);
+    let _slow = take_all(&admission, "jwt:a", "A");
+    admission.latency.set_limit(64);
+    assert!(is_admitted(&admission, "jwt:b", "B"));
+}
+
+#[test]
 fn calls_of_one_key_do_not_lock_out_others_after_the_limit_has_fallen() {
     let admission = admission(1_024, 0);
     let _slow = take_all(&admission, "key:a", "A");

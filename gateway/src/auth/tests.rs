@@ -105,11 +105,29 @@ async fn jwt_is_accepted_besides_api_keys() {
         .await
         .unwrap();
     assert_eq!(operator.name(), "key:root");
-    // without scopes the caller is authenticated, but has no permissions
     let token = issuer.sign(&valid_claims(&[("scope", json!("openid"))]));
-    let caller = authenticate(&authenticator, &token, &view).await.unwrap();
-    assert!(caller.check(Permission::Authenticated).is_ok());
-    assert!(!caller.can_see(&ClassName::parse("Counter").unwrap()));
+    let without_scopes = authenticate(&authenticator, &token, &view).await;
+    assert_eq!(without_scopes.err().unwrap().problem().kind(), Code::Denied);
+}
+
+#[tokio::test]
+async fn jwts_with_the_same_scope_have_one_storage_account() {
+    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
+    let (authenticator, _folder) = with_issuer(&issuer);
+    let class = ClassName::parse("ShopCart").unwrap();
+    for (scope, expected) in [
+        ("call:Pay call:Shop*", Some("jwt:Shop*")),
+        ("call deploy:Pay*", Some("Pay*")),
+        ("call invoke:ShopCart", None),
+        ("admin", None),
+    ] {
+        let token = issuer.sign(&valid_claims(&[("scope", json!(scope))]));
+        let caller = authenticate(&authenticator, &token, &view()).await.unwrap();
+        let account = caller
+            .storage_account(&class)
+            .map(|account| account.patterns.concat());
+        assert_eq!(account.as_deref(), expected, "{scope}");
+    }
 }
 
 #[tokio::test]

@@ -57,6 +57,7 @@ pub(crate) struct PoolSize {
     /// Further units for nested calls whose class has its share. A call with more waiting callers may use more of them, so that
     /// the deepest one always gets some, and its callers go on. Without them, callers could wait for each other's units.
     /// The class with the most of them has these limits for itself, and the other classes have them together.
+    /// So beyond half of [`LEVELS`], two classes can block each other until a deadline.
     pub(crate) nested: usize,
 }
 

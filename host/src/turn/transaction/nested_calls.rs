@@ -328,8 +328,8 @@ pub(super) async fn send(
     }
 }
 
-/// Repeats the call while the callee's host is overloaded. This ends: the deepest turn of a host always finds resources, and
-/// frees them for the others.
+/// Repeats the call while the callee's host is overloaded. The deepest turn of a host finds resources up to twice the default
+/// `call_depth`, and frees them for the others.
 async fn send_until_accepted(
     client: &ObjectClient,
     outgoing: OutgoingCall,

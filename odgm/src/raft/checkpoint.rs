@@ -20,6 +20,8 @@ use crate::storage::{DatabaseSnapshot, StateDb, StateView};
 const KEPT_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// A log can have this size while a replica receives a snapshot or catches up. Beyond it, the replica needs another snapshot.
 const NEEDED_LOG_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
+/// While disk space is low, purged entries of this size are worth a compaction of their log.
+const COMPACTED_BYTES_MIN: u64 = 32 * 1024 * 1024;
 /// Pause after a checkpoint that has left work. Only writes make the next one due, and a quiet or full host has none.
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
@@ -33,9 +35,14 @@ pub(crate) async fn run(
 ) {
     let mut has_work_left = false;
     loop {
+        if state.disk.is_low() {
+            for group in groups() {
+                group.compact_purged(COMPACTED_BYTES_MIN).await;
+            }
+        }
         tokio::select! {
             () = writer.checkpoint_due() => {}
-            () = tokio::time::sleep(REPEAT_PAUSE), if has_work_left => {}
+            () = tokio::time::sleep(REPEAT_PAUSE) => if !has_work_left { continue },
             () = stop.cancelled() => return,
         }
         match take(&state, groups(), KEPT_LOG_BYTES_MAX).await {
@@ -181,6 +188,20 @@ impl Group {
                 self.peers().interrupt_streams(covered);
             }
         }
+    }
+
+    /// Frees the disk space of purged entries, if they have at least `bytes_min`. The database does that by itself only after further
+    /// writes, which a full host refuses.
+    pub(super) async fn compact_purged(&self, bytes_min: u64) {
+        let Some(purged) = self.purged() else { return };
+        let db = self.log().db.clone();
+        let group = self.id();
+        let compaction = tokio::task::spawn_blocking(move || {
+            if db.approximate_bytes(group, 0, purged + 1) >= bytes_min {
+                db.compact_before(group, purged + 1);
+            }
+        });
+        let _ = compaction.await; // If it has failed, the next round tries again.
     }
 
     /// Whether a new replica would apply this log from its first entry, although the log was split. It would then claim the

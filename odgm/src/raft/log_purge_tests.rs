@@ -29,6 +29,8 @@ async fn log_is_purged_by_its_size() {
         .await
         .unwrap();
     };
+    let db = &host.dir.store.log;
+    db.compact_before(GROUP, 100); // writes the entries to a file
     let size = host.group.log_bytes();
     assert!(size > 1_000_000, "{size}");
     take(size).await;
@@ -50,6 +52,13 @@ async fn log_is_purged_by_its_size() {
         host.group.log_bytes() > 300_000,
         "the newest entries remain"
     );
+
+    until("a purged log", || host.group.purged()).await;
+    committed(&[&host], "after-the-purge", "1").await;
+    for (bytes_min, is_freed) in [(size, false), (100_000, true)] {
+        host.group.compact_purged(bytes_min).await;
+        assert_eq!(db.approximate_bytes(GROUP, 0, 100) < 600_000, is_freed);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -195,6 +195,12 @@ impl LogDb {
             .sum()
     }
 
+    /// Frees the disk space of the purged entries before `end`. Blocks.
+    pub(crate) fn compact_before(&self, group: u64, end: u64) {
+        let [start, end] = [0, end].map(|index| Some(log_keys::log_entry(group, index)));
+        self.db.compact_range(start, end);
+    }
+
     fn last(&self, group: u64) -> Result<Option<StoredEntry>, OdgmError> {
         let end = log_keys::log_entry(group, LOG_INDEX_END - 1);
         let mut options = ReadOptions::default();

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::future::poll_fn;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -171,6 +172,22 @@ fn check_not_run(result: Result<(), Problem>) {
         (Code::Overloaded, Execution::NotRun),
         "{problem}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn triggers_run_in_the_steps_of_their_class() {
+    for (host, for_triggers) in [(start().await, 1), (start_with("").await, 0)] {
+        let runs = || host.runtime.long_steps().runs.swap(0, Ordering::Relaxed);
+        runs();
+        write(&host, OBJECT, "value", 1).await.unwrap();
+        assert_eq!(runs(), for_triggers);
+        call(&host, "put", "small".into()).await.unwrap();
+        assert_eq!(runs(), 1 + for_triggers);
+        let called = objects(&host, Location::SamePartition, 1);
+        call_all(&host, "put", &called).await.unwrap();
+        assert_eq!(runs(), 2 * (1 + for_triggers));
+        host.odgm.shutdown().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

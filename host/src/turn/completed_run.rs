@@ -1,7 +1,8 @@
-//! A body that has run: what its caller gets, and what is to be committed. It waits only for large reads of old values.
+//! A body that has run: what its caller gets, and what is to be committed. It waits only for the work of triggers, and for large reads.
 //!
 //! The write set counts for the memory of its class until its commit ends. It can wait long for the log, and has no place then.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::external_effects::ExternalEffects;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
+use super::trigger_steps::TriggerSteps;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, replaced};
 use crate::fairness::{ReadPool, Shareholder};
@@ -108,7 +110,8 @@ impl CompletedRun {
             };
         }
         let mut receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
-        let write_set = WriteSet::of_method(
+        let steps = TriggerSteps::new(class.component.long_steps(), &class.name, &class.class);
+        let work = WriteSet::of_method(
             reads,
             &class.class,
             &snapshot,
@@ -116,8 +119,8 @@ impl CompletedRun {
             changes,
             &result,
             &mut receivers,
-        )
-        .await;
+        );
+        let write_set = steps.run(pin!(work)).await;
         let mut write_set = write_set.unwrap_or_else(|problem| {
             receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
             // The end of a hold must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
@@ -179,7 +182,14 @@ impl CompletedRun {
             let class = class.upgrade().ok_or_else(replaced)?;
             write_set_of(&class, write, &snapshot)
         };
-        let write_set = reads.read_for_turn(&snapshot.class, plan).await;
+        let name = &snapshot.class;
+        let steps = class
+            .upgrade()
+            .map(|class| TriggerSteps::new(runtime.long_steps(), name, &class));
+        let write_set = match steps {
+            Some(steps) => steps.run(pin!(reads.read_for_turn(name, plan))).await,
+            None => Err(replaced()),
+        };
         let created = snapshot.head.is_none()
             && matches!(&write_set, Ok(Some(write_set)) if write_set.change.change != Change::Delete);
         let reply = TurnReply::Written(Written {
@@ -200,13 +210,15 @@ impl CompletedRun {
     }
 
     /// The deletion of a field whose time is over.
-    pub(super) fn of_field_expiry(
+    pub(super) async fn of_field_expiry(
         class: &Class,
         expiry: FieldExpiry<'_>,
         snapshot: TurnSnapshot,
         runtime: &Runtime,
     ) -> Self {
-        let (reply, write_set) = match write_set_of_expiry(class, expiry, &snapshot) {
+        let steps = TriggerSteps::new(runtime.long_steps(), &snapshot.class, class);
+        let work = async { write_set_of_expiry(class, expiry, &snapshot) };
+        let (reply, write_set) = match steps.run(pin!(work)).await {
             Ok(write_set) => (Ok(TurnReply::Written(Written::default())), Some(write_set)),
             Err(problem) => (Err(problem), None),
         };

@@ -401,7 +401,7 @@ impl TurnExecutor {
                 CompletedRun::of_write(reads, runtime, &class, write, key, snapshot).await
             }
             LoadedBody::FieldExpiry(class, due) => {
-                CompletedRun::of_field_expiry(&class, due, snapshot, runtime)
+                CompletedRun::of_field_expiry(&class, due, snapshot, runtime).await
             }
         }
     }

@@ -29,6 +29,7 @@ use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::kept_pages::sole_memory_bytes;
+use super::long_steps::LongSteps;
 use super::overload::no_memory;
 use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
@@ -109,6 +110,11 @@ impl LoadedComponent {
             http_handler,
             limits,
         })
+    }
+
+    /// Shares the processors among the work of turns.
+    pub(crate) fn long_steps(&self) -> &LongSteps {
+        &self.limits.long_steps
     }
 
     /// Returns the memory for the types of the methods. A small component can have large ones, because they are written out.
@@ -291,7 +297,7 @@ impl LoadedComponent {
         call: &Arc<CallContext>,
     ) -> Option<wasmtime::Result<CallOutput>> {
         let work = pin!(self.execute(&mut run.store, instance, call));
-        let work = pin!(self.limits.long_steps.run(work, call));
+        let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
         cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
     }
 

@@ -172,9 +172,14 @@ impl<'p> InstanceRun<'p> {
         let StoreData {
             mut access,
             memory,
-            buffers,
+            mut buffers,
             ..
-        } = self.long_steps.run_at_once(&self.call, free_instance);
+        } = self
+            .long_steps
+            .run_at_once(&self.call.shareholder(), free_instance);
+        // like a result, the error of a method can wait for the triggers of its turn
+        let result =
+            result.or_else(|problem| buffers.reserve(problem.error.len()).and(Err(problem)));
         access.keep_buffers(buffers);
         if let Err(problem) = &result {
             stdio::log_interruption(problem, &self.call, &*access);

@@ -20,7 +20,6 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
-use super::call_context::CallContext;
 use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
@@ -49,7 +48,7 @@ enum StepKind {
 
 /// Measures the steps of all turns of a host, and decides where they run.
 #[derive(Debug)]
-pub(super) struct LongSteps {
+pub(crate) struct LongSteps {
     /// One class can have one for each runtime thread.
     spare_threads: FairPool,
     /// One for each runtime thread.
@@ -60,6 +59,9 @@ pub(super) struct LongSteps {
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
     /// The latest of them. After it, a step needs no lock.
     last_penalty_end: AtomicU64,
+    /// The calls of [`Self::run`].
+    #[cfg(test)]
+    pub(crate) runs: AtomicU64,
 }
 
 impl LongSteps {
@@ -72,45 +74,48 @@ impl LongSteps {
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
+            #[cfg(test)]
+            runs: AtomicU64::new(0),
         }
     }
 
     /// Runs the `work` of a turn. It has a permit or a spare thread only during a step, and never while it waits.
-    pub(super) fn run<F: Future>(
+    pub(crate) fn run<F: Future>(
         &self,
         mut work: Pin<&mut F>,
-        call: &CallContext,
+        holder: Shareholder,
     ) -> impl Future<Output = F::Output> {
+        #[cfg(test)]
+        self.runs.fetch_add(1, Ordering::Relaxed);
         let mut waiting = None;
         let mut permit_request = None;
         let mut used = Duration::ZERO;
         poll_fn(move |cx| {
             let now = Instant::now();
-            if waiting.is_none() && !self.needs_spare_thread(call, now) {
-                let holder = || call.shareholder();
-                let is_busy = used >= FIRST_SLICE || self.budgets.is_exceeded(now, holder);
+            if waiting.is_none() && !self.needs_spare_thread(&holder, now) {
+                let owned = || holder.clone();
+                let is_busy = used >= FIRST_SLICE || self.budgets.is_exceeded(now, owned);
                 let permit = self
                     .permits
-                    .poll_permit(cx, &mut permit_request, is_busy, holder);
+                    .poll_permit(cx, &mut permit_request, is_busy, owned);
                 let permit = ready!(permit);
                 let kind = if permit.is_some() {
                     StepKind::Queued
                 } else {
                     StepKind::Immediate
                 };
-                return self.measure(call, kind, now, &mut used, || work.as_mut().poll(cx));
+                return self.measure(&holder, kind, now, &mut used, || work.as_mut().poll(cx));
             }
             permit_request = None;
             // a paused HTTP handler is not polled
-            let wait = waiting.get_or_insert_with(|| {
-                Box::pin(self.spare_threads.wait_in_task(call.shareholder()))
-            });
+            let wait = waiting
+                .get_or_insert_with(|| Box::pin(self.spare_threads.wait_in_task(holder.clone())));
             let _thread = ready!(wait.as_mut().poll(cx));
             waiting = None;
             // this thread becomes the spare one, and another one takes over its tasks
             block_in_place(|| {
                 let start = Instant::now();
-                self.measure(call, StepKind::Queued, start, &mut used, || {
+                self.measure(&holder, StepKind::Queued, start, &mut used, || {
                     work.as_mut().poll(cx)
                 })
             })
@@ -118,18 +123,17 @@ impl LongSteps {
     }
 
     /// Runs `work` of a turn that cannot wait. It counts like a step without a permit.
-    pub(super) fn run_at_once<T>(&self, call: &CallContext, work: impl FnOnce() -> T) -> T {
+    pub(super) fn run_at_once<T>(&self, holder: &Shareholder, work: impl FnOnce() -> T) -> T {
         let mut used = Duration::ZERO;
-        self.measure(call, StepKind::Immediate, Instant::now(), &mut used, work)
+        self.measure(holder, StepKind::Immediate, Instant::now(), &mut used, work)
     }
 
-    fn needs_spare_thread(&self, call: &CallContext, now: Instant) -> bool {
+    fn needs_spare_thread(&self, holder: &Shareholder, now: Instant) -> bool {
         let now = nanos(now - self.created);
         if now >= self.last_penalty_end.load(Ordering::Relaxed) {
             return false;
         }
-        let holder = call.shareholder();
-        let end = self.penalty_ends.lock().get(&holder).copied();
+        let end = self.penalty_ends.lock().get(holder).copied();
         end.is_some_and(|end| now < end)
             && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
     }
@@ -147,7 +151,7 @@ impl LongSteps {
     /// Runs a step that begins at `start`, and adds its duration to `total`. Charges the budget, and extends the penalty if it is long.
     fn measure<T>(
         &self,
-        call: &CallContext,
+        holder: &Shareholder,
         kind: StepKind,
         start: Instant,
         total: &mut Duration,
@@ -167,10 +171,10 @@ impl LongSteps {
             // other tasks may have run between the reading and the step
             let own = used.saturating_sub(start - read_at);
             let counted = own.max(duration.min(SHORT_STEP));
-            self.budgets.charge(&call.shareholder(), start, counted);
+            self.budgets.charge(holder, start, counted);
         }
         if duration >= LONG_STEP && used >= LONG_STEP {
-            self.add_penalty(call.shareholder(), used);
+            self.add_penalty(holder.clone(), used);
         }
         output
     }
@@ -200,7 +204,6 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::wasm::bench::call;
 
     const BUDGET: Duration = Duration::from_millis(10);
 
@@ -224,7 +227,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn step_with_much_processor_time_moves_only_its_class() {
         let steps = LongSteps::new();
-        let [slow, other] = ["A", "B"].map(|class| call(class, "m").unwrap());
+        let [slow, other] = ["A", "B"].map(Shareholder::class);
         let start = Instant::now();
         steps.run_at_once(&slow, || std::thread::sleep(2 * LONG_STEP));
         assert!(!steps.needs_spare_thread(&slow, start));
@@ -238,63 +241,57 @@ mod tests {
     #[tokio::test]
     async fn many_short_turns_need_permits_from_their_first_step() {
         let steps = steps_without_refill();
-        let [busy, other] = ["A", "B"].map(|class| call(class, "m").unwrap());
-        let taken = steps.permits.request(&other.shareholder()).await.unwrap();
-        let runs_at_once = |call: &CallContext| {
+        let [busy, other] = ["A", "B"].map(Shareholder::class);
+        let taken = steps.permits.request(&other).await.unwrap();
+        let runs_at_once = |holder: &Shareholder| {
             let work = pin!(async { spin(FIRST_SLICE / 2) });
-            steps.run(work, call).now_or_never().is_some()
+            steps.run(work, holder.clone()).now_or_never().is_some()
         };
         assert!(runs_at_once(&busy));
         assert!((0..1_000).any(|_| !runs_at_once(&busy)));
         assert!(runs_at_once(&other));
         drop(taken);
         let work = pin!(async {});
-        let queued = timeout(Duration::from_mins(1), steps.run(work, &busy)).await;
+        let queued = timeout(Duration::from_mins(1), steps.run(work, busy.clone())).await;
         queued.expect("the turn gets the permit");
     }
 
     #[test]
     fn budget_counts_only_the_processor_time_of_immediate_steps() {
         let steps = steps_without_refill();
-        let call = call("A", "m").unwrap();
-        let is_exceeded = || {
-            steps
-                .budgets
-                .is_exceeded(Instant::now(), || call.shareholder())
-        };
+        let holder = Shareholder::class("A");
+        let is_exceeded = || steps.budgets.is_exceeded(Instant::now(), || holder.clone());
         let mut total = Duration::ZERO;
         let work = || spin(2 * BUDGET);
-        steps.measure(&call, StepKind::Queued, Instant::now(), &mut total, work);
-        steps.run_at_once(&call, || std::thread::sleep(2 * BUDGET));
+        steps.measure(&holder, StepKind::Queued, Instant::now(), &mut total, work);
+        steps.run_at_once(&holder, || std::thread::sleep(2 * BUDGET));
         assert!(!is_exceeded());
-        steps.run_at_once(&call, work);
+        steps.run_at_once(&holder, work);
         assert!(is_exceeded());
     }
 
     #[test]
     fn short_steps_use_up_the_budget_of_a_team() {
         let steps = steps_without_refill();
-        let mut call = call("Red1", "m").unwrap();
-        call.team = ClassSettings::of_team("Red*").team();
+        let holder = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
         for _ in 0..200 {
-            steps.run_at_once(&call, || spin(BUDGET / 100));
+            steps.run_at_once(&holder, || spin(BUDGET / 100));
         }
-        let holder = || call.shareholder();
-        assert!(steps.budgets.is_exceeded(Instant::now(), holder));
+        assert!(steps.budgets.is_exceeded(Instant::now(), || holder));
     }
 
     #[tokio::test]
     async fn busy_turn_needs_a_permit_only_for_its_steps() {
         let steps = steps_without_refill();
-        let call = call("A", "m").unwrap();
-        let permit = || {
-            timeout(
-                Duration::from_mins(1),
-                steps.permits.request(&call.shareholder()),
-            )
-        };
+        let holder = Shareholder::class("A");
+        let permit = || timeout(Duration::from_mins(1), steps.permits.request(&holder));
         let taken = permit().await.unwrap();
-        assert!(steps.run(pin!(async {}), &call).now_or_never().is_some());
+        assert!(
+            steps
+                .run(pin!(async {}), holder.clone())
+                .now_or_never()
+                .is_some()
+        );
 
         let done = Cell::new(0);
         let work = pin!(poll_fn(|_| {
@@ -302,7 +299,7 @@ mod tests {
             std::thread::sleep(FIRST_SLICE);
             Poll::<()>::Pending
         }));
-        let mut run = pin!(steps.run(work, &call));
+        let mut run = pin!(steps.run(work, holder.clone()));
         for _ in 0..3 {
             assert!(run.as_mut().now_or_never().is_none());
             tokio::task::yield_now().await;
@@ -325,15 +322,15 @@ mod tests {
             spare_threads: FairPool::new(2),
             ..LongSteps::new()
         };
-        let call = call("A", "m").unwrap();
-        steps.add_penalty(call.shareholder(), Duration::from_hours(1));
-        let taken = steps.spare_threads.take(&call.shareholder()).unwrap();
+        let holder = Shareholder::class("A");
+        steps.add_penalty(holder.clone(), Duration::from_hours(1));
+        let taken = steps.spare_threads.take(&holder).unwrap();
         let work = pin!(async {});
-        let mut paused = pin!(steps.run(work, &call));
+        let mut paused = pin!(steps.run(work, holder.clone()));
         assert!(paused.as_mut().now_or_never().is_none());
         drop(taken);
         let patience = Duration::from_mins(1);
-        let other = timeout(patience, steps.run(pin!(async {}), &call)).await;
+        let other = timeout(patience, steps.run(pin!(async {}), holder.clone())).await;
         other.expect("another turn gets the thread");
         let resumed = timeout(patience, paused).await;
         resumed.expect("the paused turn goes on");
@@ -347,16 +344,16 @@ mod tests {
                 spare_threads: threads.clone(),
                 ..LongSteps::new()
             };
-            let call = call("A", "m").unwrap();
-            steps.add_penalty(call.shareholder(), Duration::from_hours(1));
+            let holder = Shareholder::class("A");
+            steps.add_penalty(holder.clone(), Duration::from_hours(1));
             // blocks the only worker until another task has run
             let work = pin!(async {
                 let (sender, receiver) = mpsc::channel();
                 tokio::spawn(async move { sender.send(()) });
                 receiver.recv_timeout(Duration::from_mins(1))
             });
-            let taken = threads.take(&call.shareholder()).unwrap();
-            let mut run = pin!(steps.run(work, &call));
+            let taken = threads.take(&holder).unwrap();
+            let mut run = pin!(steps.run(work, holder.clone()));
             assert!(run.as_mut().now_or_never().is_none(), "it needs a thread");
             drop(taken);
             run.await.unwrap();

@@ -81,6 +81,7 @@ pub(crate) use grid_access::{
     InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
+pub(crate) use long_steps::LongSteps;
 pub(crate) use runtime::Runtime;
 pub(crate) use runtime_config::RuntimeConfig;
 

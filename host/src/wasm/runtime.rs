@@ -152,6 +152,11 @@ impl Runtime {
         BufferMemory::new(self.0.limits.memory.share(holder, depth))
     }
 
+    /// Shares the processors among the work of turns.
+    pub(crate) fn long_steps(&self) -> &LongSteps {
+        &self.0.limits.long_steps
+    }
+
     /// The compiler of this host.
     pub(crate) fn compiler(&self) -> &Compiler {
         &self.0.compiler

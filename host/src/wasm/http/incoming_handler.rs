@@ -174,7 +174,7 @@ impl LoadedComponent {
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
         let response = {
             let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
-            let work = pin!(self.limits.long_steps.run(work, &call));
+            let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
             cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
         };
         run.end(response)

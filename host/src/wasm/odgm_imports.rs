@@ -185,6 +185,7 @@ impl objects::Host for StoreData {
         let (items, more) = objects
             .list(&class, &prefix, &after, limit, self.deadline)
             .await?;
+        self.count_buffers(strings_bytes(items.iter().map(|entry| &entry.id)))?;
         let items = items.into_iter().map(|entry| objects::Entry {
             id: entry.id,
             version: entry.tag.version,

@@ -26,6 +26,8 @@ use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
+/// A call pauses that long again for each such part of its payload.
+const BYTES_PER_PAUSE: usize = 256 * 1024;
 
 /// The log version from which on all hosts know [`crate::turn::idempotency::IdempotencyKey::older_id`] of a function's call.
 pub(super) const ARGUMENTS_DIGEST_VERSION: u32 = 10;
@@ -338,6 +340,8 @@ async fn send_until_accepted(
     let OutgoingCall {
         callee, mut invoke, ..
     } = outgoing;
+    // Each attempt sends and hashes the payload again.
+    let pause = OVERLOADED_PAUSE * (1 + invoke.payload.len() / BYTES_PER_PAUSE) as u32;
     loop {
         let op = Op::Invoke(invoke.clone());
         let answer = match &callee.object {
@@ -350,12 +354,11 @@ async fn send_until_accepted(
         };
         match answer {
             Err(problem)
-                if problem.kind() == Code::Overloaded
-                    && Instant::now() + OVERLOADED_PAUSE < until =>
+                if problem.kind() == Code::Overloaded && Instant::now() + pause < until =>
             {
                 // An earlier attempt may still run. Then the caller cannot begin anew.
                 invoke.may_yield &= problem.execution() == Execution::NotRun;
-                sleep(OVERLOADED_PAUSE).await;
+                sleep(pause).await;
             }
             answer => return answer,
         }

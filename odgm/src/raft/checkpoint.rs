@@ -20,6 +20,8 @@ use crate::storage::{DatabaseSnapshot, StateDb, StateView};
 const KEPT_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// A log can have this size while a replica receives a snapshot or catches up. Beyond it, the replica needs another snapshot.
 const NEEDED_LOG_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
+/// All such logs can have this part of the available disk space. A compaction copies them, and purged entries wait for one.
+const NEEDED_LOGS_DIVISOR: u64 = 4;
 /// While disk space is low, purged entries of this size are worth a compaction of their log.
 const COMPACTED_BYTES_MIN: u64 = 32 * 1024 * 1024;
 /// Pause after a checkpoint that has left work. Only writes make the next one due, and a quiet or full host has none.
@@ -82,7 +84,8 @@ pub(crate) async fn take(
     let view = tokio::task::spawn_blocking(flush)
         .await
         .map_err(panicked)??;
-    let host_bytes: u64 = groups.iter().map(|group| group.log_bytes()).sum();
+    let sizes: Vec<u64> = groups.iter().map(|group| group.log_bytes()).collect();
+    let host_bytes: u64 = sizes.iter().sum();
     let mut has_work_left = host_bytes > log_bytes_max;
     // A gap in the archive is better than a host that refuses writes.
     let is_disk_low = state.disk.is_low();
@@ -93,16 +96,13 @@ pub(crate) async fn take(
             .first_pinned(group.id(), host_bytes, Instant::now())
             .filter(|_| !is_disk_low)
     };
-    let kept_bytes = largest_log(
-        groups.iter().map(|group| group.log_bytes()).collect(),
-        log_bytes_max,
-    );
-    // A slow replica must not fill the disk.
-    let needed_bytes = if is_disk_low {
-        kept_bytes
-    } else {
-        NEEDED_LOG_BYTES_MAX
-    };
+    let kept_bytes = largest_log(sizes.clone(), log_bytes_max);
+    let free_bytes = state
+        .disk
+        .free_bytes()
+        .saturating_sub(state.disk.reserve_bytes());
+    let room_bytes = free_bytes.saturating_add(host_bytes) / NEEDED_LOGS_DIVISOR;
+    let needed_bytes = largest_log(sizes, room_bytes.max(log_bytes_max)).min(NEEDED_LOG_BYTES_MAX);
     for (group, space) in changed.into_iter().zip(spaces) {
         let checkpoint = StateView {
             view: view.clone(),

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 use std::future::poll_fn;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -175,22 +174,6 @@ fn check_not_run(result: Result<(), Problem>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn triggers_run_in_the_steps_of_their_class() {
-    for (host, for_triggers) in [(start().await, 1), (start_with("").await, 0)] {
-        let runs = || host.runtime.long_steps().runs.swap(0, Ordering::Relaxed);
-        runs();
-        write(&host, OBJECT, "value", 1).await.unwrap();
-        assert_eq!(runs(), for_triggers);
-        call(&host, "put", "small".into()).await.unwrap();
-        assert_eq!(runs(), 1 + for_triggers);
-        let called = objects(&host, Location::SamePartition, 1);
-        call_all(&host, "put", &called).await.unwrap();
-        assert_eq!(runs(), 2 * (1 + for_triggers));
-        host.odgm.shutdown().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn trigger_messages_of_turns_and_writes_need_the_memory_of_their_class() {
     let host = start().await;
     let memory = take_memory(&host, 6);
@@ -328,8 +311,7 @@ async fn oversized_transaction_fails_before_all_its_messages_are_built() {
     host.odgm.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn atomic_method_of_a_team_changes_a_limited_number_of_fields() {
+async fn start_for_team() -> TestHost {
     let mut host = start_with("").await;
     let mut settings = Manifest::default().settings;
     settings.limits.wall_ms = WALL_MS.cap;
@@ -338,6 +320,26 @@ async fn atomic_method_of_a_team_changes_a_limited_number_of_fields() {
     settings.access = ClassSettings::of_team("C*").access;
     let revision = new_revision("C", Digest::of(&guest("guest_handler")), settings);
     host.revision = deploy_revision(&host.odgm, revision).await;
+    host
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn host_measures_its_work_for_each_kind_of_commit_of_a_team() {
+    let host = start_for_team().await;
+    let measured = || std::mem::take(&mut *host.runtime.host_work().turns.lock());
+    write(&host, OBJECT, "value", 1).await.unwrap();
+    assert!(measured() >= 1);
+    call(&host, "put", "small".into()).await.unwrap();
+    assert!(measured() >= 1);
+    let called = objects(&host, Location::OtherLog, 1);
+    call_all(&host, "put", &called).await.unwrap();
+    assert!(measured() >= 2, "the method and its prepared branch");
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn atomic_method_of_a_team_changes_a_limited_number_of_fields() {
+    let host = start_for_team().await;
     // Each partition is within the limit.
     let mut ids = objects(&host, Location::SamePartition, 4);
     ids.extend(objects(&host, Location::OtherLog, 4));

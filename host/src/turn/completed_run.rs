@@ -1,8 +1,7 @@
-//! A body that has run: what its caller gets, and what is to be committed. It waits only for the work of triggers, and for large reads.
+//! A body that has run: what its caller gets, and what is to be committed. It waits only for large reads of old values.
 //!
 //! The write set counts for the memory of its class until its commit ends. It can wait long for the log, and has no place then.
 
-use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -21,7 +20,7 @@ use super::hold::dead_letter::{add_dead_letter, add_dead_letter_of_call};
 use super::hold::turn_hold::TurnHold;
 use super::idempotency::IdempotencyKey;
 use super::message_retry::settle;
-use super::outcome::TurnReply;
+use super::outcome::{TurnOutcome, TurnReply};
 use super::receiver_check::ReceiverCheck;
 use super::request::{FieldExpiry, MethodCall};
 use super::run_result;
@@ -29,7 +28,6 @@ use super::snapshot::TurnSnapshot;
 use super::transaction::external_effects::ExternalEffects;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
-use super::trigger_steps::TriggerSteps;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, replaced};
 use crate::fairness::{ReadPool, Shareholder};
@@ -110,8 +108,7 @@ impl CompletedRun {
             };
         }
         let mut receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
-        let steps = TriggerSteps::new(class.component.long_steps(), &class.name, &class.class);
-        let work = WriteSet::of_method(
+        let write_set = WriteSet::of_method(
             reads,
             &class.class,
             &snapshot,
@@ -119,8 +116,8 @@ impl CompletedRun {
             changes,
             &result,
             &mut receivers,
-        );
-        let write_set = steps.run(pin!(work)).await;
+        )
+        .await;
         let mut write_set = write_set.unwrap_or_else(|problem| {
             receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
             // The end of a hold must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
@@ -182,14 +179,7 @@ impl CompletedRun {
             let class = class.upgrade().ok_or_else(replaced)?;
             write_set_of(&class, write, &snapshot)
         };
-        let name = &snapshot.class;
-        let steps = class
-            .upgrade()
-            .map(|class| TriggerSteps::new(runtime.long_steps(), name, &class));
-        let write_set = match steps {
-            Some(steps) => steps.run(pin!(reads.read_for_turn(name, plan))).await,
-            None => Err(replaced()),
-        };
+        let write_set = reads.read_for_turn(&snapshot.class, plan).await;
         let created = snapshot.head.is_none()
             && matches!(&write_set, Ok(Some(write_set)) if write_set.change.change != Change::Delete);
         let reply = TurnReply::Written(Written {
@@ -210,15 +200,13 @@ impl CompletedRun {
     }
 
     /// The deletion of a field whose time is over.
-    pub(super) async fn of_field_expiry(
+    pub(super) fn of_field_expiry(
         class: &Class,
         expiry: FieldExpiry<'_>,
         snapshot: TurnSnapshot,
         runtime: &Runtime,
     ) -> Self {
-        let steps = TriggerSteps::new(runtime.long_steps(), &snapshot.class, class);
-        let work = async { write_set_of_expiry(class, expiry, &snapshot) };
-        let (reply, write_set) = match steps.run(pin!(work)).await {
+        let (reply, write_set) = match write_set_of_expiry(class, expiry, &snapshot) {
             Ok(write_set) => (Ok(TurnReply::Written(Written::default())), Some(write_set)),
             Err(problem) => (Err(problem), None),
         };
@@ -273,6 +261,14 @@ impl CompletedRun {
             }
         }
     }
+}
+
+/// Lets other turns use the instance of a run, unless the outcome is that of an earlier run.
+pub(super) fn release_instance(lease: Option<InstanceLease>, outcome: TurnOutcome) -> TurnOutcome {
+    if let Some(lease) = lease.filter(|_| !outcome.replayed) {
+        lease.release();
+    }
+    outcome
 }
 
 fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {

@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 use super::atomic::coordinator::Coordinator;
 use super::attempt_end::{AttemptEnd, AttemptFinisher};
 use super::commit_pipeline::SpeculativeState;
-use super::completed_run::CompletedRun;
+use super::completed_run::{CompletedRun, release_instance};
 use super::duplicate_check::{DuplicateCheck, check_duplicate};
 use super::guest_run::{GuestRunner, call_context};
 use super::hold::busy_object::YieldedTurn;
@@ -47,7 +47,6 @@ use super::transaction::remote_objects::ObjectClient;
 use super::transaction::turn_transaction::TurnTransaction;
 use crate::components::class_registry::{ClassRegistry, LoadedClass};
 use crate::metrics::Metrics;
-use crate::wasm::InstanceLease;
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: usize = 16;
@@ -171,7 +170,11 @@ impl TurnExecutor {
         queued: QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
         let mut had_effects = false;
-        let outcome = self.repeat(request, queued, &mut had_effects).await;
+        let team = queued.location.partition.team_of(queued.location.class);
+        let work = self.classes.runtime().host_work();
+        let outcome = work
+            .run(team, pin!(self.repeat(request, queued, &mut had_effects)))
+            .await;
         outcome.map_err(|problem| {
             let problem = if had_effects {
                 after_external_effects(problem)
@@ -401,7 +404,7 @@ impl TurnExecutor {
                 CompletedRun::of_write(reads, runtime, &class, write, key, snapshot).await
             }
             LoadedBody::FieldExpiry(class, due) => {
-                CompletedRun::of_field_expiry(&class, due, snapshot, runtime).await
+                CompletedRun::of_field_expiry(&class, due, snapshot, runtime)
             }
         }
     }
@@ -476,14 +479,6 @@ impl TurnExecutor {
             Rejection::TooManyOutcomes => Err(snapshot.location.partition.refuse_outcome()),
         }
     }
-}
-
-/// Lets other turns use the instance of a run, unless the outcome is that of an earlier run.
-fn release_instance(lease: Option<InstanceLease>, outcome: TurnOutcome) -> TurnOutcome {
-    if let Some(lease) = lease.filter(|_| !outcome.replayed) {
-        lease.release();
-    }
-    outcome
 }
 
 pub(super) fn take_snapshot(

@@ -48,7 +48,6 @@ pub(crate) mod span_attributes;
 pub(crate) mod stateless_function;
 pub(crate) mod transaction;
 pub(crate) mod trigger_depth;
-mod trigger_steps;
 mod triggers;
 mod turn_queue;
 mod write_set;

@@ -29,7 +29,6 @@ use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::kept_pages::sole_memory_bytes;
-use super::long_steps::LongSteps;
 use super::overload::no_memory;
 use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
@@ -110,11 +109,6 @@ impl LoadedComponent {
             http_handler,
             limits,
         })
-    }
-
-    /// Shares the processors among the work of turns.
-    pub(crate) fn long_steps(&self) -> &LongSteps {
-        &self.limits.long_steps
     }
 
     /// Returns the memory for the types of the methods. A small component can have large ones, because they are written out.

@@ -13,18 +13,21 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::ready;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{
-    FIRST_SLICE, FairPool, Shareholder, StepPermits, runtime_threads, thread_nanos,
+    FIRST_SLICE, FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads,
+    thread_nanos,
 };
 
 /// The processor time from which a step is long.
@@ -35,6 +38,10 @@ const PENALTY_FACTOR: u32 = 20;
 thread_local! {
     /// When this thread last read its processor time, and the result.
     static LAST_READING: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
+    /// See [`QueuedStep`].
+    static IS_IN_QUEUED_STEP: Cell<bool> = const { Cell::new(false) };
+    /// See [`thread_step_time`].
+    static STEP_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// How a step got its thread.
@@ -48,7 +55,7 @@ enum StepKind {
 
 /// Measures the steps of all turns of a host, and decides where they run.
 #[derive(Debug)]
-pub(crate) struct LongSteps {
+pub(super) struct LongSteps {
     /// One class can have one for each runtime thread.
     spare_threads: FairPool,
     /// One for each runtime thread.
@@ -59,9 +66,6 @@ pub(crate) struct LongSteps {
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
     /// The latest of them. After it, a step needs no lock.
     last_penalty_end: AtomicU64,
-    /// The calls of [`Self::run`].
-    #[cfg(test)]
-    pub(crate) runs: AtomicU64,
 }
 
 impl LongSteps {
@@ -74,52 +78,17 @@ impl LongSteps {
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
-            #[cfg(test)]
-            runs: AtomicU64::new(0),
         }
     }
 
     /// Runs the `work` of a turn. It has a permit or a spare thread only during a step, and never while it waits.
-    pub(crate) fn run<F: Future>(
+    pub(super) fn run<F: Future>(
         &self,
         mut work: Pin<&mut F>,
         holder: Shareholder,
     ) -> impl Future<Output = F::Output> {
-        #[cfg(test)]
-        self.runs.fetch_add(1, Ordering::Relaxed);
-        let mut waiting = None;
-        let mut permit_request = None;
-        let mut used = Duration::ZERO;
-        poll_fn(move |cx| {
-            let now = Instant::now();
-            if waiting.is_none() && !self.needs_spare_thread(&holder, now) {
-                let owned = || holder.clone();
-                let is_busy = used >= FIRST_SLICE || self.budgets.is_exceeded(now, owned);
-                let permit = self
-                    .permits
-                    .poll_permit(cx, &mut permit_request, is_busy, owned);
-                let permit = ready!(permit);
-                let kind = if permit.is_some() {
-                    StepKind::Queued
-                } else {
-                    StepKind::Immediate
-                };
-                return self.measure(&holder, kind, now, &mut used, || work.as_mut().poll(cx));
-            }
-            permit_request = None;
-            // a paused HTTP handler is not polled
-            let wait = waiting
-                .get_or_insert_with(|| Box::pin(self.spare_threads.wait_in_task(holder.clone())));
-            let _thread = ready!(wait.as_mut().poll(cx));
-            waiting = None;
-            // this thread becomes the spare one, and another one takes over its tasks
-            block_in_place(|| {
-                let start = Instant::now();
-                self.measure(&holder, StepKind::Queued, start, &mut used, || {
-                    work.as_mut().poll(cx)
-                })
-            })
-        })
+        let mut gate = StepGate::new(self, holder);
+        poll_fn(move |cx| gate.poll(cx, false, |cx| work.as_mut().poll(cx)))
     }
 
     /// Runs `work` of a turn that cannot wait. It counts like a step without a permit.
@@ -167,6 +136,7 @@ impl LongSteps {
         } else {
             Duration::from_nanos(thread_nanos().saturating_sub(before))
         };
+        STEP_TIME.set(STEP_TIME.get() + used.min(duration));
         if kind == StepKind::Immediate {
             // other tasks may have run between the reading and the step
             let own = used.saturating_sub(start - read_at);
@@ -180,8 +150,105 @@ impl LongSteps {
     }
 }
 
+/// Decides when and where the steps of one future run.
+pub(super) struct StepGate<'s> {
+    steps: &'s LongSteps,
+    holder: Shareholder,
+    thread_request: Option<BoxFuture<'s, Share>>,
+    permit_request: Option<oneshot::Receiver<StepPermit>>,
+    used: Duration,
+}
+
+impl<'s> StepGate<'s> {
+    pub(super) fn new(steps: &'s LongSteps, holder: Shareholder) -> Self {
+        Self {
+            steps,
+            holder,
+            thread_request: None,
+            permit_request: None,
+            used: Duration::ZERO,
+        }
+    }
+
+    /// Whether the gate has a place in a queue, which only [`Self::poll`] frees.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.thread_request.is_some() || self.permit_request.is_some()
+    }
+
+    /// Runs `step` as soon as it may. With `is_busy`, it needs a permit or a spare thread in any case.
+    pub(super) fn poll<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_busy: bool,
+        step: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        let Self {
+            steps,
+            holder,
+            thread_request,
+            permit_request,
+            used,
+        } = self;
+        let now = Instant::now();
+        if IS_IN_QUEUED_STEP.get() {
+            // An outer gate has waited. A second permit would expire during its next wait.
+            (*thread_request, *permit_request) = (None, None);
+            return steps.measure(holder, StepKind::Queued, now, used, || step(cx));
+        }
+        if thread_request.is_none() && !steps.needs_spare_thread(holder, now) {
+            let owned = || holder.clone();
+            let is_busy = is_busy || *used >= FIRST_SLICE || steps.budgets.is_exceeded(now, owned);
+            let permit = ready!(
+                steps
+                    .permits
+                    .poll_permit(cx, permit_request, is_busy, owned)
+            );
+            let kind = if permit.is_some() {
+                StepKind::Queued
+            } else {
+                StepKind::Immediate
+            };
+            return steps.measure(holder, kind, now, used, || step(cx));
+        }
+        *permit_request = None;
+        // a paused HTTP handler is not polled
+        let wait = thread_request
+            .get_or_insert_with(|| Box::pin(steps.spare_threads.wait_in_task(holder.clone())));
+        let _thread = ready!(wait.as_mut().poll(cx));
+        *thread_request = None;
+        // this thread becomes the spare one, and another one takes over its tasks
+        block_in_place(|| {
+            steps.measure(holder, StepKind::Queued, Instant::now(), used, || step(cx))
+        })
+    }
+}
+
+/// While it exists, the gates of this thread let all steps run. The thread must have a permit, or be a spare one.
+pub(super) struct QueuedStep {
+    was_in_step: bool,
+}
+
+impl QueuedStep {
+    pub(super) fn enter() -> Self {
+        Self {
+            was_in_step: IS_IN_QUEUED_STEP.replace(true),
+        }
+    }
+}
+
+impl Drop for QueuedStep {
+    fn drop(&mut self) {
+        IS_IN_QUEUED_STEP.set(self.was_in_step);
+    }
+}
+
+/// The processor time of all measured steps of this thread.
+pub(super) fn thread_step_time() -> Duration {
+    STEP_TIME.get()
+}
+
 /// Returns a time at most one tick ago, and the processor time of this thread then. A reading is a system call, which small turns avoid.
-fn recent_thread_nanos(now: Instant) -> (Instant, u64) {
+pub(super) fn recent_thread_nanos(now: Instant) -> (Instant, u64) {
     match LAST_READING.get() {
         Some((read, used)) if now - read < TICK => (read, used),
         _ => {
@@ -194,10 +261,9 @@ fn recent_thread_nanos(now: Instant) -> (Instant, u64) {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-mod tests {
+pub(super) mod tests {
     use std::pin::pin;
     use std::sync::mpsc;
-    use std::task::Poll;
 
     use futures::FutureExt as _;
     use oprc_types::catalog::ClassSettings;
@@ -208,7 +274,7 @@ mod tests {
     const BUDGET: Duration = Duration::from_millis(10);
 
     /// Uses this much processor time.
-    fn spin(time: Duration) {
+    pub(crate) fn spin(time: Duration) {
         let end = thread_nanos() + nanos(time);
         while thread_nanos() < end {
             std::hint::spin_loop();
@@ -216,7 +282,7 @@ mod tests {
     }
 
     /// Has one permit. Neither its lease nor the refill of a budget matters during a test.
-    fn steps_without_refill() -> LongSteps {
+    pub(in crate::wasm) fn steps_without_refill() -> LongSteps {
         LongSteps {
             permits: Arc::new(StepPermits::with_lease(1, Duration::from_hours(1))),
             budgets: StepBudgets::with_size(BUDGET, Duration::from_hours(1)),

@@ -33,6 +33,7 @@ mod event_loop;
 mod event_order;
 mod exported_functions;
 mod grid_access;
+mod host_work;
 mod http;
 mod idle_instances;
 mod instance_reuse;
@@ -81,7 +82,6 @@ pub(crate) use grid_access::{
     InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
-pub(crate) use long_steps::LongSteps;
 pub(crate) use runtime::Runtime;
 pub(crate) use runtime_config::RuntimeConfig;
 

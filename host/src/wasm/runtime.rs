@@ -21,6 +21,7 @@ use super::engine_config::{self, PLACES_PER_TURN_MAX};
 use super::epoch_ticker::EpochTicker;
 use super::error::{RuntimeError, invalid};
 use super::error_mapping;
+use super::host_work::HostWork;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
 use super::kept_pages::KeptPages;
@@ -44,6 +45,7 @@ pub(crate) struct Runtime(Arc<Shared>);
 struct Shared {
     linkers: Linkers,
     limits: RuntimeLimits,
+    host_work: HostWork,
     components: ComponentStore,
     compiled: Arc<CompiledCache>,
     compiler: Compiler,
@@ -113,6 +115,7 @@ impl Runtime {
         };
         Ok(Self(Arc::new(Shared {
             linkers,
+            host_work: HostWork::new(limits.long_steps.clone()),
             limits,
             components,
             compiled,
@@ -152,9 +155,9 @@ impl Runtime {
         BufferMemory::new(self.0.limits.memory.share(holder, depth))
     }
 
-    /// Shares the processors among the work of turns.
-    pub(crate) fn long_steps(&self) -> &LongSteps {
-        &self.0.limits.long_steps
+    /// Limits the work for turns outside their guests.
+    pub(crate) fn host_work(&self) -> &HostWork {
+        &self.0.host_work
     }
 
     /// The compiler of this host.

@@ -1,7 +1,5 @@
 //! An object that a transaction has called: locked for it, with the changes of all its calls so far.
 
-use std::pin::pin;
-
 use oprc_odgm::{ObjectWrite, TimerTotals};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
@@ -19,7 +17,6 @@ use crate::turn::field_events::ReadBudget;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
-use crate::turn::trigger_steps::TriggerSteps;
 use crate::turn::triggers::TriggeringEvent;
 use crate::turn::write_set::WriteSet;
 use crate::wasm::BufferMemory;
@@ -105,10 +102,9 @@ impl LockedObject {
             WriteSet::unchanged()
         } else {
             let old_values = &mut budget.old_values;
-            let steps = TriggerSteps::new(class.component.long_steps(), &class.name, &class.class);
-            let work =
-                WriteSet::of_called(reads, &class.class, &snapshot, changes, events, old_values);
-            let write_set = steps.run(pin!(work)).await?;
+            let write_set =
+                WriteSet::of_called(reads, &class.class, &snapshot, changes, events, old_values)
+                    .await?;
             budget.take(&snapshot, &write_set)?;
             memory.reserve_in_transaction(lock_bytes + write_set.memory_bytes())?;
             write_set

@@ -2,6 +2,7 @@
 //! are held until the decision.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use oprc_odgm::{BeginHold, Commit, CommitReply, HoldChange, MessageEffects, Partition, Rejection};
@@ -40,11 +41,38 @@ pub(crate) async fn prepare(
     let local = local
         .filter(|local| local.id() == branch.id)
         .ok_or_else(lost_branch)?;
+    let locked = local.take_objects()?;
+    let team = locked
+        .iter()
+        .find_map(|object| object.class.class.settings.team());
+    let prepared = pin!(prepare_objects(
+        turns,
+        transaction,
+        branch.group,
+        locked,
+        reads_only
+    ));
+    turns
+        .classes
+        .runtime()
+        .host_work()
+        .run(team, prepared)
+        .await
+}
+
+/// Prepares the `locked` objects of the partition `group`.
+async fn prepare_objects(
+    turns: &TurnExecutor,
+    transaction: Transaction,
+    group: u64,
+    locked: Vec<LockedObject>,
+    reads_only: bool,
+) -> Result<BranchPrepared, Problem> {
     let reads = &turns.guests.objects.reads;
     let mut objects = Vec::new();
     let mut budget = EntryBudget::default();
-    for object in local.take_objects()? {
-        let called = CalledObject::new(reads, object, branch.group, reads_only, &mut budget);
+    for object in locked {
+        let called = CalledObject::new(reads, object, group, reads_only, &mut budget);
         objects.push(called.await?);
     }
     if reads_only {
@@ -77,7 +105,7 @@ pub(crate) async fn prepare(
     turns
         .transactions
         .branches
-        .add_prepared(transaction, branch.group, prepared);
+        .add_prepared(transaction, group, prepared);
     Ok(BranchPrepared {
         awaits_decision: true,
     })

@@ -66,7 +66,11 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
         while let Some(unfinished) = queue.recv().await {
             let turns = turns.clone();
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
-                finish(&turns, &unfinished).await;
+                let key = &unfinished.key;
+                let partition = turns.locator.partition(key.group).ok();
+                let team = partition.and_then(|partition| partition.team_of(key.class));
+                let work = turns.classes.runtime().host_work();
+                work.run(team, pin!(finish(&turns, &unfinished))).await;
                 turns.holds.unfinished.end(&unfinished);
             }));
         }

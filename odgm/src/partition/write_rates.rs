@@ -95,7 +95,13 @@ impl WriteRates {
         let kib_per_s = self.rate_after(pins.written_bytes(log.id(), team));
         let cost = Duration::from_secs(bytes as u64) / KIB as u32 / kib_per_s;
         let flow = self.flow(team, bytes);
-        if let Err(wait) = flow.try_take(cost, kind, Instant::now()) {
+        let is_first = flow.queues[kind as usize].try_lock().is_ok();
+        let taken = if is_first {
+            flow.try_take(cost, kind, Instant::now())
+        } else {
+            Err(WAIT_MAX)
+        };
+        if let Err(wait) = taken {
             // Boxed, because it would make the future of each commit larger.
             let taken = Box::pin(timeout(WAIT_MAX, flow.take(cost, kind))).await;
             taken.map_err(|_| exceeded(kib_per_s, wait.max(WAIT_MAX)))?;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
 
-use super::{Fixture, call_error, call_json, compiler_in_this_process, json, run, upload};
+use super::{call_error, call_json, fixture, json, run, upload};
 use crate::fairness::Shareholder;
-use crate::wasm::{LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
+use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 /// Loads a component for a team. Its method `grow` adds pages to the first of its `memories`, and returns the old size.
 async fn load(runtime: &Runtime, memories: usize) -> Result<Arc<LoadedComponent>, Problem> {
@@ -23,22 +23,13 @@ async fn load(runtime: &Runtime, memories: usize) -> Result<Arc<LoadedComponent>
     runtime.load(&digest, &team, LoadPurpose::Deployment).await
 }
 
-fn start(set_limit: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
-    config.turns_max = 16;
-    set_limit(&mut config);
-    let runtime = Runtime::new(&config).unwrap();
-    Fixture { runtime, dir }
-}
-
 fn has_pool(component: &LoadedComponent) -> bool {
     component.engine.pooling_allocator_metrics().is_some()
 }
 
 #[tokio::test]
 async fn page_tables_past_the_limit_move_teams_to_an_engine_without_a_pool() {
-    let fixture = start(|config| config.page_table_bytes_max = 0);
+    let fixture = fixture(|config| config.page_table_bytes_max = 0);
     let before = load(&fixture.runtime, 1).await.unwrap();
     assert!(has_pool(&before));
     // together more than the 1 GiB after which the host measures
@@ -67,7 +58,10 @@ async fn page_tables_past_the_limit_move_teams_to_an_engine_without_a_pool() {
 
 #[tokio::test]
 async fn mappings_past_the_limit_move_teams_to_an_engine_without_a_pool() {
-    let fixture = start(|config| config.mappings_max = 0);
+    let fixture = fixture(|config| {
+        config.turns_max = 16;
+        config.mappings_max = 0;
+    });
     // the host counts after 512 memories
     for _ in 0..64 {
         let component = load(&fixture.runtime, 8).await.unwrap();

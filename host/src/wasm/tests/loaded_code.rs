@@ -9,9 +9,9 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::{KIB, MIB};
 
-use super::{Fixture, call_json, class, compiler_in_this_process, upload};
+use super::{Fixture, call_json, class, fixture, upload};
 use crate::wasm::component_interface::NAME_BYTES_MAX;
-use crate::wasm::{LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
+use crate::wasm::{LoadPurpose, LoadedComponent};
 
 /// A component whose method `last` returns the byte at `address`, which is `value`. It has `items` besides.
 fn component(address: usize, value: u8, items: &str) -> Vec<u8> {
@@ -32,15 +32,6 @@ fn component(address: usize, value: u8, items: &str) -> Vec<u8> {
 fn one_mib(value: u8) -> Vec<u8> {
     let data = format!(r#"(data (i32.const 0) "{}")"#, "x".repeat(MIB));
     component(MIB, value, &data)
-}
-
-fn fixture(change: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
-    let dir = tempfile::tempdir().unwrap();
-    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
-    config.turns_max = 8;
-    change(&mut config);
-    let runtime = Runtime::new(&config).unwrap();
-    Fixture { runtime, dir }
 }
 
 /// A runtime with memory for three components of [`one_mib`] if they are of different classes, and for two of one class.

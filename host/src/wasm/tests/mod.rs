@@ -70,6 +70,16 @@ impl Fixture {
     }
 }
 
+/// A runtime with 8 places, and with this change of its settings.
+fn fixture(change: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
+    config.turns_max = 8;
+    change(&mut config);
+    let runtime = Runtime::new(&config).unwrap();
+    Fixture { runtime, dir }
+}
+
 fn class(name: &str) -> Shareholder {
     Shareholder::class(name)
 }

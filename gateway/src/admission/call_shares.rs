@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::caller_share_pool::{CallerPool, CallerShare, FREE_FACTOR, NoUnits};
-use super::subject_shares::{Held, is_subject, subjects_max};
+use super::subject_shares::{is_subject, subjects_max};
 
 /// The calls in the class of a new call count a quarter more. A caller with one stuck class can thus still call its other classes.
 const SAME_CLASS_DIVISOR: usize = 4;
@@ -37,16 +37,13 @@ impl CallShares {
         if caller.is_empty() {
             return Ok(None);
         }
+        let mut held = 0;
         // counted before the check, so that concurrent calls see each other
-        let share = self.0.take_if(caller, 1, |held| {
-            let by_subjects = held.by_subjects.map(|calls| calls.saturating_sub(excess));
-            Held {
-                by_subjects,
-                ..held
-            }
-            .may_take(1, slots)
+        let share = self.0.take_if(caller, 1, |mut before| {
+            held = before.own;
+            before.by_subjects = before.by_subjects.map(|calls| calls.saturating_sub(excess));
+            before.may_take(1, slots)
         })?;
-        let held = self.0.held_by(caller) - 1;
         let held_max = slots.saturating_sub(in_use).saturating_mul(FREE_FACTOR);
         let is_within = |same_class: usize| held + same_class / SAME_CLASS_DIVISOR < held_max;
         // the first condition spares most calls the lookup of their class

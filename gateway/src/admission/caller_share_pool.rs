@@ -103,12 +103,6 @@ impl CallerPool {
         self.usage.lock().in_use
     }
 
-    /// The units of a caller with a name.
-    pub(super) fn held_by(&self, caller: &str) -> usize {
-        let usage = self.usage.lock();
-        usage.by_caller.get(caller).copied().unwrap_or(0)
-    }
-
     /// The units of all subjects of JWTs.
     pub(super) fn held_by_subjects(&self) -> usize {
         self.usage.lock().by_subjects

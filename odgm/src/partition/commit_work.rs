@@ -38,13 +38,13 @@ pub(super) struct CommitWork<'p> {
 
 impl CommitWork<'_> {
     /// Waits until a commit may enter the proposer's queue. Returns what it counts in its entry besides its own size, and
-    /// what it has of the shares. `team` returns the team of the commit's class. `others` are its parts in other partitions.
+    /// what it has of the shares. `team` is the team of the commit's class. `others` are its parts in other partitions.
     /// Like linked commits, they use the shares of `commit`: with a permit for each part, two commits could wait for each other.
     pub(super) async fn admit(
         &self,
         commit: &CommitRecord,
         others: &[(CommitWork<'_>, &CommitRecord)],
-        team: impl FnOnce() -> Option<Team>,
+        team: Option<Team>,
     ) -> Result<(usize, QueuedWork), OdgmError> {
         let mut work = QueuedWork::default();
         let count = |used: &mut Vec<Arc<WorkShare>>| -> Result<usize, OdgmError> {
@@ -63,7 +63,7 @@ impl CommitWork<'_> {
         }
         load += overhead;
         if load > SMALL_COMMIT_BYTES_MAX
-            && let Some(team) = team()
+            && let Some(team) = team
         {
             // Before the share of the class: closing that must not wait for the other classes of the team.
             let share = self.shares.of_team(team);

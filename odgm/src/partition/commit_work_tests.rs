@@ -201,7 +201,7 @@ fn classes_of_a_team_have_one_share_of_the_queue() {
         shares: &WorkShares::default(),
     };
     let admit = |commit: &CommitRecord, team: Option<&str>| {
-        let team = || ClassSettings::of_team(team?).team();
+        let team = team.and_then(|team| ClassSettings::of_team(team).team());
         work.admit(commit, &[], team)
             .now_or_never()
             .map(Result::unwrap)
@@ -229,7 +229,7 @@ fn classes_of_a_team_have_one_share_of_the_queue() {
     };
     assert!(admit(&linking, red).is_none(), "each key has a cost");
     let small = sized(3, SMALL_COMMIT_BYTES_MAX);
-    let team = || ClassSettings::of_team("Red*").team();
+    let team = ClassSettings::of_team("Red*").team();
     let with_part = work.admit(&small, &[(work, &small)], team).now_or_never();
     assert!(with_part.is_none(), "parts in other partitions count too");
     drop((first, second));
@@ -254,10 +254,10 @@ fn tiny_fields_count_with_the_id_of_their_object_in_entry_and_share() {
     };
     let patch = with_fields(380);
     let part = with_fields(20);
-    let without_team = work.admit(&patch, &[(work, &part)], || None).now_or_never();
+    let without_team = work.admit(&patch, &[(work, &part)], None).now_or_never();
     assert_eq!(without_team.unwrap().unwrap().0, 400 * FIELD_BYTES);
 
-    let team = || ClassSettings::of_team("Red*").team();
+    let team = ClassSettings::of_team("Red*").team();
     let admit = || work.admit(&patch, &[], team).now_or_never();
     let queued: Vec<_> = std::iter::from_fn(admit).take(100).collect();
     assert_eq!(queued.len(), TEAM_QUEUED_BYTES_MAX / (380 * FIELD_BYTES));

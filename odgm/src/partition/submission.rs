@@ -199,15 +199,16 @@ impl Partition {
         }
         let bytes = Self::checked_bytes(&commit, other_bytes)?;
         let positions = checked_positions(&commit, &others)?;
+        let team = self.team_of_commit(&commit);
         if space == Space::Needed
-            && let Some(team) = self.team_of_commit(&commit)
+            && let Some(team) = team
         {
             let rates = &self.log.write_rates;
             rates
                 .admit(self.raft(), team, bytes, WriteKind::of(&commit))
                 .await?;
         }
-        let (work_bytes, work) = self.admit_work(&commit, &others).await?;
+        let (work_bytes, work) = self.admit_work(&commit, &others, team).await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
         let has_share = work.permit.is_some() || work.team_permit.is_some();
         if has_share && self.log.group.has_lost_quorum() {
@@ -258,6 +259,7 @@ impl Partition {
         &self,
         commit: &CommitRecord,
         others: &[OtherPart],
+        team: Option<Team>,
     ) -> Result<(usize, QueuedWork), Problem> {
         let mut ends = HoldEnds::default();
         ends.add(self, commit);
@@ -267,10 +269,7 @@ impl Partition {
             parts.push((other.partition.work(), &other.commit));
         }
         loop {
-            let admitted = self
-                .work()
-                .admit(commit, &parts, || self.team_of_commit(commit))
-                .await?;
+            let admitted = self.work().admit(commit, &parts, team).await?;
             // After the share, which limits how many admitted messages are not in the outbox yet.
             if ends.admit().await? {
                 return Ok(admitted);

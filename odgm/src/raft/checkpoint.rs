@@ -101,8 +101,7 @@ pub(crate) async fn take(
         .disk
         .free_bytes()
         .saturating_sub(state.disk.reserve_bytes());
-    let room_bytes = free_bytes.saturating_add(host_bytes) / NEEDED_LOGS_DIVISOR;
-    let needed_bytes = largest_log(sizes, room_bytes.max(log_bytes_max)).min(NEEDED_LOG_BYTES_MAX);
+    let needed_bytes = needed_log_bytes(sizes, free_bytes, log_bytes_max);
     for (group, space) in changed.into_iter().zip(spaces) {
         let checkpoint = StateView {
             view: view.clone(),
@@ -127,6 +126,12 @@ pub(crate) async fn take(
             .await;
     }
     Ok(has_work_left)
+}
+
+/// The size up to which one of the logs with these `sizes` waits for a replica. Together they can always have `total_min`.
+pub(super) fn needed_log_bytes(sizes: Vec<u64>, free_bytes: u64, total_min: u64) -> u64 {
+    let room_bytes = free_bytes.saturating_add(sizes.iter().sum()) / NEEDED_LOGS_DIVISOR;
+    largest_log(sizes, room_bytes.max(total_min)).min(NEEDED_LOG_BYTES_MAX)
 }
 
 impl Group {

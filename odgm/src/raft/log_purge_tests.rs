@@ -7,6 +7,14 @@ use oprc_types::wire::{LogPosition, ReadEntries};
 use super::*;
 use crate::raft::checkpoint;
 
+#[test]
+fn log_waits_for_a_replica_up_to_2_gib_and_a_quarter_of_the_space() {
+    for (limit, free_bytes, total_min) in [(2 << 30, u64::MAX, 0), (100, 300, 0), (200, 0, 200)] {
+        let waits = |size| size <= checkpoint::needed_log_bytes(vec![size], free_bytes, total_min);
+        assert!(waits(limit) && !waits(limit + 1), "{limit}");
+    }
+}
+
 /// Ten entries are few, but too large to keep.
 #[tokio::test(flavor = "multi_thread")]
 async fn log_is_purged_by_its_size() {

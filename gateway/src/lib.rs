@@ -34,6 +34,7 @@ mod openapi;
 mod response_buffer;
 mod server;
 mod shared_state;
+mod subject_shares;
 #[cfg(test)]
 mod testing;
 mod zenoh_api;

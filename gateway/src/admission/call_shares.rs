@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::caller_share_pool::{CallerPool, CallerShare, FREE_FACTOR, NoUnits};
-use super::subject_shares::{is_subject, subjects_max};
+use crate::subject_shares::{is_subject, subjects_max};
 
 /// The calls in the class of a new call count a quarter more. A caller with one stuck class can thus still call its other classes.
 const SAME_CLASS_DIVISOR: usize = 4;

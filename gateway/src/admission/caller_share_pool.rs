@@ -2,7 +2,7 @@
 //!
 //! A client decides how long it sends a body or reads a stream. So a caller may only hold three times as much as is still free:
 //! one alone gets three quarters, and always leaves something to the next one. The hosts share their places among classes by the
-//! same rule (`host/src/fairness/class_share_pool.rs`). The subjects of JWTs also have [one share together](super::subject_shares).
+//! same rule (`host/src/fairness/class_share_pool.rs`). The subjects of JWTs also have [one share together](crate::subject_shares).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution};
 use parking_lot::Mutex;
 
-use super::subject_shares::{Held, is_subject};
 use crate::http::api_error::ApiError;
+use crate::subject_shares::{Held, is_subject};
 
 /// How many times the free units one caller may hold.
 pub(super) const FREE_FACTOR: usize = 3;

@@ -15,10 +15,10 @@ use super::handler_limits::HandlerLimits;
 use super::keyed_semaphores::KeyedSemaphores;
 use super::latency_monitor::LatencyMonitor;
 use super::load_metrics::{AdmissionLoad, RejectionCounters};
-use super::subject_shares::{is_subject, subjects_max};
 use super::tenant_limits::{Capacity, LimitReached, TenantLimits, TenantPermit};
 use crate::http::api_error::ApiError;
 use crate::response_buffer::BufferMemory;
+use crate::subject_shares::{is_subject, subjects_max};
 
 /// Unit in which the memory of bodies is counted, rounded up.
 pub(super) const UNIT_BYTES: usize = 1024;

@@ -35,7 +35,6 @@ mod measured_sender;
 mod rate_limiter;
 mod response_encoder;
 mod stream_buffer;
-mod subject_shares;
 mod tenant_limits;
 mod unauthenticated_connections;
 mod unauthenticated_waits;

@@ -12,8 +12,8 @@ use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
 
 use super::rate_limiter::RateLimiter;
-use super::subject_shares::is_subject;
 use crate::fair_share;
+use crate::subject_shares::is_subject;
 
 /// For this time after a rejection, a tenant counts as wanting more than it has.
 const UNSATISFIED_MS: u64 = 1_000;

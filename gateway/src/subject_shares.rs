@@ -10,26 +10,26 @@ const LITTLE_HELD_DIVISOR: usize = 256;
 /// Such a subject can take this part at once.
 const LITTLE_TAKEN_DIVISOR: usize = 64;
 
-pub(super) fn is_subject(caller: &str) -> bool {
+pub(crate) fn is_subject(caller: &str) -> bool {
     caller.starts_with(JWT_CALLER_PREFIX)
 }
 
 /// The most that all subjects can hold of a pool of this size.
-pub(super) fn subjects_max(size: usize) -> usize {
+pub(crate) fn subjects_max(size: usize) -> usize {
     size - size / 8
 }
 
 /// The units that a caller holds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Held {
-    pub(super) own: usize,
+pub(crate) struct Held {
+    pub(crate) own: usize,
     /// Those of all subjects, if the caller is one of them.
-    pub(super) by_subjects: Option<usize>,
+    pub(crate) by_subjects: Option<usize>,
 }
 
 impl Held {
     /// Whether the share of subjects lets the caller take further `units` of a pool of this size.
-    pub(super) fn may_take(self, units: usize, size: usize) -> bool {
+    pub(crate) fn may_take(self, units: usize, size: usize) -> bool {
         let is_little = self.own < size.div_ceil(LITTLE_HELD_DIVISOR)
             && units <= size.div_ceil(LITTLE_TAKEN_DIVISOR);
         let max = subjects_max(size) - if is_little { 0 } else { size / 4 };

@@ -19,6 +19,18 @@ pub(crate) fn subjects_max(size: usize) -> usize {
     size - size / 8
 }
 
+/// What counts as free for `caller`, of memory of this size whose shares are multiples of the `free` bytes.
+///
+/// Several callers can hold the same bytes, so this does not add up what subjects hold. It keeps them from the last eighths instead.
+pub(crate) fn free_for(caller: &str, free: usize, size: usize) -> usize {
+    if !is_subject(caller) {
+        return free;
+    }
+    let free = free.saturating_sub(size - subjects_max(size));
+    let little = free.min(size / LITTLE_HELD_DIVISOR);
+    free.saturating_sub(size / 4).max(little)
+}
+
 /// The units that a caller holds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Held {

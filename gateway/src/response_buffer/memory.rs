@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::pending_responses::{AbortCounters, PendingResponses};
 use crate::fair_share;
+use crate::subject_shares::free_for;
 
 /// Slow responses are aborted once more than 1/2 of the limit is in use.
 const PRESSURE_DIVISOR: usize = 2;
@@ -64,7 +65,7 @@ pub(crate) enum BufferFull {
     #[error("responses that clients have not read use all memory of the response buffer")]
     AllInUse,
     #[error(
-        "responses that clients have not read use this API key's fair share of the response buffer"
+        "responses that clients have not read use this caller's fair share of the response buffer"
     )]
     ShareInUse,
 }
@@ -160,7 +161,7 @@ impl BufferMemory {
         }
         let held_bytes = self.by_caller.lock().get(caller).copied().unwrap_or(0);
         let factor = if is_admin { FREE_FACTOR } else { 1 };
-        if held_bytes >= self.free_bytes().saturating_mul(factor) {
+        if held_bytes >= self.free_bytes(caller).saturating_mul(factor) {
             return Err(BufferFull::ShareInUse);
         }
         Ok(())
@@ -184,14 +185,15 @@ impl BufferMemory {
         self.bytes_max.saturating_mul(CEILING_FACTOR)
     }
 
-    /// What remains below the ceiling.
-    fn free_bytes(&self) -> usize {
-        self.ceiling_bytes().saturating_sub(self.bytes())
+    /// What remains below the ceiling for `caller`.
+    fn free_bytes(&self, caller: &str) -> usize {
+        let ceiling = self.ceiling_bytes();
+        free_for(caller, ceiling.saturating_sub(self.bytes()), ceiling)
     }
 
     /// What the responses of `caller` may use now.
     fn share_bytes(&self, caller: &str) -> usize {
-        let mut share_bytes = self.free_bytes().saturating_mul(FREE_FACTOR);
+        let mut share_bytes = self.free_bytes(caller).saturating_mul(FREE_FACTOR);
         if caller.is_empty() {
             share_bytes = share_bytes.min(self.bytes_max / UNAUTHENTICATED_DIVISOR);
         }

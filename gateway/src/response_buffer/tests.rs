@@ -12,7 +12,7 @@ use super::connection_buffer::{
     HEADER_OVERHEAD_BYTES, PIECE_OVERHEAD_BYTES, RESERVE_BYTES, RESPONSE_OVERHEAD_BYTES,
     SMALL_RESPONSE_BYTES, UNCOUNTED_HEADERS_BYTES,
 };
-use super::memory::SHARE_BYTES_MIN;
+use super::memory::{PieceKind, SHARE_BYTES_MIN};
 use super::*;
 use crate::testing::headers;
 
@@ -439,4 +439,20 @@ fn large_headers_count_until_they_are_dropped() {
     assert_eq!(add(SHARE_BYTES_MIN).err(), Some(BufferFull::ShareInUse));
     drop(large);
     assert_eq!((memory.bytes(), buffer.is_empty()), (0, true));
+}
+
+#[test]
+fn subjects_leave_memory_to_further_subjects_and_to_keys() {
+    const CEILING_PIECES: usize = 2_048;
+    let memory = BufferMemory::new(CEILING_PIECES / 2 * SHARE_BYTES_MIN);
+    let fill = |caller: &str| {
+        memory.admit(caller, false)?;
+        let caller = Arc::from(caller);
+        let add = || memory.add(SHARE_BYTES_MIN, PieceKind::Large, Some(&caller));
+        Ok((0..CEILING_PIECES).map_while(|_| add().ok()).count())
+    };
+    let subjects: Vec<_> = (0..100).map(|n| fill(&format!("jwt:{n}"))).collect();
+    assert_eq!(subjects[16], Ok(3 * CEILING_PIECES / 256));
+    assert_eq!(subjects[99], Err(BufferFull::ShareInUse));
+    assert_eq!(fill("key:a"), Ok(3 * CEILING_PIECES / 32));
 }

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::pacer::Pacer;
 use super::replay_pacer::ReplayPacer;
+use crate::subject_shares::free_for;
 
 /// Pages that the replays of one caller read from hosts or hold in memory at the same time; further ones wait.
 pub(super) const CALLER_PAGE_READS_MAX: usize = 32;
@@ -164,8 +165,10 @@ impl CallerAccount {
         let held = self.held_bytes.load(Ordering::Relaxed);
         let bytes_max = self.memory.bytes_max;
         let free = bytes_max.saturating_sub(self.memory.used_bytes());
+        let for_pages = free.saturating_sub(bytes_max / LIVE_RESERVE_DIVISOR);
+        let free = free_for(&self.caller, free, bytes_max);
         match demand {
-            Demand::Page => held < free.saturating_sub(bytes_max / LIVE_RESERVE_DIVISOR) / 2,
+            Demand::Page => held < free.min(for_pages) / 2,
             Demand::Backlog => held <= free.max(SHARE_BYTES_MIN),
             Demand::Current => held <= free.saturating_mul(3).max(SHARE_BYTES_MIN),
         }
@@ -234,6 +237,24 @@ mod tests {
             );
             assert!(hold(1) && !hold(1), "{demand:?}");
         }
+    }
+
+    #[test]
+    fn subjects_leave_memory_to_further_subjects_and_to_keys() {
+        const UNITS: usize = 16_384;
+        let memory = QueueMemory::new(UNITS * SHARE_BYTES_MIN);
+        let fill = |caller: &str| {
+            let account = memory.account(caller);
+            let hold = |_: &usize| {
+                memory.add(SHARE_BYTES_MIN);
+                account.add(SHARE_BYTES_MIN);
+                account.is_within_share(Demand::Current)
+            };
+            (0..UNITS).take_while(hold).count()
+        };
+        let subjects: Vec<_> = (0..100).map(|n| fill(&format!("jwt:{n}"))).collect();
+        assert_eq!(subjects[16], 3 * UNITS / 256);
+        assert!(fill("key:a") > UNITS / 12);
     }
 
     #[test]

@@ -339,8 +339,8 @@ fn may_repeat(problem: &Problem, is_repeatable: bool, was_forwarded: bool) -> bo
     let execution = Execution::try_from(problem.execution).unwrap_or(Execution::Unknown);
     match problem.kind() {
         Code::NotLeader => true,
-        // The host belongs to another cluster. The next one may belong to this one.
-        Code::Denied => was_forwarded,
+        // The host belongs to another cluster. The next one may belong to this one. A denial by the catalog itself has no execution.
+        Code::Denied => was_forwarded && execution == Execution::NotRun,
         Code::NoQuorum | Code::Unavailable | Code::Overloaded | Code::Deadline | Code::Internal => {
             execution == Execution::NotRun || (execution == Execution::Unknown && is_repeatable)
         }
@@ -370,15 +370,18 @@ mod tests {
             false,
             false
         ));
+        let foreign = failed(Code::Denied, Execution::NotRun);
+        assert!(may_repeat(&foreign, false, true));
         // The catalog itself has rejected these.
         for code in [
+            Code::Denied,
             Code::Conflict,
             Code::NotFound,
             Code::Invalid,
             Code::Unavailable,
         ] {
             assert!(
-                !may_repeat(&failed(code, Execution::Unspecified), true, false),
+                !may_repeat(&failed(code, Execution::Unspecified), true, true),
                 "{code:?}"
             );
         }

@@ -99,6 +99,7 @@ mod incoming_http_limits;
 mod incoming_http_uploads;
 mod json_forms;
 mod jwt;
+mod key_revocation;
 mod keyvalue;
 mod limits;
 mod linearizable;

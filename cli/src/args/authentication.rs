@@ -109,7 +109,7 @@ pub(crate) enum KeyAction {
     /// `oprc key ls` marks these keys as unconfirmed. Anyone who could reach the gateway can have created them.
     Confirm(KeyNameArgs),
     /// Revoke a key; it stops working within a second
-    Revoke(KeyNameArgs),
+    Revoke(RevokeKeyArgs),
     /// Print a new token for --root-key-file without sending a request
     Token,
 }
@@ -160,7 +160,22 @@ pub(crate) struct RotateKeyArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// `oprc key confirm` and `oprc key revoke`.
+/// `oprc key revoke`.
+#[derive(Debug, Args)]
+pub(crate) struct RevokeKeyArgs {
+    /// Name of the key
+    #[arg(value_name = "NAME")]
+    pub(crate) name: KeyName,
+    /// Also stop the code of a stolen key: remove all classes that the key can deploy
+    ///
+    /// Their objects stay, and return when you deploy the classes again. Not for a key that can deploy all classes.
+    #[arg(long)]
+    pub(crate) remove_classes: bool,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+/// `oprc key confirm`.
 #[derive(Debug, Args)]
 pub(crate) struct KeyNameArgs {
     /// Name of the key
@@ -177,7 +192,8 @@ impl KeyAction {
             Self::Create(args) => Some(&args.client),
             Self::Ls(client) => Some(client),
             Self::Rotate(args) => Some(&args.client),
-            Self::Confirm(args) | Self::Revoke(args) => Some(&args.client),
+            Self::Confirm(args) => Some(&args.client),
+            Self::Revoke(args) => Some(&args.client),
             Self::Token => None,
         }
     }

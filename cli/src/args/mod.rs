@@ -42,7 +42,8 @@ mod watch;
 
 pub(crate) use audit::AuditArgs;
 pub(crate) use authentication::{
-    AccessArgs, CreateKeyArgs, KeyAction, KeyArgs, KeyNameArgs, RotateKeyArgs, TlsArgs,
+    AccessArgs, CreateKeyArgs, KeyAction, KeyArgs, KeyNameArgs, RevokeKeyArgs, RotateKeyArgs,
+    TlsArgs,
 };
 pub(crate) use backup::{
     ArchiveArgs, BackupAction, BackupArgs, BackupDirArgs, CreateBackupArgs, PruneArchiveArgs,

@@ -3,14 +3,17 @@
 use std::fmt;
 use std::time::Duration;
 
-use oprc_types::access::Token;
+use oprc_types::access::{Scopes, Token};
+use oprc_types::id::KeyName;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::classes;
 use super::relative_time::{age, expiry};
 use crate::args::{
-    ClientArgs, CreateKeyArgs, Format, KeyAction, KeyArgs, KeyNameArgs, RotateKeyArgs,
+    ClientArgs, CreateKeyArgs, Format, KeyAction, KeyArgs, KeyNameArgs, RevokeKeyArgs,
+    RotateKeyArgs,
 };
 use crate::client::Client;
 use crate::failure::Failure;
@@ -196,15 +199,66 @@ async fn confirm(args: KeyNameArgs) -> Result<(), Failure> {
     }
 }
 
-async fn revoke(args: KeyNameArgs) -> Result<(), Failure> {
+async fn revoke(args: RevokeKeyArgs) -> Result<(), Failure> {
     let client = Client::new(&args.client)?;
-    client
-        .send(client.request(Method::DELETE, &["keys", args.name.as_str()]))
-        .await?;
-    match args.client.output {
-        Format::Table => output::line(&format!("revoked {}", args.name)),
-        Format::Json => output::json(&json!({ "name": args.name.as_str() })),
+    let name = &args.name;
+    let scopes = match scopes(&client, name).await {
+        Err(failure) if args.remove_classes => return Err(failure),
+        // only a hint needs them, which must not prevent the revocation
+        scopes => scopes.unwrap_or_default(),
+    };
+    let deployable = scopes.deployable_classes();
+    if args.remove_classes && deployable.is_none() {
+        return Err(Failure::Usage(format!(
+            "{name} is NOT revoked: it can deploy all classes, so --remove-classes would stop all of them; \
+             repeat without the flag, and see `oprc audit --by key:{name}`"
+        )));
     }
+    // first, so that the key cannot deploy the classes again
+    client
+        .send(client.request(Method::DELETE, &["keys", name.as_str()]))
+        .await?;
+    let report = |line: String| match args.client.output {
+        Format::Table => output::line(&line),
+        Format::Json => Ok(()),
+    };
+    report(format!("revoked {name}"))?;
+    let mut document = json!({ "name": name.as_str() });
+    match deployable {
+        Some(patterns) if args.remove_classes => {
+            let incomplete = |failure: Failure| {
+                let patterns = patterns.patterns.join(", ");
+                let state = format!(
+                    "{name} is revoked, but its classes ({patterns}) may still run; remove them with `oprc rm CLASS`"
+                );
+                Failure::operation(state, failure)
+            };
+            let mut classes = classes::names(&client).await.map_err(incomplete)?;
+            classes.retain(|class| patterns.contain(class));
+            for class in &classes {
+                let removal = client.request(Method::DELETE, &["classes", class]);
+                client.send(removal).await.map_err(incomplete)?;
+                report(format!("removed {class}; its objects stay"))?;
+            }
+            document["removed_classes"] = json!(classes);
+        }
+        Some(patterns) if patterns.patterns.is_empty() => {}
+        _ => message::print(&format!(
+            "code that this key has deployed still runs: `oprc audit --by key:{name}` shows it, and `oprc rm CLASS` stops it"
+        )),
+    }
+    match args.client.output {
+        Format::Table => Ok(()),
+        Format::Json => output::json(&document),
+    }
+}
+
+/// The scopes of a key. An unknown key has none.
+async fn scopes(client: &Client, name: &KeyName) -> Result<Scopes, Failure> {
+    let keys: Keys = client.parse(&client.get(&["keys"], &[]).await?.body)?;
+    let key = keys.items.iter().filter(|key| key.name == name.as_str());
+    let words = key.flat_map(|key| &key.scopes).map(String::as_str);
+    Ok(Scopes::from_words(words))
 }
 
 #[cfg(test)]

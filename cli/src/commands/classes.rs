@@ -330,6 +330,13 @@ pub(crate) async fn list(args: ClientArgs) -> Result<(), Failure> {
     show(&client, args.output, &page)
 }
 
+/// The names of all deployed classes that the client can see.
+pub(super) async fn names(client: &Client) -> Result<Vec<String>, Failure> {
+    let page = Page::collect(client, &["classes"], &[], None, usize::MAX).await?;
+    let classes = deployments(client, &page)?.into_iter();
+    Ok(classes.map(|deployment| deployment.class).collect())
+}
+
 pub(crate) async fn versions(args: ClassArgs) -> Result<(), Failure> {
     let client = Client::new(&args.client)?;
     let path = ["classes", args.class.as_str(), "versions"];
@@ -358,11 +365,14 @@ fn show(client: &Client, format: Format, page: &Page) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(page);
     }
-    let deployments = page
-        .items
-        .iter()
-        .map(|item| client.parse(item.get().as_bytes()));
-    output::line(&table(deployments.collect::<Result<_, _>>()?))
+    output::line(&table(deployments(client, page)?))
+}
+
+fn deployments(client: &Client, page: &Page) -> Result<Vec<Deployment>, Failure> {
+    let items = page.items.iter();
+    items
+        .map(|item| client.parse(item.get().as_bytes()))
+        .collect()
 }
 
 fn table(deployments: Vec<Deployment>) -> String {

@@ -1,5 +1,6 @@
 //! Serves the mesh: each operation goes to the part of the host that does it.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -38,6 +39,7 @@ use crate::requests::response_streams::ResponseStreams;
 use crate::requests::timers;
 use crate::requests::uploads::Uploads;
 use crate::requests::withdraw_call::withdraw_call;
+use crate::requests::work_budget::WorkBudget;
 use crate::requests::write_object::write_object;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::reservation::await_object;
@@ -58,6 +60,21 @@ pub(crate) struct Server {
 
 impl OperationHandler for Server {
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        let budget = WorkBudget::of(&op, &self.odgm.catalog().view());
+        let answer = self.dispatch(op, deadline);
+        let Some(budget) = budget else { return answer };
+        let work = self.deployer.runtime.host_work();
+        Box::pin(async move {
+            match budget {
+                WorkBudget::Turn(team) => work.run(Some(team), pin!(answer)).await,
+                WorkBudget::Read(holder) => work.read(holder, pin!(answer)).await,
+            }
+        })
+    }
+}
+
+impl Server {
+    fn dispatch(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if let Op::Invoke(call) = op {
             return invoke(&self.turns, call, deadline)
                 .map_ok(Answer::Invoked)
@@ -68,9 +85,7 @@ impl OperationHandler for Server {
             .map_err(move |problem| problem.on(operation, subject))
             .boxed()
     }
-}
 
-impl Server {
     async fn answer(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
         let turns = &self.turns;
         Ok(match op {

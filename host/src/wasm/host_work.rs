@@ -1,8 +1,10 @@
-//! Limits the processor time that the host spends on the turns of a team, outside their guests.
+//! Limits the processor time that the host spends on the turns and reads of a team, outside their guests.
 //!
 //! Triggers and indexes can turn a guest's microseconds into tens of milliseconds, also if the commit is then rejected. So the host
 //! measures each poll of a turn, without the steps of its guest. Polls above [`SHORT_STEP`] use a budget of the team. While that is
 //! exceeded, each poll is a [busy step](super::long_steps). Ordinary turns never wait here.
+//!
+//! All polls of a read count. Reads need no place, so the guests of other hosts can have thousands of them in the run queue.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -13,7 +15,7 @@ use std::time::{Duration, Instant};
 use futures::future::Either;
 use oprc_types::access::Team;
 
-use super::long_steps::{LongSteps, QueuedStep, StepGate, recent_thread_nanos, thread_step_time};
+use super::long_steps::{LongSteps, StepGate, StepScope, recent_thread_nanos, thread_step_time};
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{Shareholder, runtime_threads, thread_nanos};
 
@@ -41,7 +43,7 @@ impl HostWork {
     pub(crate) fn run<F: Future>(
         &self,
         team: Option<Team>,
-        mut turn: Pin<&mut F>,
+        turn: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
         let Some(holder) = team.map(Shareholder::Team) else {
             return Either::Left(turn);
@@ -50,33 +52,60 @@ impl HostWork {
         {
             *self.turns.lock() += 1;
         }
+        Either::Right(self.run_with_budget(holder, SHORT_STEP, turn))
+    }
+
+    /// Runs a request that reads a class of `holder`.
+    pub(crate) fn read<F: Future>(
+        &self,
+        holder: Shareholder,
+        read: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        self.run_with_budget(holder, Duration::ZERO, read)
+    }
+
+    /// Runs `work`, whose polls count if they take more than `free`.
+    fn run_with_budget<F: Future>(
+        &self,
+        holder: Shareholder,
+        free: Duration,
+        mut work: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
         let mut gate = StepGate::new(&self.steps, holder.clone());
-        Either::Right(poll_fn(move |cx| {
-            let mut poll = |cx: &mut Context<'_>| self.measure(&holder, || turn.as_mut().poll(cx));
+        poll_fn(move |cx| {
+            if !gate.is_waiting() && StepScope::is_measured() {
+                return work.as_mut().poll(cx); // it counts for the request or guest that polls it
+            }
+            let mut poll =
+                |cx: &mut Context<'_>| self.measure(&holder, free, || work.as_mut().poll(cx));
             if !gate.is_waiting() && !self.budgets.is_exceeded(Instant::now(), || holder.clone()) {
                 return poll(cx);
             }
             gate.poll(cx, true, |cx| {
-                let _step = QueuedStep::enter();
+                let _scope = StepScope::queued();
                 poll(cx)
             })
-        }))
+        })
     }
 
-    /// Runs `work`, and charges its processor time without that of the steps in it.
-    fn measure<T>(&self, holder: &Shareholder, work: impl FnOnce() -> T) -> T {
+    /// Runs `work`, and charges its processor time without that of the steps in it, if that is more than `free`.
+    fn measure<T>(&self, holder: &Shareholder, free: Duration, work: impl FnOnce() -> T) -> T {
         let start = Instant::now();
         let (read_at, before) = recent_thread_nanos(start);
         let steps_before = thread_step_time();
+        let _scope = StepScope::measured();
         let output = work();
         let steps = thread_step_time().saturating_sub(steps_before);
-        if start.elapsed() > steps + SHORT_STEP {
+        let mut used = start.elapsed().saturating_sub(steps);
+        if used > SHORT_STEP {
             // Other tasks may have run between the reading and the start.
             let all = Duration::from_nanos(thread_nanos().saturating_sub(before));
-            let used = all.saturating_sub(steps + (start - read_at));
-            if used > SHORT_STEP {
-                self.budgets.charge(holder, start, used);
-            }
+            used = all
+                .saturating_sub(steps + (start - read_at))
+                .max(SHORT_STEP);
+        }
+        if used > free {
+            self.budgets.charge(holder, start, used);
         }
         output
     }
@@ -96,13 +125,31 @@ mod tests {
 
     const BUDGET: Duration = Duration::from_millis(50);
 
-    #[tokio::test]
-    async fn turns_wait_for_one_permit_after_much_work_outside_their_guests() {
-        let work = HostWork {
+    fn work_without_refill() -> HostWork {
+        HostWork {
             steps: Arc::new(steps_without_refill()),
             budgets: StepBudgets::with_size(BUDGET, Duration::from_hours(1)),
             turns: 0.into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn many_short_reads_use_up_the_budget() {
+        let work = work_without_refill();
+        let red = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
+        let runs_at_once = || {
+            let read = pin!(async { spin(SHORT_STEP / 2) });
+            work.read(red.clone(), read).now_or_never().is_some()
         };
+        assert!(runs_at_once());
+        assert!(!(0..1_000).all(|_| runs_at_once()));
+        // within the step of a guest, which is measured itself
+        assert!(work.steps.run_at_once(&red, runs_at_once));
+    }
+
+    #[tokio::test]
+    async fn turns_wait_for_one_permit_after_much_work_outside_their_guests() {
+        let work = work_without_refill();
         let [red, blue] = ["Red*", "Blue*"].map(|team| ClassSettings::of_team(team).team());
         let holder = Shareholder::Team(red.unwrap());
         let with_guest = async |time| {

@@ -14,6 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
+use std::thread::LocalKey;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -38,8 +39,10 @@ const PENALTY_FACTOR: u32 = 20;
 thread_local! {
     /// When this thread last read its processor time, and the result.
     static LAST_READING: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
-    /// See [`QueuedStep`].
+    /// See [`StepScope::queued`].
     static IS_IN_QUEUED_STEP: Cell<bool> = const { Cell::new(false) };
+    /// See [`StepScope::measured`].
+    static IS_MEASURED: Cell<bool> = const { Cell::new(false) };
     /// See [`thread_step_time`].
     static STEP_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
@@ -127,6 +130,7 @@ impl LongSteps {
         step: impl FnOnce() -> T,
     ) -> T {
         let (read_at, before) = recent_thread_nanos(start);
+        let _scope = StepScope::measured();
         let output = step();
         let duration = start.elapsed();
         *total += duration;
@@ -223,22 +227,36 @@ impl<'s> StepGate<'s> {
     }
 }
 
-/// While it exists, the gates of this thread let all steps run. The thread must have a permit, or be a spare one.
-pub(super) struct QueuedStep {
-    was_in_step: bool,
+/// Sets a flag of this thread until it is dropped.
+pub(super) struct StepScope {
+    flag: &'static LocalKey<Cell<bool>>,
+    was_set: bool,
 }
 
-impl QueuedStep {
-    pub(super) fn enter() -> Self {
-        Self {
-            was_in_step: IS_IN_QUEUED_STEP.replace(true),
-        }
+impl StepScope {
+    /// The gates of this thread let all steps run. The thread must have a permit, or be a spare one.
+    pub(super) fn queued() -> Self {
+        Self::set(&IS_IN_QUEUED_STEP)
+    }
+
+    /// The time of this thread counts for a class or team.
+    pub(super) fn measured() -> Self {
+        Self::set(&IS_MEASURED)
+    }
+
+    pub(super) fn is_measured() -> bool {
+        IS_MEASURED.get()
+    }
+
+    fn set(flag: &'static LocalKey<Cell<bool>>) -> Self {
+        let was_set = flag.replace(true);
+        Self { flag, was_set }
     }
 }
 
-impl Drop for QueuedStep {
+impl Drop for StepScope {
     fn drop(&mut self) {
-        IS_IN_QUEUED_STEP.set(self.was_in_step);
+        self.flag.set(self.was_set);
     }
 }
 

@@ -445,3 +445,39 @@ both_kinds!(
     the_issuer_is_down_at_first,
     streams_end_with_their_token
 );
+
+#[test]
+fn gateway_without_a_catalog_lets_no_token_call_the_methods_of_sockets() {
+    run(async {
+        let mint = JwtIssuer::new("a");
+        let port = free_port();
+        let _keys = KeyServer::start(port, &[&mint]).await;
+        let (server, root) = server_with_jwks(Kind::Split, |_| at(port)).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(
+            &root,
+            "Room",
+            guests::prober(),
+            "socket.on_connect = 'enter'",
+        )
+        .await;
+        let user = root.with_key(&mint.token("mallory", "call"));
+        server.kill_host();
+        server.kill_gateway();
+        server.start_gateway();
+        eventually("the gateway verifies the token", || async {
+            let reply = user.get("/api/v1/keys").try_send().await.ok()?;
+            (reply.status == 403).then_some(())
+        })
+        .await;
+        server.start_host();
+        let room = class.through(&user).object("o");
+        let reply = eventually("the gateway finds the host", || async {
+            let reply = room
+                .invoke("enter", json!({ "connection": "victim" }))
+                .await;
+            (reply.status < 500).then_some(reply)
+        });
+        reply.await.problem(Code::Denied);
+    });
+}

@@ -132,6 +132,7 @@ mod overload_curve;
 mod preconditions;
 mod protocol_parity;
 mod protocol_parity_rejections;
+mod public_methods;
 mod queries;
 mod queries_cost;
 mod queries_crashes;

@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
     ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, InstancePolicy,
-    OwnGrid, StuckTurnPolicy, check_new_values, check_total,
+    MethodNames, OwnGrid, StuckTurnPolicy, check_new_values, check_total,
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
@@ -122,6 +122,9 @@ struct AllowTable {
     classes: Option<Vec<String>>,
     callers: Option<Vec<String>>,
     atomic_callers: Option<Vec<String>>,
+    methods: Option<Vec<String>>,
+    #[serde(default)]
+    functions: Vec<String>,
     #[serde(default)]
     http: Vec<String>,
     #[serde(default)]
@@ -202,6 +205,10 @@ impl Manifest {
             reach: None,
             atomic_callers,
         };
+        let public_methods = match class.allow.methods {
+            Some(names) => Some(check_methods("allow.methods", names)?),
+            None => None,
+        };
         Ok(Self {
             name: class.name.as_deref().map(ClassName::parse).transpose()?,
             component: class.component,
@@ -210,6 +217,8 @@ impl Manifest {
                 readonly,
                 atomic,
                 deterministic: check_methods("deterministic", class.deterministic)?,
+                public_methods: public_methods.map(|names| MethodNames { names }),
+                public_functions: check_methods("allow.functions", class.allow.functions)?,
                 colocate: class
                     .colocate
                     .map_or(Colocation::None, |_| Colocation::Prefix)

@@ -91,7 +91,13 @@ fn method_is_readonly_or_atomic() {
 
 #[test]
 fn each_method_list_is_limited() {
-    for key in ["readonly", "atomic", "deterministic"] {
+    for key in [
+        "readonly",
+        "atomic",
+        "deterministic",
+        "allow.methods",
+        "allow.functions",
+    ] {
         let text = |count: usize| {
             let names: Vec<_> = (0..count).map(|n| format!("\"m{n}\"")).collect();
             format!("[class]\n{key} = [{}]", names.join(","))

@@ -116,10 +116,7 @@ pub fn check_against_methods(
     let wrong =
         |detail: String| Err(Problem::new(Code::InvalidComponent, detail).on("deploy", class));
     let is_exported = |name: &String| generic || methods.iter().any(|method| method.name == *name);
-    for (key, names) in [
-        ("atomic", &settings.atomic),
-        ("deterministic", &settings.deterministic),
-    ] {
+    for (key, names) in settings.method_lists() {
         if let Some(absent) = names.iter().find(|name| !is_exported(name)) {
             return wrong(format!(
                 "the manifest lists `{absent}` as {key}, but there is no such method"

@@ -129,6 +129,12 @@ impl Caller {
         self.scopes.allow_any_action(class)
     }
 
+    /// Returns whether the caller is bound by the rules in the code of `class`: it can neither write its objects nor replace it.
+    pub(crate) fn is_outside_caller(&self, class: &ClassName) -> bool {
+        let allows = |action| self.scopes.allow(action, Some(class));
+        !allows(Action::Invoke) && !allows(Action::Deploy)
+    }
+
     /// See [`Scopes::only_use`].
     pub(crate) fn only_uses(&self, class: &ClassName) -> bool {
         self.scopes.only_use(class)

@@ -99,8 +99,7 @@ impl Invocations {
         } = request;
         let call = ParsedCall::parse(message.call)?;
         let mut request = call.authorize(&headers, &caller)?;
-        let submitted =
-            async_invocations::submit(&self.0, &caller, deadline.at, &mut request).await;
+        let submitted = async_invocations::submit(&self.0, deadline.at, &mut request).await;
         let (id, invocation) = submitted.map_err(|error| error.on("invoke", request.address))?;
         let replayed = invocation.replayed;
         let invocation = Some(invocation_message(&id, invocation));
@@ -176,11 +175,11 @@ impl ParsedCall {
     }
 
     /// Checks that the caller may make the call, and parses the rest of it.
-    fn authorize(
-        &self,
+    fn authorize<'a>(
+        &'a self,
         headers: &HeaderMap,
-        caller: &Caller,
-    ) -> Result<InvocationRequest<'_>, ApiError> {
+        caller: &'a Caller,
+    ) -> Result<InvocationRequest<'a>, ApiError> {
         let address = MethodAddress {
             class: &self.class,
             object: self.object.as_ref(),
@@ -195,7 +194,7 @@ impl ParsedCall {
                 form,
                 id: idempotency_key(&self.message.idempotency_key, headers, caller)?,
                 accept: result_form(self.message.accept)?,
-                caller: caller.name().to_owned(),
+                caller,
                 headers: guest_headers(headers)?,
                 protocol: Protocol::Grpc,
             })

@@ -57,12 +57,15 @@ pub(crate) fn prefers_async(headers: &HeaderMap) -> bool {
 /// Submits a call and returns its id and state once it is durable. Only the caller can use the id.
 pub(crate) async fn submit(
     state: &GatewayState,
-    caller: &Caller,
     deadline: Instant,
     request: &mut InvocationRequest<'_>,
 ) -> Result<(AsyncInvocationId, Invocation), ApiError> {
-    request.address.check_not_for_sockets(&state.catalog())?;
-    request.id.add_caller(&request.caller);
+    let caller = request.caller;
+    request
+        .address
+        .check_callable(state, caller, deadline)
+        .await?;
+    request.id.add_caller(caller.name());
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
     let target = Target::Invocation(class, object, id);
@@ -98,13 +101,7 @@ pub(crate) async fn respond_accepted(
     context: &RequestContext<'_>,
     mut request: InvocationRequest<'_>,
 ) -> Result<ApiResponse, ApiError> {
-    let (id, invocation) = submit(
-        context.state,
-        context.caller,
-        context.deadline.at,
-        &mut request,
-    )
-    .await?;
+    let (id, invocation) = submit(context.state, context.deadline.at, &mut request).await?;
     let id = id.to_string();
     let location = format!("/api/v1/invocations/{id}");
     let replayed = invocation.replayed;

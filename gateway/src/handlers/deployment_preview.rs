@@ -122,6 +122,7 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
     let patterns =
         |patterns: Option<&ClassPatterns>| patterns.map(|classes| classes.patterns.join(", "));
     let access = settings.access.as_ref();
+    let public_methods = settings.public_methods.as_ref();
     let lines = |lines: Vec<String>| Some(lines.join(", ")).filter(|text| !text.is_empty());
     let is_prefix = settings.colocate() == Colocation::Prefix;
     let is_held = settings.on_stuck() == StuckTurnPolicy::Hold;
@@ -148,6 +149,11 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
             "allow.atomic_callers",
             patterns(access.and_then(|access| access.atomic_callers.as_ref())),
         ),
+        (
+            "allow.methods",
+            public_methods.map(|methods| methods.names.join(", ")),
+        ),
+        ("allow.functions", lines(settings.public_functions.clone())),
         ("colocate", is_prefix.then(|| "prefix".to_owned())),
         ("on_stuck", is_held.then(|| "hold".to_owned())),
         ("instances", is_reused.then(|| "reused".to_owned())),

@@ -11,6 +11,7 @@ use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Answer, Consistency, Header, Invoke, Invoked, Op, PayloadForm};
 use tokio::time::Instant;
 
+use crate::auth::Caller;
 use crate::http::api_error::ApiError;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::idempotency_key::IdempotencyKey;
@@ -44,12 +45,32 @@ impl MethodAddress<'_> {
         Ok(())
     }
 
-    /// Checks that a client may call the method by its name. The methods of `[class.socket]` trust the id of the connection in
-    /// their arguments, and clients can learn the ids of others. So only the gateway calls them.
+    /// Checks that a client with the scope `call` or more may call the method by its name.
     ///
     /// # Errors
-    /// `denied`.
-    pub(crate) fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<(), ApiError> {
+    /// `denied`, and those of [`GatewayState::find_class`].
+    pub(crate) async fn check_callable(
+        &self,
+        state: &GatewayState,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let mut catalog = state.catalog();
+        // The checks pass for an unknown class, and the call would then fetch the catalog.
+        if !caller.is_admin() && catalog.class(self.class.as_str()).is_none() {
+            drop(catalog);
+            (catalog, _) = Box::pin(state.find_class(self.class, deadline)).await?;
+        }
+        self.check_not_for_sockets(&catalog)?;
+        if caller.is_outside_caller(self.class) {
+            catalog.check_public(self.class, self.object, self.method)?;
+        }
+        Ok(())
+    }
+
+    /// The methods of `[class.socket]` trust the id of the connection in their arguments, and clients can learn the ids of others.
+    /// So only the gateway calls them.
+    fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<(), ApiError> {
         let is_for_sockets = |version: &Class| {
             version.settings.socket.as_ref().is_some_and(|socket| {
                 [&socket.connect, &socket.message, &socket.close]
@@ -99,8 +120,7 @@ pub(crate) struct InvocationRequest<'a> {
     /// The form that the result should have.
     pub(crate) accept: PayloadForm,
     pub(crate) id: IdempotencyKey,
-    /// The authenticated caller; empty without authentication.
-    pub(crate) caller: String,
+    pub(crate) caller: &'a Caller,
     /// The request headers that the guest receives.
     pub(crate) headers: Vec<Header>,
     pub(crate) protocol: Protocol,
@@ -124,7 +144,7 @@ impl InvocationRequest<'_> {
             result_form: self.accept as i32,
             invocation: self.id.invocation.clone(),
             keyed: self.id.from_client,
-            caller: self.caller.clone(),
+            caller: self.caller.name().to_owned(),
             headers: self.headers.clone(),
             readonly,
             consistency: consistency as i32,
@@ -140,14 +160,16 @@ impl InvocationRequest<'_> {
     /// Runs the call and returns its result. `consistency` is `None` for the gateway's default.
     ///
     /// # Errors
-    /// As [`MethodAddress::check_not_for_sockets`] and [`GatewayState::call_with_catalog`].
+    /// As [`MethodAddress::check_callable`] and [`GatewayState::call_with_catalog`].
     pub(crate) async fn run(
         &self,
         state: &GatewayState,
         deadline: Deadline,
         consistency: Option<Consistency>,
     ) -> Result<Invoked, ApiError> {
-        self.address.check_not_for_sockets(&state.catalog())?;
+        self.address
+            .check_callable(state, self.caller, deadline.at)
+            .await?;
         self.run_any_method(state, deadline, consistency, 0).await
     }
 
@@ -199,7 +221,7 @@ impl InvocationRequest<'_> {
         let deadline = state.call_deadline(class, deadline);
         let start = Instant::now();
         let result = match state
-            .call_with_catalog(&self.caller, target, deadline, operation)
+            .call_with_catalog(self.caller.name(), target, deadline, operation)
             .await
         {
             Ok(Answer::Invoked(invoked)) => Ok(invoked),

@@ -175,7 +175,7 @@ async fn run(
         form,
         accept: accepted_form(context.headers()),
         id: IdempotencyKey::from_headers(context.headers(), context.caller.name())?,
-        caller: context.caller.name().to_owned(),
+        caller: context.caller,
         headers: guest_headers(context.headers())?,
         protocol: Protocol::Rest,
     };

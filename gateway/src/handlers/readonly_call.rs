@@ -63,7 +63,7 @@ pub(crate) async fn call(
         form: PayloadForm::Json,
         accept: accepted_form(context.headers()),
         id: IdempotencyKey::generate(),
-        caller: context.caller.name().to_owned(),
+        caller: context.caller,
         headers: guest_headers(context.headers())?,
         protocol: Protocol::Rest,
     };

@@ -225,7 +225,7 @@ impl AdmittedQuery<'_> {
             form: body_form(self.headers)?,
             accept: accepted_form(self.headers),
             id: IdempotencyKey::from_headers(self.headers, self.caller.name())?,
-            caller: self.caller.name().to_owned(),
+            caller: self.caller,
             headers: guest_headers(self.headers)?,
         };
         let invoked = request

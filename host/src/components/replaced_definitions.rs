@@ -67,7 +67,7 @@ impl<T> ReplacedDefinitions<T> {
 /// The approximate memory for a class without methods, and for its configuration.
 pub(super) fn definition_bytes(class: &Class, config: &[ConfigEntry]) -> usize {
     let settings = &class.settings;
-    let names = settings.readonly.len() + settings.atomic.len() + settings.deterministic.len();
+    let names: usize = settings.method_lists().map(|(_, names)| names.len()).sum();
     let config_bytes: usize = config.iter().map(ConfigEntry::encoded_len).sum();
     // A definition has a second copy of the access rules and origins.
     let text_bytes = 2 * class.encoded_len() + config_bytes;

@@ -163,6 +163,15 @@ async fn run(
     {
         return Ok(DeliveryOutcome::Rejected(denied));
     }
+    let public = turns
+        .locator
+        .catalog()
+        .check_public(&name, object.as_ref(), &method);
+    if let Err(denied) = public
+        && is_from_outside(turns, message, &class.class)
+    {
+        return Ok(DeliveryOutcome::Rejected(denied));
+    }
     if let Err(too_deep) = trigger_depth::check(message, depth_max) {
         return Ok(DeliveryOutcome::Rejected(too_deep));
     }
@@ -207,6 +216,22 @@ async fn run(
         .execute(&TurnRequest::method(&name, &object, call))
         .await?;
     Ok(DeliveryOutcome::Settled)
+}
+
+/// Whether the sender of a message has another owner than its receiver.
+fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) -> bool {
+    let from = &message.from_class;
+    let team = receiver.settings.team_classes();
+    if *from == message.class || team.is_some_and(|classes| classes.contain(from)) {
+        return false;
+    }
+    let versions = ClassName::parse(from).map(|name| turns.guests.objects.stored_versions(&name));
+    let Some(sender) = versions.unwrap_or_default().pop() else {
+        // The sender is purged. Without any of these rules, the receiver may be in a cluster that has no teams.
+        return team.is_some() || receiver.settings.public_methods.is_some();
+    };
+    let access = sender.settings.access.as_ref();
+    access.is_some_and(|access| !access.has_same_owner(from, &message.class))
 }
 
 /// Deletes a field whose time is over. The turn settles the message of the field's timer. If the class is removed, the message

@@ -51,8 +51,11 @@ impl ReceiverCheck {
             if sent.class != snapshot.class && named.is_some_and(|named| named.id != class.id) {
                 return Err(purged());
             }
-            let checked = catalog.check_use(&snapshot.class, access, &sent.class, ClassUse::Call);
-            let Err(denied) = checked else {
+            let from = &snapshot.class;
+            let object = sent.object.as_ref();
+            let allowed = catalog.check_use(from, access, &sent.class, ClassUse::Call);
+            let public = catalog.check_public_for(from, access, &sent.class, object, &sent.method);
+            let Err(denied) = allowed.and(public) else {
                 accepted.push(sent);
                 continue;
             };

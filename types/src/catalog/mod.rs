@@ -11,6 +11,7 @@ mod class_team;
 mod class_use;
 mod deployment_limits;
 mod partition_logs;
+mod public_methods;
 mod redundancy;
 mod settings;
 mod supported_settings;
@@ -28,8 +29,8 @@ pub use deployment_limits::MissingScope;
 pub use partition_logs::{MERGED_LOGS_VERSION, SHARED_LOGS_VERSION};
 pub use redundancy::Redundancy;
 pub use settings::{
-    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, MissedRuns, OwnGrid, Schedule,
-    SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
+    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, MethodNames, MissedRuns,
+    OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
 };
 pub use supported_settings::{
     ATOMIC_CALLERS_VERSION, CLASS_ACCESS_VERSION, CLASS_CONFIG_VERSION, DETERMINISTIC_VERSION,

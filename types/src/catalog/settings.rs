@@ -56,6 +56,12 @@ pub struct ClassSettings {
     /// Functions whose calls and HTTP requests depend only on their arguments, sorted. Their runs share the ids of these.
     #[prost(string, repeated, tag = "36")]
     pub deterministic: Vec<String>,
+    /// The methods that other teams and clients with only the scope `call` may call; absent for all.
+    #[prost(message, optional, tag = "37")]
+    pub public_methods: Option<MethodNames>,
+    /// The functions that they may call, sorted.
+    #[prost(string, repeated, tag = "38")]
+    pub public_functions: Vec<String>,
     /// Origins that the class may send HTTP requests to, in the form of
     /// [`crate::egress::EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
@@ -63,6 +69,14 @@ pub struct ClassSettings {
     /// Non-public networks that these requests may reach.
     #[prost(string, repeated, tag = "80")]
     pub http_networks: Vec<String>,
+}
+
+/// A list of methods that can be empty or absent.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct MethodNames {
+    /// Sorted.
+    #[prost(string, repeated, tag = "1")]
+    pub names: Vec<String>,
 }
 
 /// Which objects of a class are stored in the same partition.
@@ -248,6 +262,20 @@ pub struct ClassLimits {
 }
 
 impl ClassSettings {
+    /// The lists of methods and functions that the manifest has, with their keys.
+    pub fn method_lists(&self) -> impl Iterator<Item = (&'static str, &Vec<String>)> {
+        let lists = [
+            ("readonly", &self.readonly),
+            ("atomic", &self.atomic),
+            ("deterministic", &self.deterministic),
+            ("allow.functions", &self.public_functions),
+        ];
+        let public = self.public_methods.as_ref();
+        lists
+            .into_iter()
+            .chain(public.map(|methods| ("allow.methods", &methods.names)))
+    }
+
     /// Whether a method commits together with everything that it calls.
     pub fn is_atomic(&self, method: &str) -> bool {
         self.atomic

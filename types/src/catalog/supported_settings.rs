@@ -28,6 +28,8 @@ const UPLOADS_VERSION: u32 = 8;
 pub const DETERMINISTIC_VERSION: u32 = 11;
 /// The version of log entries whose hosts know [`super::SocketMethods::allows_without_read`].
 const NEEDS_READ_VERSION: u32 = 13;
+/// The version of log entries whose hosts know [`ClassSettings::public_methods`] and [`ClassSettings::public_functions`].
+pub(super) const PUBLIC_METHODS_VERSION: u32 = 14;
 
 impl CatalogView {
     /// Checks that every host knows the settings of a class.
@@ -75,6 +77,12 @@ impl CatalogView {
         }
         if !settings.deterministic.is_empty() {
             self.check_version(DETERMINISTIC_VERSION, "for the setting `deterministic`")?;
+        }
+        if settings.public_methods.is_some() || !settings.public_functions.is_empty() {
+            self.check_version(
+                PUBLIC_METHODS_VERSION,
+                "for the settings `allow.methods` and `allow.functions`",
+            )?;
         }
         if settings.config.is_empty() {
             Ok(())
@@ -234,6 +242,11 @@ mod tests {
             ..ClassSettings::default()
         };
         let mut cases = settings_with_first_versions();
+        let public = ClassSettings {
+            public_functions: vec!["quote".into()],
+            ..ClassSettings::default()
+        };
+        cases.push((public, PUBLIC_METHODS_VERSION));
         cases.push((deterministic, DETERMINISTIC_VERSION));
         let without_read = ClassSettings {
             socket: Some(SocketMethods {

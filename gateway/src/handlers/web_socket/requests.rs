@@ -103,7 +103,9 @@ impl Client {
         let invocation = key.invocation.clone();
         let address = call.address();
         let _permit = self.admit_call(address, &call.payload)?;
-        address.check_not_for_sockets(&self.state.catalog())?;
+        address
+            .check_callable(&self.state, &self.caller, deadline.at)
+            .await?;
         let invoked = self
             .invoke_admitted(address, 0, &call.payload, key, deadline)
             .await?;
@@ -167,7 +169,7 @@ impl Client {
             form: PayloadForm::Json,
             accept: PayloadForm::Json,
             id,
-            caller: self.caller.name().to_owned(),
+            caller: &self.caller,
             headers: self.headers.clone(),
             protocol: Protocol::Rest,
         };

@@ -125,9 +125,12 @@ impl CallingRun<'_> {
             ClassUse::Call
         };
         // before anything that depends on whether the class exists, or which of its objects wait
-        if let Err(denied) =
-            catalog.check_use(&self.call.class, &self.call.access, &callee.class, kind)
-        {
+        let from = &self.call.class;
+        let access = &self.call.access;
+        let object = callee.object.as_ref();
+        let allowed = catalog.check_use(from, access, &callee.class, kind);
+        let public = catalog.check_public_for(from, access, &callee.class, object, &callee.method);
+        if let Err(denied) = allowed.and(public) {
             return Ok(CallPlan::Reject(denied.with_execution(Execution::NotRun)));
         }
         if self.waits_for_this_run(&callee) {
@@ -139,10 +142,7 @@ impl CallingRun<'_> {
         if let Err(problem) = self.check_depth(&callee, class) {
             return Ok(CallPlan::Reject(problem));
         }
-        let serving = callee
-            .object
-            .as_ref()
-            .map(|object| class.serving(CallTarget::Object(object)));
+        let serving = object.map(|object| class.serving(CallTarget::Object(object)));
         let readonly = serving.is_some_and(|serving| is_readonly(serving, &callee.method));
         if self.reads_only && !readonly {
             return Err(not_readonly(&callee));

@@ -98,7 +98,7 @@ impl ObjectClient {
     }
 
     /// The versions of a class, oldest first, also if the class was removed.
-    pub(in crate::turn) fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
+    pub(crate) fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
         self.odgm.catalog().stored_versions(class)
     }
 

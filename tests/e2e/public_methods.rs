@@ -1,0 +1,101 @@
+//! Other teams, and clients with only the scope `call`, can call only the public methods and functions of a class.
+
+use oprc_tests::{Class, Kind, both_kinds, eventually, guests};
+use oprc_types::error::Code;
+use serde_json::json;
+
+use crate::authorization::{closed, key};
+use crate::tenant_isolation::team_key;
+
+const PUBLIC: &str =
+    "readonly = ['generation']\nallow.methods = ['value']\nallow.functions = ['generation']";
+
+async fn client_cannot_run_half_of_a_method_as_a_function(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let (_, user) = key(&root, &["call".into()]).await;
+    let class = Class::deploy(&root, "Prize", guests::caller(), "").await;
+    let pay =
+        json!({ "class": class.name, "id": "wallet", "method": "add", "payload": r#"{"by": 1}"# });
+    for preference in ["wait=1", "respond-async"] {
+        let call = class.through(&user).function("relay").json(&pay);
+        let reply = call.header("prefer", preference).send().await;
+        reply.problem(Code::Denied);
+    }
+    class.object("wallet").get().await.problem(Code::NotFound);
+    let object = class.through(&user).object("o");
+    object.invoke("relay", pay).await.expect(200);
+}
+
+async fn manifest_limits_clients_with_only_the_scope_call(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let class = Class::deploy(&root, "Account", guests::prober(), PUBLIC).await;
+    for (scope, status) in [("call", 403), ("invoke", 200)] {
+        let class = class.through(&key(&root, &[scope.into()]).await.1);
+        let object = class.object("o");
+        object.method("value").send().await.expect(200);
+        class.function("generation").send().await.expect(200);
+        object
+            .invoke("add", json!({ "by": 1 }))
+            .await
+            .expect(status);
+        class.function("touch").send().await.expect(status);
+    }
+    let misspelled = class.redeploy(guests::prober(), "allow.methods = ['vlaue']");
+    misspelled.await.problem(Code::InvalidComponent);
+}
+
+async fn manifest_limits_the_code_of_other_teams(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let blue = team_key(&root, "Blue", &[]).await;
+    let class = Class::deploy(&blue, "Blue", guests::prober(), PUBLIC).await;
+    let name = &class.name;
+    for (team, is_outside) in [("Red", true), ("Blue", false)] {
+        let http = team_key(&root, team, &["call:Blue*"]).await;
+        let caller = Class::deploy(&http, team, guests::caller(), "").await;
+        let mailer = Class::deploy(&http, team, guests::mailer(), "").await;
+        for (method, function, is_denied) in [
+            ("value", "generation", false),
+            ("touch", "touch", is_outside),
+        ] {
+            let mut call = json!({ "class": name, "id": "o", "method": method, "payload": "" });
+            let answer = caller.object("o").invoke("ask", call.clone()).await;
+            assert_eq!(answer.expect(200).json() == "denied", is_denied);
+            call["delay"] = json!(0);
+            let to_function = json!({ "class": name, "function": function, "payload": "" });
+            for (sender, arguments) in [("post", call), ("send-to-function", to_function)] {
+                let sent = mailer.object("o").invoke(sender, arguments).await;
+                sent.expect(if is_denied { 403 } else { 204 });
+            }
+        }
+    }
+}
+
+async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let red = team_key(&root, "Red", &["call"]).await;
+    let class = Class::deploy(&root, "Account", guests::prober(), "").await;
+    let mailer = Class::deploy(&red, "Red", guests::mailer(), "").await;
+    let read_only = format!("{}/read-only", class.path());
+    root.put(&read_only).send().await.expect(204);
+    let post = json!({ "class": class.name, "id": "o", "method": "add", "payload": r#"{"by": 1}"#, "delay": 0 });
+    mailer.object("o").invoke("post", post).await.expect(204);
+    class.redeploy(guests::prober(), PUBLIC).await.expect(200);
+    root.delete(&read_only).send().await.expect(204);
+    eventually("the message is a dead letter", || async {
+        let letters = root.get(format!("{}/dead-letters", class.path()));
+        letters.send().await.json()["items"].get(0).map(drop)
+    })
+    .await;
+    class.object("o").get().await.problem(Code::NotFound);
+}
+
+both_kinds!(
+    client_cannot_run_half_of_a_method_as_a_function,
+    manifest_limits_clients_with_only_the_scope_call,
+    manifest_limits_the_code_of_other_teams,
+    waiting_message_does_not_reach_a_method_that_is_no_longer_public,
+);

@@ -1,9 +1,11 @@
 //! Other teams, and clients with only the scope `call`, can call only the public methods and functions of a class.
+//! Their failed asynchronous calls are not retried.
 
 use oprc_tests::{Class, Kind, both_kinds, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
+use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
 use crate::tenant_isolation::team_key;
 
@@ -93,7 +95,28 @@ async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: 
     class.object("o").get().await.problem(Code::NotFound);
 }
 
+async fn trap_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let manifest = "allow.functions = ['explode']\nmessages.attempts = 2";
+    let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
+    for (scope, dead_letters) in [("call", 0), ("invoke", 2)] {
+        let class = class.through(&key(&root, &[scope.into()]).await.1);
+        for call in [
+            class.object("o").method("explode"),
+            class.function("explode"),
+        ] {
+            let outcome = decided(&class, &accepted(&later(call).send().await)).await;
+            assert_eq!(outcome["problem"]["code"], "trap", "{outcome}");
+        }
+        let letters = root.get(format!("{}/dead-letters", class.path()));
+        let letters = letters.send().await.json();
+        assert_eq!(letters["items"].as_array().unwrap().len(), dead_letters);
+    }
+}
+
 both_kinds!(
+    trap_of_an_asynchronous_call_leaves_no_dead_letter,
     client_cannot_run_half_of_a_method_as_a_function,
     manifest_limits_clients_with_only_the_scope_call,
     manifest_limits_the_code_of_other_teams,

@@ -114,7 +114,7 @@ pub(crate) async fn execute(
             stale_ms: None,
             ..invoked
         }),
-        Err(problem) if is_final(&problem) => StoredResult::Failed(problem),
+        Err(problem) if is_final(&problem, source) => StoredResult::Failed(problem),
         Err(problem) => return Err(problem),
     };
     let key = IdempotencyKey::of_call(&invoke, deadline)

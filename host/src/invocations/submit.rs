@@ -60,7 +60,13 @@ pub(crate) async fn submit(
         .partition
         .check_outcome_room(location.key.class, retention_ms)?;
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
-    let message = message(&invoke, &key, location.key.class, submit.team);
+    let message = message(
+        &invoke,
+        &key,
+        location.key.class,
+        submit.team,
+        submit.is_from_outside,
+    );
     match location
         .partition
         .enqueue_invocation(
@@ -125,6 +131,7 @@ fn message(
     key: &IdempotencyKey<'_>,
     class: u64,
     team: Option<ClassPatterns>,
+    is_from_outside: bool,
 ) -> Message {
     let invocation = AsyncInvocation {
         class,
@@ -134,6 +141,7 @@ fn message(
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
         team,
+        is_from_outside,
     };
     let object = invoke.object.clone().unwrap_or_default();
     Message {

@@ -37,7 +37,7 @@ pub(crate) fn decide_retry(
     now_ms: u64,
 ) -> Option<SettleMessage> {
     let Delivery { ready, attempts } = source.delivery()?;
-    if matches!(source, TurnSource::AsyncInvocation { .. }) && is_final(problem) {
+    if is_final(problem, source) {
         return Some(settle(ready, SettleAction::Consumed)); // the failure is the invocation's outcome
     }
     let dead = || SettleMessage {
@@ -74,15 +74,29 @@ pub(crate) fn decide_retry(
 
 /// Whether a failure is the outcome of an asynchronous invocation: the guest's own error, or invalid arguments, would come of
 /// every attempt. A trap or a limit may not, after a pause or a deployment.
-pub(crate) fn is_final(problem: &Problem) -> bool {
-    matches!(
-        problem.kind(),
+///
+/// An outside caller can cause these on purpose. Its retries would block the queue of the object, and its dead letters fill the disk.
+pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
+    let TurnSource::AsyncInvocation {
+        is_from_outside, ..
+    } = source
+    else {
+        return false;
+    };
+    match problem.kind() {
         Code::FunctionError
-            | Code::Invalid
-            | Code::PayloadTooLarge
-            | Code::ReentrantCall
-            | Code::Denied
-    )
+        | Code::Invalid
+        | Code::PayloadTooLarge
+        | Code::ReentrantCall
+        | Code::Denied => true,
+        Code::Trap
+        | Code::CpuLimit
+        | Code::MemoryLimit
+        | Code::WriteLimit
+        | Code::WallLimit
+        | Code::CallDepth => is_from_outside,
+        _ => false,
+    }
 }
 
 /// Settles a ready message with this action.
@@ -132,6 +146,7 @@ mod tests {
             delivery: delivery(attempts),
             revived: 0,
             accepted_ms: 0,
+            is_from_outside: false,
         }
     }
 
@@ -221,7 +236,7 @@ mod tests {
 
     #[test]
     fn guest_errors_of_an_async_invocation_are_final_and_limits_are_not() {
-        let is_final = |code| is_final(&Problem::new(code, "x"));
+        let is_final = |code| is_final(&Problem::new(code, "x"), invocation(0));
         for code in [
             Code::FunctionError,
             Code::Invalid,

@@ -84,6 +84,8 @@ pub(crate) enum TurnSource {
         revived: u32,
         /// When the partition accepted it.
         accepted_ms: u64,
+        /// See [`oprc_types::wire::Submit::is_from_outside`].
+        is_from_outside: bool,
     },
 }
 
@@ -261,11 +263,12 @@ impl TurnSource {
             attempts: message.attempts,
         };
         let message = &message.message;
-        match message.async_invocation {
-            Some(_) => Self::AsyncInvocation {
+        match &message.async_invocation {
+            Some(call) => Self::AsyncInvocation {
                 delivery,
                 revived: message.dead_letter_retries,
                 accepted_ms: message.sent_ms,
+                is_from_outside: call.is_from_outside,
             },
             None => Self::Message {
                 delivery,

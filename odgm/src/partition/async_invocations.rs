@@ -27,6 +27,8 @@ use crate::storage::sender_accounts::account_of_call;
 const ATTEMPTS_MAX: usize = 16;
 /// The log version from which on a stored call names its caller's team.
 const CALL_TEAM_VERSION: u32 = 13;
+/// The log version from which on a stored call says whether it is from an outside caller.
+const OUTSIDE_CALLER_VERSION: u32 = 14;
 
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
@@ -246,11 +248,13 @@ impl Partition {
 
 /// Removes the team of a call while older replicas exist. They would store the call without it, and so differ from the others.
 fn adapt_to_log_version(message: &mut Message, log_version: u32) {
-    if log_version < CALL_TEAM_VERSION
-        && let Some(call) = &mut message.async_invocation
-    {
+    let Some(call) = &mut message.async_invocation else {
+        return;
+    };
+    if log_version < CALL_TEAM_VERSION {
         call.team = None;
     }
+    call.is_from_outside &= log_version >= OUTSIDE_CALLER_VERSION;
 }
 
 /// A commit that stores the outcome of a call and changes nothing else.

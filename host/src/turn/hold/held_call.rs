@@ -115,6 +115,9 @@ pub(super) struct HeldDelivery {
     /// Only for asynchronous invocations. Older builds did not store this.
     #[prost(uint64, tag = "6")]
     accepted_ms: u64,
+    /// Only for asynchronous invocations. From log version 14 on.
+    #[prost(bool, tag = "7")]
+    is_from_outside: bool,
 }
 
 impl HeldCall {
@@ -256,6 +259,7 @@ impl HeldCall {
             triggers,
             restarts,
             accepted_ms,
+            is_from_outside,
         }) = self.delivery
         else {
             return TurnSource::Caller;
@@ -266,6 +270,7 @@ impl HeldCall {
                 delivery,
                 revived,
                 accepted_ms,
+                is_from_outside,
             },
             None => TurnSource::Message {
                 delivery,
@@ -289,11 +294,13 @@ impl HeldDelivery {
                 triggers: trigger_depth.triggers,
                 restarts: trigger_depth.restarts,
                 accepted_ms: 0,
+                is_from_outside: false,
             }),
             TurnSource::AsyncInvocation {
                 delivery: Delivery { ready, attempts },
                 revived,
                 accepted_ms,
+                is_from_outside,
             } => Some(Self {
                 ready,
                 attempts,
@@ -301,6 +308,7 @@ impl HeldDelivery {
                 triggers: 0,
                 restarts: 0,
                 accepted_ms,
+                is_from_outside,
             }),
         }
     }
@@ -339,6 +347,7 @@ mod tests {
                 delivery,
                 revived: 0,
                 accepted_ms: 7,
+                is_from_outside: true,
             },
         ] {
             let object = ObjectId::parse("o").unwrap();
@@ -370,6 +379,7 @@ mod tests {
             delivery: Delivery::default(),
             revived,
             accepted_ms,
+            is_from_outside: true,
         };
         let new = |source, seed| salt(source, seed, KEY_SALT_VERSION);
         assert_ne!(new(TurnSource::Caller, 1), new(TurnSource::Caller, 2));

@@ -452,7 +452,7 @@ fn gateway_without_a_catalog_lets_no_token_call_the_methods_of_sockets() {
         let mint = JwtIssuer::new("a");
         let port = free_port();
         let _keys = KeyServer::start(port, &[&mint]).await;
-        let (server, root) = server_with_jwks(Kind::Split, |_| at(port)).await;
+        let (server, root) = server_with_jwks(Kind::Apart, |_| at(port)).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(
             &root,
@@ -471,9 +471,9 @@ fn gateway_without_a_catalog_lets_no_token_call_the_methods_of_sockets() {
         })
         .await;
         server.start_host();
-        let room = class.through(&user).object("o");
+        let object = class.through(&user).object("o");
         let reply = eventually("the gateway finds the host", || async {
-            let reply = room
+            let reply = object
                 .invoke("enter", json!({ "connection": "victim" }))
                 .await;
             (reply.status < 500).then_some(reply)

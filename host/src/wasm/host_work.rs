@@ -138,8 +138,8 @@ mod tests {
         let work = work_without_refill();
         let red = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
         let runs_at_once = || {
-            let read = pin!(async { spin(SHORT_STEP / 2) });
-            work.read(red.clone(), read).now_or_never().is_some()
+            let short = pin!(async { spin(SHORT_STEP / 2) });
+            work.read(red.clone(), short).now_or_never().is_some()
         };
         assert!(runs_at_once());
         assert!(!(0..1_000).all(|_| runs_at_once()));

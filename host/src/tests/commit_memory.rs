@@ -330,10 +330,13 @@ async fn host_measures_its_work_for_each_kind_of_commit_of_a_team() {
     write(&host, OBJECT, "value", 1).await.unwrap();
     assert!(measured() >= 1);
     call(&host, "put", "small".into()).await.unwrap();
-    assert!(measured() >= 1);
+    assert!(measured() >= 2, "the turn and the run of its guest");
     let called = objects(&host, Location::OtherLog, 1);
     call_all(&host, "put", &called).await.unwrap();
-    assert!(measured() >= 2, "the method and its prepared branch");
+    assert!(
+        measured() >= 4,
+        "the turn, two runs and the prepared branch"
+    );
     host.odgm.shutdown().await;
 }
 

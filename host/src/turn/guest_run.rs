@@ -39,7 +39,12 @@ impl GuestRunner {
     ) -> (Result<CallOutput, Problem>, A) {
         let span = self.attach(class, &mut context);
         // boxed: it is large, and each future around it would be moved with it
-        let run = Box::pin(class.component.call(context, access));
+        let mut run = Box::pin(class.component.call(context, access));
+        let run = self
+            .objects
+            .runtime
+            .host_work()
+            .run(class.team, run.as_mut());
         let (result, access) = if span.is_none() {
             run.await
         } else {
@@ -59,9 +64,13 @@ impl GuestRunner {
         request: HttpRequest,
     ) -> (Result<(), Problem>, A) {
         let span = self.attach(class, &mut context);
-        let (result, access) = span
-            .within(Box::pin(class.component.serve(context, access, request)))
-            .await;
+        let mut run = Box::pin(class.component.serve(context, access, request));
+        let run = self
+            .objects
+            .runtime
+            .host_work()
+            .run(class.team, run.as_mut());
+        let (result, access) = span.within(run).await;
         end_span(&span, &result);
         (result, access)
     }

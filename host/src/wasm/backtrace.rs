@@ -9,10 +9,10 @@ use wasmtime::WasmBacktrace;
 
 /// Bytes that a backtrace shows of the name of a module or function. The engine limits the number of frames.
 const NAME_BYTES_MAX: usize = 256;
-/// The compiler truncates a longer name of a function. It cannot be demangled then.
-pub(super) const MANGLED_BYTES_MAX: usize = 4_096;
+/// A longer name of a function is not demangled.
+const MANGLED_BYTES_MAX: usize = 4_096;
 
-/// Returns a heading and one line for each frame. Only Rust names are demangled.
+/// Returns a heading and one line for each frame.
 pub(super) fn format_backtrace(backtrace: &WasmBacktrace) -> String {
     let mut lines = vec!["error while executing at wasm backtrace:".to_owned()];
     for (index, frame) in backtrace.frames().iter().enumerate() {
@@ -23,14 +23,18 @@ pub(super) fn format_backtrace(backtrace: &WasmBacktrace) -> String {
         let module = truncated(frame.module().name().unwrap_or("<unknown>"));
         let function = frame.func_name().map_or_else(
             || format!("<wasm function {}>", frame.func_index()),
-            function_name,
+            truncated,
         );
         lines.push(format!("  {index:>3}: {offset}{module}!{function}"));
     }
     lines.join("\n")
 }
 
-fn function_name(name: &str) -> String {
+/// The name that backtraces show. Only Rust names are demangled. That can take milliseconds, so only the compiler calls this.
+pub(super) fn function_name(name: &str) -> String {
+    if name.len() > MANGLED_BYTES_MAX {
+        return truncated(name);
+    }
     truncated(rustc_demangle::demangle(name))
 }
 
@@ -86,7 +90,6 @@ mod tests {
         let name = function_name(&mangled(MANGLED_BYTES_MAX));
         assert!(name.starts_with("shop::aaa"), "{name}");
         assert_eq!(name.len(), NAME_BYTES_MAX + "...".len());
-        let cut = &mangled(MANGLED_BYTES_MAX + 1)[..MANGLED_BYTES_MAX];
-        assert!(function_name(cut).starts_with("_ZN4shop"));
+        assert!(function_name(&mangled(MANGLED_BYTES_MAX + 1)).starts_with("_ZN4shop"));
     }
 }

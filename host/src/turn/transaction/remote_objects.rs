@@ -40,7 +40,7 @@ pub(crate) struct ObjectClient {
     mesh: Mesh,
     cluster: ClusterClient,
     metrics: Arc<Metrics>,
-    runtime: Runtime,
+    pub(in crate::turn) runtime: Runtime,
     pub(crate) reads: Arc<ReadPool>,
 }
 

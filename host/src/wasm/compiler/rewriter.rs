@@ -1,7 +1,7 @@
 //! Changes a component before the engine compiles it, so that the limits of the host hold for any code.
 //!
-//! It adds the checks of [`super::interrupt_checks`]. It also truncates the names of functions, because the engine copies the
-//! name of each frame at a trap. And it lets imports of the last release candidate of WASI 0.3 link to the release.
+//! It adds the checks of [`super::interrupt_checks`]. It also demangles and truncates the names of functions, so that a trap
+//! costs the host little. And it lets imports of the last release candidate of WASI 0.3 link to the release.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use wasmtime::component::__internal::wasmtime_environ::wasmparser::{
 };
 
 use super::interrupt_checks::{CHECK, check_positions};
-use crate::wasm::backtrace::MANGLED_BYTES_MAX;
+use crate::wasm::backtrace::function_name;
 
 /// The magic number and the version at the start of a component or module.
 const HEADER_BYTES: usize = 8;
@@ -193,8 +193,8 @@ impl Rewriter {
             let _index = reader.read_var_u32()?;
             let start = reader.original_position();
             let name = reader.read_unlimited_string()?;
-            if name.len() > MANGLED_BYTES_MAX {
-                let kept = &name[..name.floor_char_boundary(MANGLED_BYTES_MAX)];
+            let kept = function_name(name);
+            if kept != name {
                 let mut bytes = leb128(kept.len(), 1);
                 bytes.extend_from_slice(kept.as_bytes());
                 self.replace(start..reader.original_position(), bytes);

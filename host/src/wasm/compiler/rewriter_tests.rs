@@ -122,21 +122,20 @@ fn trapping(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn name_past_the_limit_is_truncated_between_characters() {
-    let longest = "a".repeat(MANGLED_BYTES_MAX);
-    let shorter = &longest[1..];
+fn name_is_demangled_and_truncated() {
+    let longest = "a".repeat(256);
     for (name, expected) in [
-        (longest.clone(), &*longest),
-        (format!("{longest}b"), &*longest),
-        (format!("{shorter}\u{e9}"), shorter),
+        (longest.clone(), longest.clone()),
+        (format!("{longest}b"), format!("{longest}...")),
+        ("_RNvC4shop3buy".into(), "shop::buy".into()),
     ] {
-        assert_eq!(name_at_trap(&trapping(&name)).as_deref(), Some(expected));
+        assert_eq!(name_at_trap(&trapping(&name)), Some(expected));
     }
 }
 
 #[test]
 fn damaged_section_of_names_is_removed() {
-    let mut component = trapping(&"a".repeat(2 * MANGLED_BYTES_MAX));
+    let mut component = trapping(&"a".repeat(8_192));
     let last = component.windows(4).position(|bytes| bytes == b"last");
     component[last.unwrap()] = 0xff; // not UTF-8
     assert_eq!(name_at_trap(&component), None);

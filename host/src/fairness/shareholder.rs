@@ -48,6 +48,13 @@ impl Shareholder {
         }
     }
 
+    pub(crate) fn team(&self) -> Option<Team> {
+        match self {
+            Self::Team(team) => Some(*team),
+            Self::Class(_) | Self::Undeployed => None,
+        }
+    }
+
     /// A class without a team.
     #[cfg(test)]
     #[allow(clippy::unwrap_used)]

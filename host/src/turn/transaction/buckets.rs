@@ -1,6 +1,8 @@
 //! Reads and writes of a function on the objects of its class, which it opens as buckets. They take the path of a client's requests.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
@@ -12,6 +14,9 @@ use super::answer_memory::{AnswerShare, RequestError, receive_until};
 use super::nested_calls::{OVERLOADED_PAUSE, failure};
 use super::remote_objects::{ObjectClient, ReadTarget, no_class, unexpected_answer};
 use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
+
+/// The pause between the attempts of a write doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_millis(320);
 
 /// Reads a page of fields. `None` if the object does not exist.
 ///
@@ -78,17 +83,22 @@ pub(super) async fn write(
     });
     let memory = client.answer_memory(&share);
     let send = async move {
+        let mut pause = OVERLOADED_PAUSE;
         loop {
-            match client
-                .send_to_leader(&class, &object, op.clone(), until)
-                .await
-            {
+            // Each attempt copies and encodes up to 10,000 fields.
+            let attempt = async {
+                client
+                    .send_to_leader(&class, &object, op.clone(), until)
+                    .await
+            };
+            let work = client.runtime.host_work();
+            match work.run(share.holder.team(), pin!(attempt)).await {
                 Err(problem)
-                    if problem.kind() == Code::Overloaded
-                        && Instant::now() + OVERLOADED_PAUSE < until => {}
+                    if problem.kind() == Code::Overloaded && Instant::now() + pause < until => {}
                 answer => return answer,
             }
-            sleep(OVERLOADED_PAUSE).await;
+            sleep(pause).await;
+            pause = (2 * pause).min(PAUSE_MAX);
         }
     };
     match receive_until(send, memory, until).await {

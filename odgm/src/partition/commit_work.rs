@@ -209,6 +209,14 @@ impl CommitWork<'_> {
         Ok(bytes)
     }
 
+    /// What replicas store again for a commit, beyond its size in the log.
+    pub(super) fn rewritten_bytes(&self, commit: &CommitRecord) -> usize {
+        match commit.hold {
+            Some(HoldChange::AddInputs(_)) => unless_small(self.held_turn_bytes(commit)),
+            _ => 0,
+        }
+    }
+
     /// Size of the held turn that a commit changes or ends, with the arguments of its call. Replicas read it, and store it again
     /// when the commit adds inputs. For other commits they need only its header.
     fn held_turn_bytes(&self, commit: &CommitRecord) -> usize {

@@ -203,6 +203,7 @@ impl Partition {
         if space == Space::Needed
             && let Some(team) = team
         {
+            let bytes = bytes + self.work().rewritten_bytes(&commit);
             let rates = &self.log.write_rates;
             rates
                 .admit(self.raft(), team, bytes, WriteKind::of(&commit))

@@ -133,7 +133,8 @@ impl CommandRouter {
     ) -> Result<Proposed, Problem> {
         let invalid =
             |detail: String| Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun);
-        let change = CatalogChange::decode(propose.change.clone())
+        // from a slice, so that the catalog does not keep the request
+        let change = CatalogChange::decode(&propose.change[..])
             .map_err(|error| invalid(error.to_string()))?;
         if !change.is_known() {
             return Err(invalid(

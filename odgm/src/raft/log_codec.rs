@@ -250,7 +250,8 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             EntryPayload::Normal(Command::Commits(Arc::new(batch)))
         }
         KIND_CATALOG | KIND_AUDITED_CATALOG | KIND_LIMITED_CATALOG => {
-            let change = CatalogChange::decode(body).map_err(invalid)?;
+            // Copies: the catalog keeps secrets and digests, and each would keep the whole message of its entry.
+            let change = CatalogChange::decode(&body[..]).map_err(invalid)?;
             if !change.is_known() {
                 return Err(corrupt(
                     "its catalog command is unknown to this build".into(),

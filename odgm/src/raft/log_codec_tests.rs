@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use oprc_types::catalog::Node;
-use oprc_types::wire::{AuditedOperation, ReplicaChecksum, Tag, Verification};
+use oprc_types::catalog::{ConfigEntry, ConfigValue, EncryptedSecret, Node};
+use oprc_types::wire::{AuditedOperation, ChangeConfig, ReplicaChecksum, Tag, Verification};
 
 use super::log_codec::{
     LOG_VERSION, decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record,
@@ -263,4 +263,28 @@ fn audited_commands_have_entry_kinds_of_their_own() {
         .map(|entry| encode_entry(entry).bytes[1])
         .collect();
     assert_eq!((kinds[3], kinds[7], kinds[9]), (3, 12, 14));
+}
+
+#[test]
+fn decoded_secret_does_not_keep_the_buffer_of_its_entry() {
+    let secret = EncryptedSecret {
+        key_id: 1,
+        data: vec![7; 32].into(),
+    };
+    let config = ChangeConfig {
+        set: vec![ConfigEntry {
+            value: Some(ConfigValue::Secret(secret)),
+            ..ConfigEntry::default()
+        }],
+        ..ChangeConfig::default()
+    };
+    let change = CatalogChange {
+        command: Some(CatalogCommand::ChangeConfig(config)),
+        ..CatalogChange::default()
+    };
+    let mut entry = entries().remove(0);
+    entry.payload = EntryPayload::Normal(Command::Catalog(Arc::new(change)));
+    let buffer = bytes::Bytes::copy_from_slice(&encode_entry(&entry));
+    let _decoded = decode_entry(1, &buffer).unwrap();
+    assert!(buffer.is_unique());
 }

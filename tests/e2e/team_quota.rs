@@ -234,3 +234,25 @@ fn team_past_its_write_rate_stops_only_its_large_writes() {
         }
     });
 }
+
+#[test]
+fn rejected_changes_of_the_catalog_have_a_rate() {
+    oprc_tests::run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let root = close(&server, &[]).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let red = root.with_key(&team_token(&root, "Red").await);
+        let values = (0..60)
+            .map(|n| (format!("N{n}"), "x".repeat(8_000)))
+            .collect();
+        for _ in 0..200 {
+            let change = red.patch("/api/v1/classes/RedAbsent/config").json(&values);
+            let reply = change.send().await;
+            if reply.status != 404 {
+                reply.problem(Code::Overloaded);
+                return;
+            }
+        }
+        panic!("the log has accepted all changes");
+    });
+}

@@ -223,6 +223,8 @@ impl CommandRouter {
         };
         // A new leader may not have applied the creation of the key yet.
         let was_valid = check_key().is_ok();
+        self.queues
+            .charge(&initiator.quota, change.encoded_len(), Instant::now())?;
         let until = deadline - Duration::from_millis(COMMIT_MS);
         let permit = self.queues.enter(&initiator.quota, until).await;
         if self.group.has_lost_quorum() {

@@ -30,6 +30,7 @@ use crate::http::client_address::{ClientSource, ConnectionEnds};
 use crate::http::connection_places::PlaceClaim;
 use crate::http::csrf_protection;
 use crate::http::request::body::{RequestBody, read_to_end};
+use crate::http::request::head_memory;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::response::{ApiResponse, rpc};
 use crate::metrics::{RequestOutcome, grpc_operation};
@@ -176,6 +177,7 @@ async fn admit_and_call(
     let _permit = state
         .admission
         .admit_request(kind, caller.name(), caller.rate_limits())?;
+    let _head = head_memory::reserve(&state.admission, caller.name(), &parts)?;
     let body_deadline = Instant::now() + Duration::from_millis(state.config.body_ms);
     let bytes_max = caller.body_bytes_max(MESSAGE_BYTES_MAX);
     let body_deadline = deadline.at.min(body_deadline);

@@ -32,6 +32,7 @@ use crate::http::connection_places::PlaceClaim;
 use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
+use crate::http::request::head_memory;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::request::media_type::expect_no_encoding;
 use crate::http::request_context::RequestContext;
@@ -203,6 +204,7 @@ async fn admit(
     let _permit = state
         .admission
         .admit_request(kind, caller.name(), caller.rate_limits())?;
+    let _head = head_memory::reserve(&state.admission, caller.name(), parts)?;
     if let Resource::Invocation(id) = resource {
         return Box::pin(async_invocations::read(state, parts, &caller, id)).await;
     }

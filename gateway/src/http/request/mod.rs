@@ -4,6 +4,7 @@ pub(crate) mod authority;
 pub(crate) mod body;
 pub(crate) mod deadline;
 pub(crate) mod etag;
+pub(crate) mod head_memory;
 pub(crate) mod http2_body;
 pub(crate) mod idempotency_key;
 pub(crate) mod incoming_body;

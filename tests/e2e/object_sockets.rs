@@ -16,6 +16,7 @@ use crate::authorization::{closed, key};
 use crate::web_sockets::connect;
 
 both!(
+    object_closes_a_silent_connection,
     client_cannot_use_the_connection_of_another,
     messages_are_calls_in_order,
     failed_call_ends_the_connection
@@ -319,4 +320,35 @@ fn key_needs_both_scopes() {
             Some(403)
         );
     });
+}
+
+async fn object_closes_a_silent_connection(server: Server) {
+    let class = Class::deploy(&server, "Room", guests::prober(), METHODS).await;
+    let room = class.object("private");
+    let mut removed = Connection::open(&room).await;
+    let mut member = Connection::open(&room).await;
+    let emit = async |events: &[[&str; 2]]| {
+        let steps: Vec<_> = events
+            .iter()
+            .map(|event| json!({ "emit": event }))
+            .collect();
+        room.invoke("run", json!({ "steps": steps }))
+            .await
+            .expect(200);
+    };
+    let close = format!("socket/{}/close", removed.id);
+    emit(&[
+        ["socket", "before"],
+        [&close, "banned"],
+        ["socket", "after"],
+    ])
+    .await;
+    assert_eq!(removed.next().await, Message::text("before"));
+    assert_eq!(removed.closed().await, (1008, "banned".into()));
+    drop(removed);
+    for text in ["before", "after", "left"] {
+        assert_eq!(member.next().await, Message::text(text));
+    }
+    emit(&[["socket/close", ""]]).await;
+    assert_eq!(member.closed().await, (1008, String::new()));
 }

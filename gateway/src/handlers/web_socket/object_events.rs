@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use axum::extract::ws::{Message, Utf8Bytes};
+use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, close_code};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -12,6 +12,10 @@ use crate::handlers::object_json::{WriteKind, read_value};
 
 /// The topic of events for all connections of the object. `socket/ID` is for the connection with this id.
 const TOPIC: &str = "socket";
+/// After one of these topics, it closes the connections.
+const CLOSE_SUFFIX: &str = "/close";
+/// Size of the reason in a close frame (RFC 6455, 5.5).
+pub(super) const REASON_BYTES_MAX: usize = 123;
 
 /// No further message follows.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,7 +45,7 @@ struct EndDocument {
     reason: String,
 }
 
-/// The messages for `connection` in a chunk of the stream.
+/// The messages for `connection` in a chunk of the stream. If the object closes the connection, the last one says so.
 ///
 /// # Errors
 /// The stream ends, or misses events.
@@ -56,16 +60,34 @@ pub(super) fn messages(chunk: &Bytes, connection: &str) -> Result<Vec<Message>, 
             return Err(StreamEnded { reason });
         }
         let event: EventDocument<'_> = serde_json::from_str(data).unwrap_or_default();
-        let emitted = event
-            .emitted
-            .iter()
-            .filter(|emitted| is_for(&emitted.topic, connection));
-        messages.extend(emitted.filter_map(|emitted| {
-            let payload = read_value(chunk, &emitted.topic, emitted.payload, WriteKind::Replace);
-            payload.ok().flatten().map(message) // the gateway wrote the value, so it is valid
-        }));
+        for EmittedDocument { topic, payload } in &event.emitted {
+            let closed = topic.strip_suffix(CLOSE_SUFFIX);
+            if !is_for(closed.unwrap_or(topic), connection) {
+                continue;
+            }
+            // the gateway wrote the value, so it is valid
+            let payload = read_value(chunk, topic, payload, WriteKind::Replace)
+                .ok()
+                .flatten();
+            if closed.is_some() {
+                let frame =
+                    closed_by_object(&String::from_utf8_lossy(&payload.unwrap_or_default()));
+                messages.push(Message::Close(Some(frame)));
+                return Ok(messages);
+            }
+            messages.extend(payload.map(message));
+        }
     }
     Ok(messages)
+}
+
+/// The frame with which an object ends a connection. A `reason` that is a JSON string loses its quotes.
+pub(super) fn closed_by_object(reason: &str) -> CloseFrame {
+    let reason: String = serde_json::from_str(reason).unwrap_or_else(|_| reason.to_owned());
+    CloseFrame {
+        code: close_code::POLICY,
+        reason: reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].into(),
+    }
 }
 
 fn is_for(topic: &str, connection: &str) -> bool {

@@ -16,9 +16,6 @@ use super::object_events::{self, StreamEnded};
 use crate::event_stream::hubs::{EventBody, heartbeat_interval};
 use crate::http::api_error::{ApiError, public};
 
-/// Size of the reason in a close frame (RFC 6455, 5.5).
-const REASON_BYTES_MAX: usize = 123;
-
 type Call = BoxFuture<'static, Result<(), ApiError>>;
 /// The call in progress, if there is one. The gateway reads the next message after it, so that calls run in order. It is a task,
 /// because it must end and free its place also while the client does not read.
@@ -81,9 +78,14 @@ async fn exchange(
             }
             chunk = next_chunk(events) => {
                 let Some(chunk) = chunk else { return Err(Disconnected) };
-                match object_events::messages(&chunk, &connection.id) {
-                    Ok(messages) => socket.send_all(messages).await?,
+                let mut messages = match object_events::messages(&chunk, &connection.id) {
+                    Ok(messages) => messages,
                     Err(ended) => return Ok(end_of_events(connection, ended)),
+                };
+                let close = messages.pop_if(|last| matches!(last, Message::Close(_)));
+                socket.send_all(messages).await?;
+                if let Some(Message::Close(Some(reason))) = close {
+                    return Ok(reason);
                 }
             }
             _ = pings.tick() => {
@@ -121,26 +123,18 @@ fn end_of_events(connection: &ObjectConnection, ended: StreamEnded) -> CloseFram
 /// Why a failed call ends the connection: the error that the method returned, or the code of the problem.
 fn close_frame(problem: &Problem) -> CloseFrame {
     match problem.kind() {
-        Code::FunctionError => {}
-        Code::Unauthenticated => return credentials_revoked(),
-        code => {
-            return CloseFrame {
-                code: close_code::ERROR,
-                reason: public(code).as_str().into(),
-            };
-        }
-    }
-    let error: String =
-        serde_json::from_str(&problem.error).unwrap_or_else(|_| problem.error.clone());
-    let reason = &error[..error.floor_char_boundary(REASON_BYTES_MAX)];
-    CloseFrame {
-        code: close_code::POLICY,
-        reason: reason.into(),
+        Code::FunctionError => object_events::closed_by_object(&problem.error),
+        Code::Unauthenticated => credentials_revoked(),
+        code => CloseFrame {
+            code: close_code::ERROR,
+            reason: public(code).as_str().into(),
+        },
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::object_events::REASON_BYTES_MAX;
     use super::*;
 
     #[test]

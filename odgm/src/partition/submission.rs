@@ -176,6 +176,19 @@ impl Partition {
         self.submit_record(first, others, Space::Needed)
     }
 
+    /// Counts an entry of background work for the write rate of the class's team.
+    ///
+    /// # Errors
+    /// `overloaded` at once, if the team is too far ahead of its rate.
+    pub(crate) fn admit_background(&self, class: u64, bytes: usize) -> Result<(), Problem> {
+        let Some(team) = self.team_of(class) else {
+            return Ok(());
+        };
+        self.log
+            .write_rates
+            .admit_background(self.raft(), team, bytes)
+    }
+
     async fn submit_record(
         &self,
         mut commit: CommitRecord,

@@ -23,6 +23,8 @@ use crate::storage::records::CommitRecord;
 
 /// A write that has waited this long is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(2);
+/// Builds of indexes leave the rest of the burst to calls.
+const BACKGROUND_BURST: Duration = Duration::from_secs(30);
 /// A flow without writes is forgotten after this time.
 const IDLE_MAX: Duration = Duration::from_mins(1);
 /// While a snapshot is sent, the log keeps all entries, but only up to 2 GiB. So a team's rate halves after each such amount.
@@ -93,7 +95,7 @@ impl WriteRates {
     ) -> Result<(), Problem> {
         let pins = log.log_pins();
         let kib_per_s = self.rate_after(pins.written_bytes(log.id(), team));
-        let cost = Duration::from_secs(bytes as u64) / KIB as u32 / kib_per_s;
+        let cost = cost(bytes, kib_per_s);
         let flow = self.flow(team, bytes);
         let is_first = flow.queues[kind as usize].try_lock().is_ok();
         let taken = if is_first {
@@ -106,6 +108,25 @@ impl WriteRates {
             let taken = Box::pin(timeout(WAIT_MAX, flow.take(cost, kind))).await;
             taken.map_err(|_| exceeded(kib_per_s, wait.max(WAIT_MAX)))?;
         }
+        pins.count_write(log.id(), team, bytes as u64);
+        Ok(())
+    }
+
+    /// Counts `bytes` of background work as a large write. It does not wait, because one task does this work for all teams.
+    ///
+    /// # Errors
+    /// `overloaded` beyond [`BACKGROUND_BURST`].
+    pub(super) fn admit_background(
+        &self,
+        log: &Group,
+        team: Team,
+        bytes: usize,
+    ) -> Result<(), Problem> {
+        let pins = log.log_pins();
+        let kib_per_s = self.rate_after(pins.written_bytes(log.id(), team));
+        let flow = self.flow(team, usize::MAX);
+        let taken = flow.try_take_within(cost(bytes, kib_per_s), BACKGROUND_BURST, Instant::now());
+        taken.map_err(|wait| exceeded(kib_per_s, wait))?;
         pins.count_write(log.id(), team, bytes as u64);
         Ok(())
     }
@@ -136,8 +157,17 @@ impl WriteRates {
 impl Flow {
     /// Counts a write that takes `cost` at the rate, or returns how long it must wait.
     fn try_take(&self, cost: Duration, kind: WriteKind, now: Instant) -> Result<(), Duration> {
+        self.try_take_within(cost, kind.burst(), now)
+    }
+
+    fn try_take_within(
+        &self,
+        cost: Duration,
+        burst: Duration,
+        now: Instant,
+    ) -> Result<(), Duration> {
         let mut end = self.end.lock();
-        let wait = end.saturating_duration_since(now + kind.burst());
+        let wait = end.saturating_duration_since(now + burst);
         if !wait.is_zero() {
             return Err(wait);
         }
@@ -152,6 +182,11 @@ impl Flow {
             sleep(wait).await;
         }
     }
+}
+
+/// How long a write takes at a rate.
+fn cost(bytes: usize, kib_per_s: u32) -> Duration {
+    Duration::from_secs(bytes as u64) / KIB as u32 / kib_per_s
 }
 
 fn exceeded(kib_per_s: u32, wait: Duration) -> Problem {

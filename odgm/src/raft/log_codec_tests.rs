@@ -284,7 +284,7 @@ fn decoded_secret_does_not_keep_the_buffer_of_its_entry() {
     };
     let mut entry = entries().remove(0);
     entry.payload = EntryPayload::Normal(Command::Catalog(Arc::new(change)));
-    let buffer = bytes::Bytes::copy_from_slice(&encode_entry(&entry));
+    let buffer = bytes::Bytes::from(encode_entry(&entry).bytes);
     let _decoded = decode_entry(1, &buffer).unwrap();
     assert!(buffer.is_unique());
 }

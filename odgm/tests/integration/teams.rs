@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    BeginHold, Change, Commit, CommitReply, HoldChange, LOG_VERSION, NewRevision, Odgm,
+    BeginHold, Change, Commit, CommitReply, HoldChange, LOG_VERSION, NewInputs, NewRevision, Odgm,
     OutgoingMessage, Partition, ReadyEntry, ReadyKey,
 };
 use oprc_types::catalog::{Class, ClassSettings};
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{class, commit, open, operation, revision, write};
+use crate::common::{class, commit, open, open_with_least_rate, operation, revision, write};
 
 /// The outbox for this partition is never delivered.
 const UNREACHABLE_GROUP: u64 = 9_999;
@@ -315,5 +315,22 @@ async fn overdue_timers_of_teams_all_fire_in_order() {
                 .eq(0..TIMERS)
         );
     }
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn arguments_of_a_held_turn_count_for_the_write_rate_with_each_input() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open_with_least_rate(dir.path()).await;
+    let partition = host.partitions().remove(0);
+    let red = deploy(&host, "Red", "Red*").await;
+    let change = |hold| partition.commit(holding(&partition, &red, "o", hold, Vec::new()));
+    let begin = BeginHold {
+        turn: vec![0; 1 << 20].into(),
+        ..BeginHold::default()
+    };
+    assert_committed(&change(HoldChange::Begin(begin)).await.unwrap());
+    let added = change(HoldChange::AddInputs(NewInputs::default())).await;
+    assert_eq!(added.unwrap_err().kind(), Code::Overloaded);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }

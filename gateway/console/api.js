@@ -48,6 +48,8 @@ async function reconnect() {
  * parameters.
  */
 export function path(names, query = {}) {
+  // The browser would resolve these, and send the request to another resource.
+  if (names.some((name) => name === '.' || name === '..')) throw new Error('The console cannot use the names . and ..');
   const all = Object.entries(query).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
   const given = all.filter(([, value]) => value != null && value !== '');
   const search = new URLSearchParams(given).toString();

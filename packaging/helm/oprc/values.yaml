@@ -45,6 +45,8 @@ hosts:
 
 gateways:
   replicas: 2
+  # Set it after you have created a key with the scope admin: the root key cannot be revoked.
+  disableRootKey: false
   # An existing Secret with `tls.crt` and `tls.key`: enables HTTPS.
   tlsSecret: ""
   service:

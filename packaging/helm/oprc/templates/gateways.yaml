@@ -55,7 +55,9 @@ spec:
             - gateway
             - --listen=0.0.0.0:8080
             - --auth
+            {{- if not .Values.gateways.disableRootKey }}
             - --root-key-file=/etc/oprc/secret/root-key
+            {{- end }}
             {{- if .Values.gateways.tlsSecret }}
             - --tls-cert=/etc/oprc/tls/tls.crt
             - --tls-key=/etc/oprc/tls/tls.key
@@ -94,7 +96,14 @@ spec:
             {{- end }}
       volumes:
         - name: secret
-          secret: { secretName: {{ .Values.secret }}, defaultMode: 0440 }
+          secret:
+            secretName: {{ .Values.secret }}
+            defaultMode: 0440
+            items:
+              - { key: mesh-secret, path: mesh-secret }
+              {{- if not .Values.gateways.disableRootKey }}
+              - { key: root-key, path: root-key }
+              {{- end }}
         {{- with .Values.gateways.tlsSecret }}
         - name: tls
           secret: { secretName: {{ . }}, defaultMode: 0440 }

@@ -222,7 +222,12 @@ spec:
             - { name: mesh, mountPath: /etc/oprc/mesh }
       volumes:
         - name: secret
-          secret: { secretName: oprc, defaultMode: 0440 }
+          secret:
+            secretName: oprc
+            defaultMode: 0440
+            items:
+              - { key: mesh-secret, path: mesh-secret }
+              - { key: root-key, path: root-key }
         - name: mesh
           projected:
             defaultMode: 0440

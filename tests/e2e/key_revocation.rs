@@ -44,6 +44,7 @@ async fn revocation_removes_only_the_classes_of_its_key(kind: Kind) {
     oprc(&["deploy", component, "--class", &stolen.name])
         .await
         .ok();
+    add(&stolen).await.expect(503);
     let fields = stolen.through(&root).object("a").fields().await;
     assert_eq!(fields, json!({ "n": 1 }));
 }

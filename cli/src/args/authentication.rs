@@ -168,7 +168,8 @@ pub(crate) struct RevokeKeyArgs {
     pub(crate) name: KeyName,
     /// Also stop the code of a stolen key: remove all classes that the key can deploy
     ///
-    /// Their objects stay, and return when you deploy the classes again. Not for a key that can deploy all classes.
+    /// Their objects stay, and return when you deploy the classes again. These are then read-only, until
+    /// `oprc class read-only CLASS off`. Not for a key that can deploy all classes.
     #[arg(long)]
     pub(crate) remove_classes: bool,
     #[command(flatten)]

@@ -236,9 +236,17 @@ async fn revoke(args: RevokeKeyArgs) -> Result<(), Failure> {
             let mut classes = classes::names(&client).await.map_err(incomplete)?;
             classes.retain(|class| patterns.contain(class));
             for class in &classes {
-                let removal = client.request(Method::DELETE, &["classes", class]);
-                client.send(removal).await.map_err(incomplete)?;
-                report(format!("removed {class}; its objects stay"))?;
+                // so that the next deployment does not run the timers and messages of the thief
+                let read_only = client.request(Method::PUT, &["classes", class, "read-only"]);
+                for request in [
+                    read_only,
+                    client.request(Method::DELETE, &["classes", class]),
+                ] {
+                    client.send(request).await.map_err(incomplete)?;
+                }
+                report(format!(
+                    "removed {class}; its next deployment brings its objects back, read-only"
+                ))?;
             }
             document["removed_classes"] = json!(classes);
         }

@@ -44,6 +44,9 @@ async fn manifest_limits_clients_with_only_the_scope_call(kind: Kind) {
             .expect(status);
         class.function("touch").send().await.expect(status);
     }
+    let description = root.get(class.path()).send().await.json();
+    assert_eq!(description["public_methods"], json!(["value"]));
+    assert_eq!(description["public_functions"], json!(["generation"]));
     let misspelled = class.redeploy(guests::prober(), "allow.methods = ['vlaue']");
     misspelled.await.problem(Code::InvalidComponent);
 }

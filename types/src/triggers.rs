@@ -118,9 +118,10 @@ pub fn check_against_methods(
     let is_exported = |name: &String| generic || methods.iter().any(|method| method.name == *name);
     for (key, names) in settings.method_lists() {
         if let Some(absent) = names.iter().find(|name| !is_exported(name)) {
-            return wrong(format!(
-                "the manifest lists `{absent}` as {key}, but there is no such method"
-            ));
+            let detail =
+                format!("the manifest lists `{absent}` as {key}, but there is no such method");
+            return wrong(detail)
+                .map_err(|problem| problem.hint("use the name of an export, as in the WIT file"));
         }
     }
     for (trigger, number) in settings.triggers.iter().zip(1..) {

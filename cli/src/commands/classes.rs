@@ -59,6 +59,8 @@ struct Description {
     allowed_classes: Option<Vec<String>>,
     allowed_callers: Option<Vec<String>>,
     allowed_atomic_callers: Option<Vec<String>>,
+    public_methods: Option<Vec<String>>,
+    public_functions: Option<Vec<String>>,
     reach: Option<Reach>,
     #[serde(default)]
     indexes: Vec<Index>,
@@ -278,6 +280,16 @@ impl Description {
         ] {
             if !allowed.is_empty() {
                 add(name, allowed.join(", "));
+            }
+        }
+        for (name, public) in [
+            ("public methods", &self.public_methods),
+            ("public functions", &self.public_functions),
+        ] {
+            match public.as_deref() {
+                Some([]) => add(name, "none".to_owned()),
+                Some(names) => add(name, names.join(", ")),
+                None => {}
             }
         }
         let reach = self.reach.as_ref();

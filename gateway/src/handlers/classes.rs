@@ -112,6 +112,12 @@ pub(crate) struct ClassDocument<'a> {
     /// Classes of other owners whose atomic methods may call the class, as in `allow.atomic_callers`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_atomic_callers: Option<&'a [String]>,
+    /// Methods that other teams and clients with only the scope `call` may call, as in `allow.methods`; absent for all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_methods: Option<&'a [String]>,
+    /// Functions that they may call, as in `allow.functions`; absent for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_functions: Option<&'a [String]>,
     /// What the key that deployed the class may use, so that the class may use no more; absent for everything.
     #[serde(skip_serializing_if = "Option::is_none")]
     reach: Option<ReachDocument<'a>>,
@@ -342,6 +348,12 @@ fn description(
             .atomic_callers
             .as_ref()
             .map(|callers| &*callers.patterns),
+        public_methods: class
+            .settings
+            .public_methods
+            .as_ref()
+            .map(|methods| &*methods.names),
+        public_functions: Some(&*class.settings.public_functions).filter(|names| !names.is_empty()),
         reach: access.reach.as_ref().map(|reach| ReachDocument {
             callable: &reach.callable.patterns,
             readable: &reach.readable.patterns,

@@ -118,7 +118,20 @@ async fn trap_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
     }
 }
 
+async fn asynchronous_call_of_an_unknown_method_is_not_retried(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let class = Class::deploy(&root, "Generic", guests::kv(), "messages.attempts = 2").await;
+    let class = class.through(&key(&root, &["call".into()]).await.1);
+    let call = later(class.object("o").method("absent"));
+    let outcome = decided(&class, &accepted(&call.send().await)).await;
+    assert_eq!(outcome["problem"]["code"], "not-found", "{outcome}");
+    let letters = root.get(format!("{}/dead-letters", class.path()));
+    assert_eq!(letters.send().await.json()["items"], json!([]));
+}
+
 both_kinds!(
+    asynchronous_call_of_an_unknown_method_is_not_retried,
     trap_of_an_asynchronous_call_leaves_no_dead_letter,
     client_cannot_run_half_of_a_method_as_a_function,
     manifest_limits_clients_with_only_the_scope_call,

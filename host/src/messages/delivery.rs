@@ -305,9 +305,17 @@ pub(super) fn retry_decision(
     now_ms: u64,
 ) -> Option<SettleMessage> {
     let settings = receiver_settings(catalog, &ready.message);
+    let mut source = TurnSource::of_message(ready);
+    // A run stores its final failure itself. One before the run, such as of a removed class, would end the call without an outcome.
+    if let TurnSource::AsyncInvocation {
+        is_from_outside, ..
+    } = &mut source
+    {
+        *is_from_outside = false;
+    }
     decide_retry(
         problem,
-        TurnSource::of_message(ready),
+        source,
         settings.unwrap_or(&ClassSettings::default()),
         now_ms,
     )

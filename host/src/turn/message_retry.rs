@@ -89,13 +89,20 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         | Code::PayloadTooLarge
         | Code::ReentrantCall
         | Code::Denied => true,
-        Code::Trap
-        | Code::CpuLimit
-        | Code::MemoryLimit
-        | Code::WriteLimit
-        | Code::WallLimit
-        | Code::CallDepth => is_from_outside,
-        _ => false,
+        // The call is not at fault, or its outcome is unknown.
+        Code::NotLeader
+        | Code::NoQuorum
+        | Code::Unavailable
+        | Code::StaleClass
+        | Code::Deadline
+        | Code::Overloaded
+        | Code::DiskFull
+        | Code::Suspended
+        | Code::Yield
+        | Code::Internal
+        | Code::NondeterministicRerun => false,
+        Code::CallTimeout => is_from_outside && problem.counts_as_attempt,
+        _ => is_from_outside,
     }
 }
 

@@ -73,6 +73,15 @@ async fn data_past_the_quota_stops_only_its_team(server: &Server, root: &Http, b
     for part in ["team Red* uses", "quota of 4 MiB", "--team-quota-mib"] {
         assert!(problem.contains(part), "{problem}");
     }
+    let (_, user) = key(root, &["call".to_owned()]).await;
+    let call = other.through(&user).object("o").method("value");
+    let reply = call.header("prefer", "respond-async").send().await;
+    assert!(
+        reply
+            .problem(Code::DiskFull)
+            .to_string()
+            .contains("three quarters")
+    );
     let nested =
         json!({ "class": other.name, "id": "o", "method": "increment", "payload": r#"{"by": 1}"# });
     let told = caller.object("o").invoke("ask", nested).await;

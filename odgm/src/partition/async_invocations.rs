@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::wire::TeamStorage;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
@@ -98,6 +99,13 @@ impl Partition {
     /// Checks the disks, and the storage quota that a call counts for.
     fn check_space_for_call(&self, message: &Message, is_from_team: bool) -> Result<(), Problem> {
         self.check_space()?;
+        if let Some(call) = &message.async_invocation
+            && call.is_from_outside
+            && let Some(team) = self.team_of(call.class)
+            && let Some(storage) = self.state().db().teams.get(team)
+        {
+            check_room_for_outside_call(&storage)?;
+        }
         self.check_quotas(|quotas| {
             let account = is_from_team.then(|| account_of_call(message));
             quotas.check_receiver(&message.class, account, Growth::Data)
@@ -257,6 +265,19 @@ fn adapt_to_log_version(message: &mut Message, log_version: u32) {
     call.is_from_outside &= log_version >= OUTSIDE_CALLER_VERSION;
 }
 
+/// Keeps the last quarter of a team's quota for its own writes. Its code cannot refuse an asynchronous call, or the stored result.
+fn check_room_for_outside_call(storage: &TeamStorage) -> Result<(), Problem> {
+    if storage.used_bytes <= storage.quota_bytes / 4 * 3 {
+        return Ok(());
+    }
+    let detail = format!(
+        "{storage}; above three quarters, it accepts no asynchronous calls with only the scope call"
+    );
+    Err(Problem::new(Code::DiskFull, detail)
+        .with_execution(Execution::NotRun)
+        .hint("call the method without Prefer: respond-async"))
+}
+
 /// A commit that stores the outcome of a call and changes nothing else.
 fn outcome_record(
     term: u64,
@@ -293,6 +314,19 @@ mod tests {
     use super::*;
     use crate::state_machine::messaging::AsyncInvocation;
     use crate::storage::quota_usage::unowned_names;
+
+    #[test]
+    fn outside_calls_end_past_three_quarters_of_the_quota() {
+        let has_room = |used_bytes| {
+            let storage = TeamStorage {
+                team: "Red*".into(),
+                used_bytes,
+                quota_bytes: 400,
+            };
+            check_room_for_outside_call(&storage).is_ok()
+        };
+        assert!(has_room(300) && !has_room(301));
+    }
 
     #[test]
     fn call_counts_for_the_total_until_all_replicas_store_its_team() {

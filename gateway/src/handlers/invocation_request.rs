@@ -71,14 +71,8 @@ impl MethodAddress<'_> {
     /// The methods of `[class.socket]` trust the id of the connection in their arguments, and clients can learn the ids of others.
     /// So only the gateway calls them.
     fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<(), ApiError> {
-        let is_for_sockets = |version: &Class| {
-            version.settings.socket.as_ref().is_some_and(|socket| {
-                [&socket.connect, &socket.message, &socket.close]
-                    .into_iter()
-                    .flatten()
-                    .any(|name| name == self.method.as_str())
-            })
-        };
+        let is_for_sockets =
+            |version: &Class| version.settings.is_for_sockets(self.method.as_str());
         let is_denied = catalog
             .class(self.class.as_str())
             .is_some_and(|class| match self.object {

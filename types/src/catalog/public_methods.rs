@@ -28,8 +28,11 @@ impl CatalogView {
         let is_in = |names: &[String]| names.iter().any(|name| name == method.as_str());
         let is_public = if let Some(object) = object {
             let settings = &deployed.serving(CallTarget::Object(object)).settings;
-            let methods = settings.public_methods.as_ref();
-            methods.is_none_or(|methods| is_in(&methods.names))
+            match &settings.public_methods {
+                Some(methods) => is_in(&methods.names),
+                // these trust the id of the connection in their arguments
+                None => !settings.is_for_sockets(method.as_str()),
+            }
         } else {
             // The id of the call chooses the version. During an upgrade, no manifest can list a function yet.
             let lists = |version: &Class| is_in(&version.settings.public_functions);
@@ -103,6 +106,7 @@ mod tests {
     fn methods_are_public_by_default_and_functions_are_not() {
         for (allow, expected) in [
             ("", [true, false]),
+            ("[class.socket]\non_close = 'm'", [false, false]),
             ("methods = ['m']", [true, false]),
             ("methods = []\nfunctions = ['m']", [false, true]),
             ("methods = ['n']\nfunctions = ['n']", [false, false]),

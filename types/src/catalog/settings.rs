@@ -276,6 +276,14 @@ impl ClassSettings {
             .chain(public.map(|methods| ("allow.methods", &methods.names)))
     }
 
+    /// Whether a method serves the WebSockets of objects.
+    pub fn is_for_sockets(&self, method: &str) -> bool {
+        let sockets = self.socket.iter();
+        let mut names =
+            sockets.flat_map(|socket| [&socket.connect, &socket.message, &socket.close]);
+        names.any(|name| name.as_deref() == Some(method))
+    }
+
     /// Whether a method commits together with everything that it calls.
     pub fn is_atomic(&self, method: &str) -> bool {
         self.atomic

@@ -7,6 +7,7 @@ from typing import Any, TypeVar, cast
 
 from .errors import CallError
 from .host import imports
+from .state import save_before_effect
 from .values import arguments_to_json, from_json, wit_name
 
 T = TypeVar("T")
@@ -20,6 +21,7 @@ def remote(cls: type[T], id: str) -> T:
     """
 
     def call(method: str, payload: bytes) -> bytes:
+        save_before_effect()
         return imports().objects.invoke(imports().types.ObjectRef(cls.__name__, id), method, payload)
 
     return cast(T, Methods(cls, f"{cls.__name__}/{id}", call))
@@ -29,6 +31,7 @@ def functions(cls: type[T]) -> T:
     """Returns the functions of a class, which run without an object."""
 
     def call(name: str, payload: bytes) -> bytes:
+        save_before_effect()
         return imports().objects.call(cls.__name__, name, payload)
 
     return cast(T, Methods(cls, cls.__name__, call))

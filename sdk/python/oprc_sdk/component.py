@@ -22,7 +22,7 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
 from . import host
 from .classes import class_for_call
 from .errors import MethodError
-from .state import load
+from .state import load, saving
 
 host.use(SimpleNamespace(**vars(imports), Err=Err))
 
@@ -47,7 +47,7 @@ def _exported(classes: tuple[type, ...], name: str) -> Any:
         # a function runs without an object
         save = load(instance, fields) if this else lambda: None
         try:
-            result = getattr(instance, name)(*args)
+            result = saving(save, lambda: getattr(instance, name)(*args))
         except MethodError as error:
             raise Err(error.payload) from error
         save()

@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import quote
 
 from .host import imports
+from .state import save_before_effect
 from .values import from_json, to_json
 
 # Scheme, authority without credentials, and path with query.
@@ -116,6 +117,7 @@ def _outgoing_request(origin: str, method: str, path: str, headers: dict[str, st
 
 
 def _send(origin: str, outgoing: Any, content: bytes | None) -> Any:
+    save_before_effect()
     body = outgoing.body() if content else None
     with _errors(origin):
         future = imports().http_handler.handle(outgoing, None)

@@ -9,6 +9,25 @@ from .field_list import FieldList
 from .field_map import FieldMap
 from .values import from_json, to_json
 
+# Stores the changed attributes of the running method.
+_save_running: Callable[[], None] | None = None
+
+
+def saving(save: Callable[[], None], method: Callable[[], Any]) -> Any:
+    """Runs `method`, during which `save_before_effect` calls `save`."""
+    global _save_running
+    _save_running = save
+    try:
+        return method()
+    finally:
+        _save_running = None
+
+
+def save_before_effect() -> None:
+    """A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails."""
+    if _save_running:
+        _save_running()
+
 
 def load(instance: Any, fields: Any) -> Callable[[], None]:
     """Sets the attributes of `instance` to the stored values, and returns a function that stores what has changed.
@@ -35,6 +54,7 @@ def load(instance: Any, fields: Any) -> Callable[[], None]:
             text = _text(instance, name)
             if text != before[name]:
                 fields.set(name, text)
+                before[name] = text
 
     return save
 

@@ -2,9 +2,9 @@ import unittest
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from oprc_sdk import FieldMap
+from oprc_sdk import FieldMap, remote
 from oprc_sdk.field_map import MemoryFields
-from oprc_sdk.state import load
+from oprc_sdk.state import load, saving
 
 
 @dataclass
@@ -20,6 +20,10 @@ class Cart:
     lines: list[Line] = field(default_factory=list)
     sizes: dict[int, tuple[int, ...]] = field(default_factory=dict)
     stock: FieldMap[Line] = field(default_factory=FieldMap)
+
+
+class Wallet:
+    def deposit(self) -> None: ...
 
 
 class RecordingFields(MemoryFields):
@@ -47,6 +51,17 @@ class StateTest(unittest.TestCase):
         cart = Cart()
         load(cart, self.fields)
         return cart
+
+    def test_changes_are_stored_before_a_call_and_again_after_it(self) -> None:
+        cart = Cart()
+        save = load(cart, self.fields)
+        cart.owner = "bob"
+        with self.assertRaisesRegex(RuntimeError, "cannot call other objects"):
+            saving(save, remote(Wallet, "bob").deposit)
+        self.assertEqual(self.loaded().owner, "bob")
+        cart.owner = ""
+        save()
+        self.assertEqual(self.loaded().owner, "")
 
     def test_values_come_back_with_their_types(self) -> None:
         self.change(total=2**70, lines=[Line(5), Line(6, "ä")], sizes={3: (1, 2)})

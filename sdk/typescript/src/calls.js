@@ -1,6 +1,7 @@
 import { CallError } from "./errors.js";
 import { host } from "./host.js";
 import { argumentsText, kebab, parseResult, toBytes, toText } from "./json.js";
+import { saveBeforeEffect } from "./state.js";
 
 /** An object whose methods pass their names, as in WIT, and their arguments to `call`. */
 export function methods(call) {
@@ -11,6 +12,7 @@ export function methods(call) {
 }
 
 function result(target, call) {
+  saveBeforeEffect();
   let bytes;
   try {
     bytes = call();

@@ -1,6 +1,7 @@
 // A part of the Fetch standard, over `wasi:http`.
 import { host } from "./host.js";
 import { toBytes, toText } from "./json.js";
+import { saveBeforeEffect } from "./state.js";
 import { readToEnd, writeAll } from "./streams.js";
 
 /** Scheme, authority without credentials, and path with query. */
@@ -90,6 +91,7 @@ function send(url, { method = "GET", headers, body }) {
     request.setAuthority(authority);
     request.setPathWithQuery(path.replace(/^\/?/, "/").replace(/[^!-~]+|["<>`]/g, encodeURIComponent));
   });
+  saveBeforeEffect();
   const outgoing = content.bytes && request.body();
   const future = attempt(origin, undefined, () => host("httpHandler").handle(request, undefined));
   if (outgoing) writeBody(outgoing, content.bytes);

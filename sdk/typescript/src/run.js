@@ -1,7 +1,7 @@
 import { MethodError } from "./errors.js";
 import { host } from "./host.js";
 import { settle } from "./promise.js";
-import { load } from "./state.js";
+import { load, saving } from "./state.js";
 
 /** Runs a method on the state of the current object, and stores what it has changed. */
 export function run(Class, name, args) {
@@ -10,7 +10,7 @@ export function run(Class, name, args) {
   const save = host("context").self() ? load(instance, host("fields")) : () => {};
   let result;
   try {
-    result = settle(instance[name](...args.map(withoutNull)));
+    result = saving(save, () => settle(instance[name](...args.map(withoutNull))));
   } catch (error) {
     if (error instanceof MethodError) throw error.payload;
     // if the method's error type is `string`, QuickJS returns the message, and the stack would be lost

@@ -2,6 +2,22 @@ import { FieldList } from "./field_list.js";
 import { FieldMap } from "./field_map.js";
 import { storedText, toBytes, toText } from "./json.js";
 
+/** Stores the changed properties of the running method. */
+let saveRunning;
+
+/** Runs `method`, during which {@link saveBeforeEffect} calls `save`. */
+export function saving(save, method) {
+  saveRunning = save;
+  try {
+    return method();
+  } finally {
+    saveRunning = undefined;
+  }
+}
+
+/** A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails. */
+export const saveBeforeEffect = () => saveRunning?.();
+
 /**
  * Sets the properties of `instance` to the stored values. Its own values are the defaults, and their types decide how a
  * field is read. Returns a function that stores what has changed.
@@ -28,6 +44,7 @@ export function load(instance, fields) {
       if (now === before.get(name)) continue;
       if (now === undefined) fields.delete(name);
       else fields.set(name, toBytes(now));
+      before.set(name, now);
     }
   };
 }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { FieldMap, MethodError } from "../src/index.js";
+import { FieldMap, MethodError, remote } from "../src/index.js";
 import { memoryFields } from "../src/field_map.js";
 import { setHost } from "../src/host.js";
 import { toBytes, toText } from "../src/json.js";
@@ -20,6 +20,11 @@ class Cart {
     this.total += price;
     this.stock.set(sku, 1);
     return this.total;
+  }
+  lend() {
+    this.owner = "bob";
+    remote("Wallet", "bob").deposit();
+    this.owner = "";
   }
   fail() {
     this.owner = "bob";
@@ -61,6 +66,14 @@ test("changed properties are stored as JSON", () => {
   assert.equal(stored("lines"), '[{"sku":"apple"},{"sku":"pear"}]');
   assert.equal(stored("stock/apple"), "1");
   assert.equal(stored("owner"), undefined);
+});
+
+test("changed properties are stored before a call, and again after it", () => {
+  const invoke = () => (writes.push("call"), new Uint8Array());
+  setHost({ fields, context: { self: () => self }, objects: { invoke } });
+  call("lend");
+  assert.deepEqual(writes, ["owner", "call", "owner"]);
+  assert.equal(stored("owner"), '""');
 });
 
 test("unchanged properties are not written", () => {

@@ -1,6 +1,7 @@
 import unittest
 from dataclasses import dataclass, field
 from datetime import datetime
+from unittest.mock import patch
 
 from oprc_sdk import FieldMap, remote
 from oprc_sdk.field_map import MemoryFields
@@ -56,7 +57,7 @@ class StateTest(unittest.TestCase):
         cart = Cart()
         save = load(cart, self.fields)
         cart.owner = "bob"
-        with self.assertRaisesRegex(RuntimeError, "cannot call other objects"):
+        with patch("oprc_sdk.calls.imports", side_effect=ConnectionError), self.assertRaises(ConnectionError):
             saving(save, remote(Wallet, "bob").deposit)
         self.assertEqual(self.loaded().owner, "bob")
         cart.owner = ""

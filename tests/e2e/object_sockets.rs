@@ -336,7 +336,7 @@ async fn object_closes_a_silent_connection(server: Server) {
             .await
             .expect(200);
     };
-    let close = format!("socket/{}/close", removed.id);
+    let close = format!("socket-close/{}", removed.id);
     emit(&[
         ["socket", "before"],
         [&close, "banned"],
@@ -349,6 +349,6 @@ async fn object_closes_a_silent_connection(server: Server) {
     for text in ["before", "after", "left"] {
         assert_eq!(member.next().await, Message::text(text));
     }
-    emit(&[["socket/close", ""]]).await;
+    emit(&[["socket-close", ""]]).await;
     assert_eq!(member.closed().await, (1008, String::new()));
 }

@@ -12,8 +12,8 @@ use crate::handlers::object_json::{WriteKind, read_value};
 
 /// The topic of events for all connections of the object. `socket/ID` is for the connection with this id.
 const TOPIC: &str = "socket";
-/// After one of these topics, it closes the connections.
-const CLOSE_SUFFIX: &str = "/close";
+/// The same for events that close connections. It is no suffix, because guests can take the ID from the arguments of a client.
+const CLOSE_TOPIC: &str = "socket-close";
 /// Size of the reason in a close frame (RFC 6455, 5.5).
 pub(super) const REASON_BYTES_MAX: usize = 123;
 
@@ -61,15 +61,15 @@ pub(super) fn messages(chunk: &Bytes, connection: &str) -> Result<Vec<Message>, 
         }
         let event: EventDocument<'_> = serde_json::from_str(data).unwrap_or_default();
         for EmittedDocument { topic, payload } in &event.emitted {
-            let closed = topic.strip_suffix(CLOSE_SUFFIX);
-            if !is_for(closed.unwrap_or(topic), connection) {
+            let closes = is_for(topic, CLOSE_TOPIC, connection);
+            if !closes && !is_for(topic, TOPIC, connection) {
                 continue;
             }
             // the gateway wrote the value, so it is valid
             let payload = read_value(chunk, topic, payload, WriteKind::Replace)
                 .ok()
                 .flatten();
-            if closed.is_some() {
+            if closes {
                 let frame =
                     closed_by_object(&String::from_utf8_lossy(&payload.unwrap_or_default()));
                 messages.push(Message::Close(Some(frame)));
@@ -90,8 +90,8 @@ pub(super) fn closed_by_object(reason: &str) -> CloseFrame {
     }
 }
 
-fn is_for(topic: &str, connection: &str) -> bool {
-    let rest = topic.strip_prefix(TOPIC);
+fn is_for(topic: &str, prefix: &str, connection: &str) -> bool {
+    let rest = topic.strip_prefix(prefix);
     rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('/') == Some(connection))
 }
 

@@ -5,7 +5,7 @@
 //! exceeded, each poll is a [busy step](super::long_steps). Ordinary turns never wait here.
 //!
 //! All polls of a read count. Reads need no place, so the guests of other hosts can have thousands of them in the run queue.
-//! No budget sees the work of the mesh for them, so the sending host also has a window for them.
+//! No budget sees the work of the mesh for reads and calls, so the sending host also has a window for them.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,20 +15,23 @@ use std::time::{Duration, Instant};
 
 use futures::future::{Either, OptionFuture};
 use oprc_types::access::Team;
+use oprc_types::limits::KIB;
 
 use super::long_steps::{LongSteps, StepGate, StepScope, recent_thread_nanos, thread_step_time};
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{Shareholder, StepPermits, runtime_threads, thread_nanos};
 
-/// Reads that the guests of teams can have on other hosts at once, for each runtime thread.
-const REMOTE_READS_PER_THREAD: usize = 32;
+/// Requests that the guests of teams can have on other hosts at once, for each runtime thread.
+const WINDOW_PER_THREAD: usize = 32;
+/// A request counts once more for each such part.
+const BYTES_PER_WINDOW_UNIT: usize = 32 * KIB;
 
 /// The budgets of all teams for the work of a host.
 pub(crate) struct HostWork {
     steps: Arc<LongSteps>,
     budgets: StepBudgets,
-    /// A permit expires, so reads of a failed host do not stop the others.
-    remote_reads: StepPermits,
+    /// A permit expires, so slow calls, chains of calls and a failed host do not stop other requests.
+    window: StepPermits,
     /// The number of measured turns.
     #[cfg(test)]
     pub(crate) turns: parking_lot::Mutex<usize>,
@@ -40,7 +43,7 @@ impl HostWork {
         Self {
             steps,
             budgets,
-            remote_reads: StepPermits::new(REMOTE_READS_PER_THREAD * runtime_threads()),
+            window: StepPermits::new(WINDOW_PER_THREAD * runtime_threads()),
             #[cfg(test)]
             turns: 0.into(),
         }
@@ -71,17 +74,21 @@ impl HostWork {
         self.run_with_budget(holder, Duration::ZERO, read)
     }
 
-    /// Starts a read on another host when the window has room for it. Teams get this room in rotation, and others need none.
+    /// Starts a request of `bytes` to another host when the window has room. Teams get it in rotation, and others need none.
     pub(crate) fn in_window<F: Future>(
         &self,
         holder: &Shareholder,
-        read: F,
+        bytes: usize,
+        request: F,
     ) -> impl Future<Output = F::Output> + use<F> {
-        let request = holder.team().map(|_| self.remote_reads.request(holder));
-        let read = Box::pin(read); // otherwise the future would have two copies
+        let weight = 1 + bytes / BYTES_PER_WINDOW_UNIT;
+        let permit = holder
+            .team()
+            .map(|_| self.window.request_many(holder, weight));
+        let request = Box::pin(request); // otherwise the future would have two copies
         async move {
-            let _permit = OptionFuture::from(request).await;
-            read.await
+            let _permit = OptionFuture::from(permit).await;
+            request.await
         }
     }
 
@@ -150,19 +157,20 @@ mod tests {
         HostWork {
             steps: Arc::new(steps_without_refill()),
             budgets: StepBudgets::with_size(BUDGET, Duration::from_hours(1)),
-            remote_reads: StepPermits::with_lease(1, Duration::from_hours(1)),
+            window: StepPermits::with_lease(2, Duration::from_hours(1)),
             turns: 0.into(),
         }
     }
 
     #[tokio::test]
-    async fn remote_read_past_the_window_waits_for_an_answer() {
+    async fn request_past_the_window_waits_for_an_answer() {
         let work = work_without_refill();
         let team = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
-        let unanswered = work.in_window(&team, std::future::pending::<()>());
-        let mut next = pin!(work.in_window(&team, async {}));
+        work.in_window(&team, usize::MAX, async {}).await;
+        let unanswered = work.in_window(&team, BYTES_PER_WINDOW_UNIT, std::future::pending::<()>());
+        let mut next = pin!(work.in_window(&team, 0, async {}));
         assert!(timeout(BUDGET, &mut next).await.is_err());
-        work.in_window(&Shareholder::class("A"), async {}).await;
+        work.in_window(&Shareholder::class("A"), 0, async {}).await;
         drop(unanswered);
         next.await;
     }

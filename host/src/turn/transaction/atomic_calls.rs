@@ -10,7 +10,8 @@ use oprc_types::wire::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::answer_memory::{RequestError, receive_until};
+use super::answer_memory::{AnswerShare, RequestError, receive_until};
+use super::callee_requests::send_to_callee;
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
 use super::remote_objects::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
@@ -46,6 +47,7 @@ pub(super) async fn call(
     loop {
         let call = send(
             client.clone(),
+            answer_share.clone(),
             callee.clone(),
             scope.transaction.clone(),
             invoke.clone(),
@@ -104,6 +106,7 @@ pub(super) async fn call(
 
 async fn send(
     client: Arc<ObjectClient>,
+    share: AnswerShare,
     callee: Callee,
     transaction: Transaction,
     invoke: Invoke,
@@ -113,14 +116,15 @@ async fn send(
         transaction,
         step: Some(TransactionStep::Call(invoke)),
     });
-    match &callee.object {
-        Some(object) => {
-            client
-                .send_to_leader(&callee.class, object, op, until)
-                .await
-        }
-        None => client.send_to_this_host(op, until).await,
-    }
+    send_to_callee(
+        &client,
+        &share,
+        &callee.class,
+        callee.object.as_ref(),
+        op,
+        until,
+    )
+    .await
 }
 
 /// Whether the problem in place of an answer is a refusal. The failure of a call that has run is part of its answer.

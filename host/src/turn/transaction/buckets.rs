@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::answer_memory::{AnswerShare, RequestError, receive_until};
+use super::callee_requests::send_to_callee;
 use super::nested_calls::{OVERLOADED_PAUSE, failure};
 use super::remote_objects::{ObjectClient, ReadTarget, no_class, unexpected_answer};
 use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
@@ -87,9 +88,7 @@ pub(super) async fn write(
         loop {
             // Each attempt copies and encodes up to 10,000 fields.
             let attempt = async {
-                client
-                    .send_to_leader(&class, &object, op.clone(), until)
-                    .await
+                send_to_callee(&client, &share, &class, Some(&object), op.clone(), until).await
             };
             let work = client.runtime.host_work();
             match work.run(share.holder.team(), pin!(attempt)).await {

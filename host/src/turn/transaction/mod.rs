@@ -8,6 +8,7 @@ pub(crate) mod answer_memory;
 mod atomic_calls;
 mod buckets;
 pub(crate) mod buffered_changes;
+mod callee_requests;
 mod durable_calls;
 pub(crate) mod emitted_events;
 pub(crate) mod external_access;

@@ -19,6 +19,7 @@ use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
 use tokio::time::{Instant, sleep};
 
 use super::answer_memory::{AnswerShare, RequestError, receive_until};
+use super::callee_requests::send_to_callee;
 use super::remote_objects::ObjectClient;
 use crate::turn::idempotency::{ARGUMENTS_SEPARATOR, fingerprint, without_arguments};
 use crate::value::is_json;
@@ -338,21 +339,17 @@ async fn send_until_accepted(
     until: Instant,
 ) -> Result<Answer, Problem> {
     let OutgoingCall {
-        callee, mut invoke, ..
+        callee,
+        mut invoke,
+        answer_share,
+        ..
     } = outgoing;
     // Each attempt sends and hashes the payload again.
     let pause = OVERLOADED_PAUSE * (1 + invoke.payload.len() / BYTES_PER_PAUSE) as u32;
     loop {
         let op = Op::Invoke(invoke.clone());
-        let answer = match &callee.object {
-            Some(object) => {
-                client
-                    .send_to_leader(&callee.class, object, op, until)
-                    .await
-            }
-            None => client.send_to_this_host(op, until).await,
-        };
-        match answer {
+        let object = callee.object.as_ref();
+        match send_to_callee(client, &answer_share, &callee.class, object, op, until).await {
             Err(problem)
                 if problem.kind() == Code::Overloaded && Instant::now() + pause < until =>
             {

@@ -385,7 +385,7 @@ impl ObjectClient {
             // without a task, so that it counts for the processor time of the run
             return read.await.map_err(read_failure);
         }
-        let read = self.runtime.host_work().in_window(&share.holder, read);
+        let read = self.runtime.host_work().in_window(&share.holder, 0, read);
         let answer = receive(read, self.answer_memory(share)).await;
         answer.map_err(|error| match error {
             RequestError::Failed(problem) => read_failure(problem),

@@ -69,7 +69,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
             ),
             "call",
         ),
-        (http.post(at("/functions/none")), "call"),
+        (http.post(at("/functions/value")), "call"),
         (http.get(at("/http")), "call"),
         (http.call("OPTIONS", at("/http/x/y")), "call"),
         (http.put(at("/objects/o")).json(&whole), "invoke"),
@@ -152,7 +152,13 @@ async fn requests_without_a_key_are_rejected(kind: Kind) {
 async fn scopes_are_enforced(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let class = Class::deploy(&root, "Scoped", guests::counter(), "").await;
+    let class = Class::deploy(
+        &root,
+        "Scoped",
+        guests::counter(),
+        "allow.functions = ['value']",
+    )
+    .await;
     let other = Class::deploy(&root, "Other", guests::counter(), "").await;
     for action in ["read", "call", "invoke", "deploy"] {
         let beginning = &class.name[..class.name.len() - 1];

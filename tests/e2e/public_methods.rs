@@ -88,7 +88,7 @@ async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: 
     root.put(&read_only).send().await.expect(204);
     let post = json!({ "class": class.name, "id": "o", "method": "add", "payload": r#"{"by": 1}"#, "delay": 0 });
     mailer.object("o").invoke("post", post).await.expect(204);
-    class.redeploy(guests::prober(), PUBLIC).await.expect(200);
+    class.redeploy(guests::prober(), PUBLIC).await.expect(201);
     root.delete(&read_only).send().await.expect(204);
     eventually("the message is a dead letter", || async {
         let letters = root.get(format!("{}/dead-letters", class.path()));
@@ -98,19 +98,20 @@ async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: 
     class.object("o").get().await.problem(Code::NotFound);
 }
 
-async fn trap_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
+async fn failure_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let manifest = "allow.functions = ['explode']\nmessages.attempts = 2";
+    let manifest = "allow.functions = ['peek']\nmessages.attempts = 2";
     let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
     for (scope, dead_letters) in [("call", 0), ("invoke", 2)] {
         let class = class.through(&key(&root, &[scope.into()]).await.1);
-        for call in [
-            class.object("o").method("explode"),
-            class.function("explode"),
+        let read = class.function("peek").json(&json!(["Absent", "o", "key"]));
+        for (call, code) in [
+            (class.object("o").method("explode"), "trap"),
+            (read, "not-found"),
         ] {
             let outcome = decided(&class, &accepted(&later(call).send().await)).await;
-            assert_eq!(outcome["problem"]["code"], "trap", "{outcome}");
+            assert_eq!(outcome["problem"]["code"], code, "{outcome}");
         }
         let letters = root.get(format!("{}/dead-letters", class.path()));
         let letters = letters.send().await.json();
@@ -132,7 +133,7 @@ async fn asynchronous_call_of_an_unknown_method_is_not_retried(kind: Kind) {
 
 both_kinds!(
     asynchronous_call_of_an_unknown_method_is_not_retried,
-    trap_of_an_asynchronous_call_leaves_no_dead_letter,
+    failure_of_an_asynchronous_call_leaves_no_dead_letter,
     client_cannot_run_half_of_a_method_as_a_function,
     manifest_limits_clients_with_only_the_scope_call,
     manifest_limits_the_code_of_other_teams,

@@ -133,11 +133,17 @@ async fn messages_to_classes_without_a_team_are_limited(root: &Http, blue: &Clas
     let key = json!({ "name": "gray", "scopes": ["deploy:Gray*", "invoke:Gray*", "read:Gray*", "invoke:Audit*"] });
     let made = root.post("/api/v1/keys").json(&key).send().await;
     let gray = root.with_key(made.expect(201).json()["token"].as_str().unwrap());
-    let audit = Class::deploy(root, "Audit", guests::counter(), "").await;
+    let audit = Class::deploy(
+        root,
+        "Audit",
+        guests::counter(),
+        "allow.functions = ['value']",
+    )
+    .await;
     let mailer = Class::deploy(&gray, "Gray", guests::mailer(), "").await;
     let payload = random_text();
     let send = async |class: &str| {
-        let message = json!({ "class": class, "function": "nope", "payload": payload });
+        let message = json!({ "class": class, "function": "value", "payload": payload });
         mailer.object("o").invoke("send-to-function", message).await
     };
     let call_later = async |caller: &Http| {
@@ -173,7 +179,7 @@ fn asynchronous_calls_with_the_scope_call_have_a_quota() {
         };
         let hostile = client("call").await;
         // The other calls wait behind its retries.
-        assert_eq!(call_later(&hostile, "explode", &json!({})).await, 202);
+        assert_eq!(call_later(&class, "explode", &json!({})).await, 202);
         let large = json!({ "token": random_text() });
         eventually("the key's calls are refused", || async {
             (call_later(&hostile, "append", &large).await == 507).then_some(())

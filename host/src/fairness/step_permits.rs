@@ -59,13 +59,13 @@ impl StepPermits {
         self.request_many(holder, 1)
     }
 
-    /// As [`Self::request`], for a permit that counts `weight` times, but at most as all of them.
+    /// As [`Self::request`], for a permit that counts `weight` times: at least once, and at most as all permits.
     pub(crate) fn request_many(
         &self,
         holder: &Shareholder,
         weight: usize,
     ) -> oneshot::Receiver<StepPermit> {
-        let weight = weight.min(self.count) as u32;
+        let weight = weight.min(self.count).max(1) as u32;
         let queue = self.queues.of(holder);
         let free = Arc::clone(&self.free);
         let lease = self.lease;

@@ -10,6 +10,7 @@ mod class_share_pool;
 mod payload_memory;
 mod read_pool;
 mod record_memory;
+mod request_windows;
 mod shareholder;
 mod shareholder_queues;
 mod step_permits;
@@ -19,6 +20,7 @@ pub(crate) use class_share_pool::{Evictable, FairPool, PoolSize, PoolUsage, Shar
 pub(crate) use payload_memory::PayloadMemory;
 pub(crate) use read_pool::{ReadPool, ReadSlice};
 pub(crate) use record_memory::{RecordMemory, RecordShare};
+pub(crate) use request_windows::RequestWindows;
 pub(crate) use shareholder::Shareholder;
 pub(crate) use shareholder_queues::ShareholderQueues;
 pub(crate) use step_permits::{FIRST_SLICE, StepPermit, StepPermits};

@@ -26,7 +26,6 @@ pub(super) const LEASE: Duration = Duration::from_millis(20);
 pub(crate) struct StepPermits {
     /// Has at most one waiter for each shareholder, and serves them in order.
     free: Arc<Semaphore>,
-    count: usize,
     queues: ShareholderQueues,
     lease: Duration,
 }
@@ -48,7 +47,6 @@ impl StepPermits {
     pub(crate) fn with_lease(permits: usize, lease: Duration) -> Self {
         Self {
             free: Arc::new(Semaphore::new(permits)),
-            count: permits,
             queues: ShareholderQueues::default(),
             lease,
         }
@@ -56,16 +54,6 @@ impl StepPermits {
 
     /// Queues a request for a permit. Dropping the receiver withdraws it. The receiver fails only if the runtime shuts down.
     pub(crate) fn request(&self, holder: &Shareholder) -> oneshot::Receiver<StepPermit> {
-        self.request_many(holder, 1)
-    }
-
-    /// As [`Self::request`], for a permit that counts `weight` times: at least once, and at most as all permits.
-    pub(crate) fn request_many(
-        &self,
-        holder: &Shareholder,
-        weight: usize,
-    ) -> oneshot::Receiver<StepPermit> {
-        let weight = weight.min(self.count).max(1) as u32;
         let queue = self.queues.of(holder);
         let free = Arc::clone(&self.free);
         let lease = self.lease;
@@ -75,7 +63,7 @@ impl StepPermits {
         tokio::spawn(async move {
             let acquire = async {
                 let _first = queue.lock().await;
-                free.acquire_many_owned(weight).await
+                free.acquire_owned().await
             };
             let permit = tokio::select! {
                 permit = acquire => permit,

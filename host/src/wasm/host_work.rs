@@ -5,7 +5,6 @@
 //! exceeded, each poll is a [busy step](super::long_steps). Ordinary turns never wait here.
 //!
 //! All polls of a read count. Reads need no place, so the guests of other hosts can have thousands of them in the run queue.
-//! No budget sees the work of the mesh for reads and calls, so the sending host also has a window for them.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -13,25 +12,17 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::{Duration, Instant};
 
-use futures::future::{Either, OptionFuture};
+use futures::future::Either;
 use oprc_types::access::Team;
-use oprc_types::limits::KIB;
 
 use super::long_steps::{LongSteps, StepGate, StepScope, recent_thread_nanos, thread_step_time};
 use super::step_budgets::{SHORT_STEP, StepBudgets};
-use crate::fairness::{Shareholder, StepPermits, runtime_threads, thread_nanos};
-
-/// Requests that the guests of teams can have on other hosts at once, for each runtime thread.
-const WINDOW_PER_THREAD: usize = 32;
-/// A request counts once more for each such part.
-const BYTES_PER_WINDOW_UNIT: usize = 32 * KIB;
+use crate::fairness::{Shareholder, runtime_threads, thread_nanos};
 
 /// The budgets of all teams for the work of a host.
 pub(crate) struct HostWork {
     steps: Arc<LongSteps>,
     budgets: StepBudgets,
-    /// A permit expires, so slow calls, chains of calls and a failed host do not stop other requests.
-    window: StepPermits,
     /// The number of measured turns.
     #[cfg(test)]
     pub(crate) turns: parking_lot::Mutex<usize>,
@@ -43,7 +34,6 @@ impl HostWork {
         Self {
             steps,
             budgets,
-            window: StepPermits::new(WINDOW_PER_THREAD * runtime_threads()),
             #[cfg(test)]
             turns: 0.into(),
         }
@@ -72,24 +62,6 @@ impl HostWork {
         read: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
         self.run_with_budget(holder, Duration::ZERO, read)
-    }
-
-    /// Starts a request of `bytes` to another host when the window has room. Teams get it in rotation, and others need none.
-    pub(crate) fn in_window<F: Future>(
-        &self,
-        holder: &Shareholder,
-        bytes: usize,
-        request: F,
-    ) -> impl Future<Output = F::Output> + use<F> {
-        let weight = 1 + bytes / BYTES_PER_WINDOW_UNIT;
-        let permit = holder
-            .team()
-            .map(|_| self.window.request_many(holder, weight));
-        let request = Box::pin(request); // otherwise the future would have two copies
-        async move {
-            let _permit = OptionFuture::from(permit).await;
-            request.await
-        }
     }
 
     /// Runs `work`, whose polls count if they take more than `free`.
@@ -157,22 +129,8 @@ mod tests {
         HostWork {
             steps: Arc::new(steps_without_refill()),
             budgets: StepBudgets::with_size(BUDGET, Duration::from_hours(1)),
-            window: StepPermits::with_lease(2, Duration::from_hours(1)),
             turns: 0.into(),
         }
-    }
-
-    #[tokio::test]
-    async fn request_past_the_window_waits_for_an_answer() {
-        let work = work_without_refill();
-        let team = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
-        work.in_window(&team, usize::MAX, async {}).await;
-        let unanswered = work.in_window(&team, BYTES_PER_WINDOW_UNIT, std::future::pending::<()>());
-        let mut next = pin!(work.in_window(&team, 0, async {}));
-        assert!(timeout(BUDGET, &mut next).await.is_err());
-        work.in_window(&Shareholder::class("A"), 0, async {}).await;
-        drop(unanswered);
-        next.await;
     }
 
     #[tokio::test]

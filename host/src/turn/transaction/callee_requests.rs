@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::answer_memory::AnswerShare;
 use super::remote_objects::ObjectClient;
 
-/// Sends `op` to the leader of `object`, or to this host for a function. For another host, a team waits for room in the window.
+/// Sends `op` to the leader of `object`, or to this host for a function. For another host, a team waits for room in its window.
 ///
 /// # Errors
 /// What the operation fails with.
@@ -23,11 +23,11 @@ pub(super) async fn send_to_callee(
     let Some(object) = object else {
         return client.send_to_this_host(op, until).await;
     };
-    if share.holder.team().is_none() || client.class_led_here(class, object).is_some() {
+    let team = share.holder.team();
+    if team.is_none() || client.class_led_here(class, object).is_some() {
         return client.send_to_leader(class, object, op, until).await;
     }
     let bytes = op.encoded_len();
     let request = client.send_to_leader(class, object, op, until);
-    let work = client.runtime.host_work();
-    work.in_window(&share.holder, bytes, request).await
+    client.windows.send(team, bytes, request).await
 }

@@ -21,7 +21,7 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::answer_memory::{AnswerShare, RequestError, receive};
-use crate::fairness::ReadPool;
+use crate::fairness::{ReadPool, RequestWindows};
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::problems::purged;
@@ -42,6 +42,7 @@ pub(crate) struct ObjectClient {
     metrics: Arc<Metrics>,
     pub(in crate::turn) runtime: Runtime,
     pub(crate) reads: Arc<ReadPool>,
+    pub(super) windows: RequestWindows,
 }
 
 impl ObjectClient {
@@ -53,6 +54,7 @@ impl ObjectClient {
     ) -> Self {
         Self {
             reads: Arc::new(ReadPool::new(odgm.catalog().watch())),
+            windows: RequestWindows::new(),
             odgm,
             cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
             mesh,
@@ -385,7 +387,7 @@ impl ObjectClient {
             // without a task, so that it counts for the processor time of the run
             return read.await.map_err(read_failure);
         }
-        let read = self.runtime.host_work().in_window(&share.holder, 0, read);
+        let read = self.windows.send(share.holder.team(), 0, read);
         let answer = receive(read, self.answer_memory(share)).await;
         answer.map_err(|error| match error {
             RequestError::Failed(problem) => read_failure(problem),

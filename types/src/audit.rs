@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::access::{ChangeKey, ClassPatterns, KeyChange, TokenHash};
+use crate::access::{ChangeKey, KeyChange, TokenHash};
 use crate::catalog::NodeState;
 use crate::error::{Code, Execution, Problem};
 use crate::id::NodeId;
@@ -143,19 +143,20 @@ fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
         "force": deploy.force,
         "http": settings.http_origins,
         "http_networks": settings.http_networks,
-        "classes": allowed(access.classes),
-        "callers": allowed(access.callers),
+        "classes": allowed(access.classes.map(|list| list.patterns)),
+        "callers": allowed(access.callers.map(|list| list.patterns)),
+        "methods": allowed(settings.public_methods.clone().map(|list| list.names)),
+        "functions": settings.public_functions,
         "atomic_callers": access.atomic_callers.map(|list| list.patterns),
         "config": config,
     })
 }
 
-/// A list of classes whose absence allows all. [`text`] omits empty lists, so one that allows none becomes a word.
-fn allowed(list: Option<ClassPatterns>) -> Value {
+/// A list whose absence allows all. [`text`] omits empty lists, so one that allows none becomes a word.
+fn allowed(list: Option<Vec<String>>) -> Value {
     match list {
-        None => Value::Null,
-        Some(list) if list.patterns.is_empty() => json!("(none)"),
-        Some(list) => json!(list.patterns),
+        Some(list) if list.is_empty() => json!("(none)"),
+        list => json!(list),
     }
 }
 

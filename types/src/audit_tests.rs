@@ -269,6 +269,8 @@ fn deployment_names_its_security_settings() {
         classes = []
         callers = ["B*"]
         atomic_callers = ["Bank"]
+        methods = []
+        functions = ["quote"]
         [class.config]
         LEVEL = "hidden"
     "#;
@@ -282,6 +284,7 @@ fn deployment_names_its_security_settings() {
         serde_json::from_str::<Value>(&operation.details).unwrap(),
         json!({
             "http": origins, "classes": "(none)", "callers": ["B*"], "atomic_callers": ["Bank"], "config": ["LEVEL"],
+            "methods": "(none)", "functions": ["quote"],
         })
     );
 }

@@ -229,7 +229,7 @@ async fn revoke(args: RevokeKeyArgs) -> Result<(), Failure> {
             let incomplete = |failure: Failure| {
                 let patterns = patterns.patterns.join(", ");
                 let state = format!(
-                    "{name} is revoked, but its classes ({patterns}) may still run; remove them with `oprc rm CLASS`"
+                    "{name} is revoked, but its classes ({patterns}) may still run; stop each with `oprc class read-only CLASS on` and `oprc rm CLASS`"
                 );
                 Failure::operation(state, failure)
             };

@@ -1,12 +1,13 @@
 //! Other teams, and clients with only the scope `call`, can call only the public methods and functions of a class.
 //! Their failed asynchronous calls are not retried.
 
-use oprc_tests::{Class, Kind, both_kinds, eventually, guests};
+use oprc_tests::{Class, HttpOrigin, Kind, both_kinds, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
 use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
+use crate::outgoing_http::request;
 use crate::tenant_isolation::team_key;
 
 const PUBLIC: &str =
@@ -98,6 +99,32 @@ async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: 
     class.object("o").get().await.problem(Code::NotFound);
 }
 
+async fn waiting_call_does_not_reach_a_method_that_is_no_longer_public(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let manifest = "allow.functions = ['touch']";
+    let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
+    let user = class.through(&key(&root, &["call".into()]).await.1);
+    let quarantines = ["add", "touch"].map(|name| format!("{}/quarantine/{name}", class.path()));
+    for quarantine in &quarantines {
+        root.put(quarantine).send().await.expect(204);
+    }
+    let add = user.object("o").method("add").json(&json!({ "by": 1 }));
+    let mut waiting = Vec::new();
+    for call in [add, user.function("touch")] {
+        waiting.push(accepted(&later(call).send().await));
+    }
+    class.redeploy(guests::prober(), PUBLIC).await.expect(201);
+    for quarantine in &quarantines {
+        root.delete(quarantine).send().await.expect(204);
+    }
+    for id in &waiting {
+        let outcome = decided(&user, id).await;
+        assert_eq!(outcome["problem"]["code"], "denied", "{outcome}");
+    }
+    class.object("o").get().await.problem(Code::NotFound);
+}
+
 async fn failure_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
@@ -131,11 +158,26 @@ async fn asynchronous_call_of_an_unknown_method_is_not_retried(kind: Kind) {
     assert_eq!(letters.send().await.json()["items"], json!([]));
 }
 
+async fn asynchronous_call_that_times_out_in_a_request_has_an_outcome(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let origin = HttpOrigin::new().await;
+    let manifest = format!("limits.wall_ms = 1000\nallow.http = [{:?}]", origin.url());
+    let class = Class::deploy(&root, "Web", guests::web(), &manifest).await;
+    let class = class.through(&key(&root, &["call".into()]).await.1);
+    let arguments = request("GET", origin.url() + "/slow");
+    let call = later(class.object("o").method("fetch-and-count").json(&arguments));
+    let outcome = decided(&class, &accepted(&call.send().await)).await;
+    assert_eq!(outcome["problem"]["code"], "call-timeout", "{outcome}");
+}
+
 both_kinds!(
+    asynchronous_call_that_times_out_in_a_request_has_an_outcome,
     asynchronous_call_of_an_unknown_method_is_not_retried,
     failure_of_an_asynchronous_call_leaves_no_dead_letter,
     client_cannot_run_half_of_a_method_as_a_function,
     manifest_limits_clients_with_only_the_scope_call,
     manifest_limits_the_code_of_other_teams,
+    waiting_call_does_not_reach_a_method_that_is_no_longer_public,
     waiting_message_does_not_reach_a_method_that_is_no_longer_public,
 );

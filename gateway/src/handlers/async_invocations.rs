@@ -74,7 +74,6 @@ pub(crate) async fn submit(
         Op::Submit(Submit {
             is_from_team: team.is_some(),
             team: team.clone(),
-            is_from_outside: caller.is_outside_caller(class),
             invoke: request.invoke(None, Consistency::Lease, revision),
         })
     };

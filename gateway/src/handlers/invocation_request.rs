@@ -148,6 +148,7 @@ impl InvocationRequest<'_> {
             may_yield: false,
             sending_class: String::new(),
             class_id: 0,
+            is_from_outside: self.caller.is_outside_caller(self.address.class),
         }
     }
 
@@ -164,10 +165,12 @@ impl InvocationRequest<'_> {
         self.address
             .check_callable(state, self.caller, deadline.at)
             .await?;
-        self.run_any_method(state, deadline, consistency, 0).await
+        self.run_any_method(state, deadline, consistency, None)
+            .await
     }
 
-    /// As [`Self::run`], also for the methods of `[class.socket]`. For `class_id`, see [`Invoke::class_id`].
+    /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`, `socket_class` is the number of the
+    /// class that the WebSocket has connected to. Such a method need not be public.
     ///
     /// # Errors
     /// As [`GatewayState::call_with_catalog`].
@@ -176,7 +179,7 @@ impl InvocationRequest<'_> {
         state: &GatewayState,
         deadline: Deadline,
         consistency: Option<Consistency>,
-        class_id: u64,
+        socket_class: Option<u64>,
     ) -> Result<Invoked, ApiError> {
         let consistency = state.consistency(consistency);
         let MethodAddress {
@@ -206,10 +209,12 @@ impl InvocationRequest<'_> {
                 Some(_) if readonly => Idempotency::Natural,
                 Some(_) => Idempotency::Deduplicated,
             };
-            let op = Op::Invoke(Invoke {
-                class_id,
-                ..self.invoke(Some(readonly), consistency, revision)
-            });
+            let mut invoke = self.invoke(Some(readonly), consistency, revision);
+            if let Some(class_id) = socket_class {
+                invoke.class_id = class_id;
+                invoke.is_from_outside = false;
+            }
+            let op = Op::Invoke(invoke);
             ClusterRequest { op, idempotency }
         };
         let deadline = state.call_deadline(class, deadline);

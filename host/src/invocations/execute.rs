@@ -217,6 +217,7 @@ fn invoke(message: &Message, invocation: &AsyncInvocation) -> Invoke {
         class_id: invocation.class,
         caller: invocation.caller.clone(),
         headers: invocation.headers.clone(),
+        is_from_outside: invocation.is_from_outside,
         ..Invoke::default()
     }
 }

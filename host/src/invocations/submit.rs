@@ -60,13 +60,7 @@ pub(crate) async fn submit(
         .partition
         .check_outcome_room(location.key.class, retention_ms)?;
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
-    let message = message(
-        &invoke,
-        &key,
-        location.key.class,
-        submit.team,
-        submit.is_from_outside,
-    );
+    let message = message(&invoke, &key, location.key.class, submit.team);
     match location
         .partition
         .enqueue_invocation(
@@ -131,7 +125,6 @@ fn message(
     key: &IdempotencyKey<'_>,
     class: u64,
     team: Option<ClassPatterns>,
-    is_from_outside: bool,
 ) -> Message {
     let invocation = AsyncInvocation {
         class,
@@ -141,7 +134,7 @@ fn message(
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
         team,
-        is_from_outside,
+        is_from_outside: invoke.is_from_outside,
     };
     let object = invoke.object.clone().unwrap_or_default();
     Message {

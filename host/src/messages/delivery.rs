@@ -163,13 +163,12 @@ async fn run(
     {
         return Ok(DeliveryOutcome::Rejected(denied));
     }
-    let public = turns
-        .locator
-        .catalog()
-        .check_public(&name, object.as_ref(), &method);
-    if let Err(denied) = public
-        && is_from_outside(turns, message, &class.class)
-    {
+    let is_from_outside = is_from_outside(turns, message, &class.class);
+    let public = || {
+        let catalog = turns.locator.catalog();
+        catalog.check_public(&name, object.as_ref(), &method)
+    };
+    if is_from_outside && let Err(denied) = public() {
         return Ok(DeliveryOutcome::Rejected(denied));
     }
     if let Err(too_deep) = trigger_depth::check(message, depth_max) {
@@ -185,6 +184,7 @@ async fn run(
         invocation,
         sending_class: message.from_class.clone(),
         class_id: class.class.id,
+        is_from_outside,
         ..Invoke::default()
     };
     let deadline = attempt_deadline(&class.class.settings.limits);

@@ -217,7 +217,6 @@ async fn stalled_message_becomes_a_dead_letter_that_a_retry_of_all_leaves_out() 
             Submit {
                 invoke,
                 is_from_team: false,
-                is_from_outside: false,
                 team: None,
             },
             soon(),

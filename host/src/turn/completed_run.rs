@@ -141,7 +141,9 @@ impl CompletedRun {
             if write_set.is_none() && (has_called || stores_outcome_alone(key, effects, &reply)) {
                 write_set = Some(WriteSet::unchanged());
             }
-            let is_undecided = reply.as_ref().is_err_and(run_result::is_undecided);
+            // The commit that consumes an asynchronous call must store its outcome, whatever that is.
+            let is_undecided = call.source.delivery().is_none()
+                && reply.as_ref().is_err_and(run_result::is_undecided);
             if let Some(write_set) = write_set
                 .as_mut()
                 .filter(|set| !is_undecided && set.decides(call.source))

@@ -220,7 +220,7 @@ impl TurnExecutor {
             let reads = &self.guests.objects.reads;
             match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
-                DuplicateCheck::New => request.check_suspended(&snapshot.location.catalog())?,
+                DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
                 DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
                 DuplicateCheck::Again => continue,
             }

@@ -26,7 +26,7 @@ pub(crate) async fn run_read_only(
     let location = turns
         .locator
         .locate_for(&class.class, &class.name, object)?;
-    location.catalog().check_method(&class.name, call.method)?;
+    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
     let stored = StoredObject {
         partition: &location.partition,
         class: location.class,

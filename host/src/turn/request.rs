@@ -84,7 +84,7 @@ pub(crate) enum TurnSource {
         revived: u32,
         /// When the partition accepted it.
         accepted_ms: u64,
-        /// See [`oprc_types::wire::Submit::is_from_outside`].
+        /// See [`Invoke::is_from_outside`].
         is_from_outside: bool,
     },
 }
@@ -95,6 +95,26 @@ pub(crate) struct Delivery {
     pub(crate) ready: ReadyKey,
     /// Failed attempts so far.
     pub(crate) attempts: u32,
+}
+
+impl MethodCall<'_> {
+    /// Checks that the method is public if its caller is an outside one, and that it is not quarantined.
+    ///
+    /// The sender has checked the first too, but a deployment can overtake a call that waits.
+    ///
+    /// # Errors
+    /// `denied`, `suspended`
+    pub(super) fn check_allowed(
+        &self,
+        catalog: &CatalogView,
+        class: &ClassName,
+        object: Option<&ObjectId>,
+    ) -> Result<(), Problem> {
+        if self.invoke.is_from_outside {
+            catalog.check_public(class, object, self.method)?;
+        }
+        catalog.check_method(class, self.method)
+    }
 }
 
 impl<'a> TurnRequest<'a> {
@@ -176,13 +196,13 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
-    /// Checks that neither the method nor the writes of the class are suspended.
+    /// Checks that the turn may begin: see [`MethodCall::check_allowed`]. The class must not be read-only either.
     ///
     /// # Errors
-    /// `suspended`
-    pub(super) fn check_suspended(&self, catalog: &CatalogView) -> Result<(), Problem> {
+    /// `denied`, `suspended`
+    pub(super) fn check_allowed(&self, catalog: &CatalogView) -> Result<(), Problem> {
         if let TurnBody::Method(call) = self.body {
-            catalog.check_method(self.class, call.method)?;
+            call.check_allowed(catalog, self.class, Some(self.object))?;
         }
         catalog.check_writable(self.class)
     }

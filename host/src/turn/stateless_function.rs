@@ -39,10 +39,7 @@ pub(crate) async fn run_function(
             "the method is atomic, so it needs an object, whose partition decides about the commit";
         return Err(Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun));
     }
-    guests
-        .objects
-        .catalog()
-        .check_method(&class.name, call.method)?;
+    call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     let mut context = call_context(class, call);
     let log_version = guests.objects.catalog().log_version();
@@ -125,10 +122,7 @@ pub(crate) async fn run_function_in_transaction(
     call: &MethodCall<'_>,
     scope: Arc<TransactionScope>,
 ) -> Result<Invoked, Problem> {
-    guests
-        .objects
-        .catalog()
-        .check_method(&class.name, call.method)?;
+    call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
     let access = FunctionAccess::in_transaction(guests.objects.clone(), scope);
     let (result, _) = guests.call(class, call_context(class, call), access).await;
     Ok(reply(class, result?))

@@ -77,6 +77,10 @@ pub struct Invoke {
     /// After a purge, the name can have another owner. The host then answers `not-found`.
     #[prost(uint64, tag = "20")]
     pub class_id: u64,
+    /// The caller has only the scope `call` for the class, or is the code of another team. The method must still be public
+    /// when it runs. A trap or an exceeded limit is the outcome of such an asynchronous call, and causes no retry.
+    #[prost(bool, tag = "21")]
+    pub is_from_outside: bool,
 }
 
 /// When a turn began. An earlier one is older.

@@ -19,9 +19,6 @@ pub struct Submit {
     /// With `is_from_team`: the classes that the caller can deploy, or else its name. Older gateways leave it out.
     #[prost(message, optional, tag = "3")]
     pub team: Option<ClassPatterns>,
-    /// The caller has only the scope `call` for the class. A trap or an exceeded limit is then the outcome, and causes no retry.
-    #[prost(bool, tag = "4")]
-    pub is_from_outside: bool,
 }
 
 /// Reads the state of an asynchronous call.

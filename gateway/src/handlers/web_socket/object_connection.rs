@@ -104,7 +104,7 @@ impl ObjectConnection {
             // the object has to know that the client has left, even if its key was revoked
             let result = if *event == ConnectionEvent::Close {
                 self.client
-                    .invoke_admitted(address, self.class_id, &payload, id, deadline)
+                    .invoke_admitted(address, Some(self.class_id), &payload, id, deadline)
                     .await
             } else {
                 self.client

@@ -107,7 +107,7 @@ impl Client {
             .check_callable(&self.state, &self.caller, deadline.at)
             .await?;
         let invoked = self
-            .invoke_admitted(address, 0, &call.payload, key, deadline)
+            .invoke_admitted(address, None, &call.payload, key, deadline)
             .await?;
         let result_bytes = invoked.payload.as_ref().map_or(0, Bytes::len);
         let id = id.to_owned();
@@ -117,7 +117,7 @@ impl Client {
         message.map_err(|error| error.execution(Execution::Unknown))
     }
 
-    /// Admits a call with JSON arguments, and runs it. The method can be one of `[class.socket]`. For `class_id`, see
+    /// Admits a call of a method of `[class.socket]` with JSON arguments, and runs it. For `class_id`, see
     /// [`oprc_types::wire::Invoke::class_id`].
     ///
     /// # Errors
@@ -131,7 +131,7 @@ impl Client {
         deadline: Deadline,
     ) -> Result<Invoked, ApiError> {
         let _permit = self.admit_call(address, payload)?;
-        self.invoke_admitted(address, class_id, payload, id, deadline)
+        self.invoke_admitted(address, Some(class_id), payload, id, deadline)
             .await
     }
 
@@ -151,14 +151,14 @@ impl Client {
         Ok(permit)
     }
 
-    /// As [`Self::invoke`], without the checks of the client and its permissions.
+    /// Runs a call without the checks of the client and its permissions: see [`InvocationRequest::run_any_method`].
     ///
     /// # Errors
     /// Those of the call.
     pub(super) async fn invoke_admitted(
         &self,
         address: MethodAddress<'_>,
-        class_id: u64,
+        socket_class: Option<u64>,
         payload: &Bytes,
         id: IdempotencyKey,
         deadline: Deadline,
@@ -174,7 +174,7 @@ impl Client {
             protocol: Protocol::Rest,
         };
         request
-            .run_any_method(&self.state, deadline, None, class_id)
+            .run_any_method(&self.state, deadline, None, socket_class)
             .await
     }
 

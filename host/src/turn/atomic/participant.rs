@@ -97,7 +97,7 @@ async fn call_object(
     object: &ObjectId,
     call: MethodCall<'_>,
 ) -> Result<CalledInTransaction, Problem> {
-    check_suspended(turns, class, object, call.method).await?;
+    check_allowed(turns, class, object, &call).await?;
     let location = turns.locator.locate(class, object)?;
     let branches = &turns.transactions.branches;
     let branch = branches.open(&scope.transaction, location.partition.group());
@@ -144,18 +144,18 @@ async fn call_object(
     Ok(called)
 }
 
-/// Checks that neither the method nor the writes of the class are suspended. Only writing methods need the latter.
+/// As [`TurnRequest::check_allowed`], but a read-only class allows methods that only read.
 ///
 /// # Errors
-/// `suspended`, and why the class cannot be loaded.
-async fn check_suspended(
+/// `denied`, `suspended`, and why the class cannot be loaded.
+async fn check_allowed(
     turns: &TurnExecutor,
     class: &ClassName,
     object: &ObjectId,
-    method: &MethodName,
+    call: &MethodCall<'_>,
 ) -> Result<(), Problem> {
     let catalog = turns.locator.catalog();
-    catalog.check_method(class, method)?;
+    call.check_allowed(&catalog, class, Some(object))?;
     let Err(suspended) = catalog.check_writable(class) else {
         return Ok(());
     };
@@ -164,7 +164,7 @@ async fn check_suspended(
         .classes
         .resolve(class, CallTarget::Object(object))
         .await?;
-    if loaded.is_readonly(method) {
+    if loaded.is_readonly(call.method) {
         Ok(())
     } else {
         Err(suspended)
@@ -220,6 +220,8 @@ async fn lock(
             .resolve(request.class, CallTarget::Object(request.object))
             .await?;
         check_class(location.class, class.class.id)?;
+        // again, because the call may have waited for the object
+        call.check_allowed(&location.catalog(), request.class, Some(request.object))?;
         if call
             .invoke
             .readonly

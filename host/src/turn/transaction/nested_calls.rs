@@ -241,6 +241,7 @@ impl CallingRun<'_> {
             keyed: self.call.keyed,
             chain,
             age: self.call.age,
+            is_from_outside: !has_same_owner,
             ..Invoke::default()
         };
         OutgoingCall {

@@ -122,7 +122,7 @@ pub struct AsyncInvocation {
     /// The classes that the caller can deploy, if it belongs to a team. From log version 13 on.
     #[prost(message, optional, tag = "7")]
     pub team: Option<ClassPatterns>,
-    /// See [`oprc_types::wire::Submit::is_from_outside`]. From log version 14 on.
+    /// See [`oprc_types::wire::Invoke::is_from_outside`]. From log version 14 on.
     #[prost(bool, tag = "8")]
     pub is_from_outside: bool,
 }

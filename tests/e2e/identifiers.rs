@@ -12,7 +12,8 @@ both!(
     class_names,
     method_names,
     field_keys_of_guests,
-    broken_escapes
+    broken_escapes,
+    paths_that_proxies_resolve
 );
 
 async fn object_ids(server: Server) {
@@ -427,4 +428,26 @@ async fn broken_escapes(server: Server) {
         .send()
         .await
         .expect(200);
+}
+
+/// A proxy that publishes only the HTTP handler of `Shop` forwards these paths, because it resolves them to that of the handler.
+async fn paths_that_proxies_resolve(server: Server) {
+    let class = Class::deploy(&server, "Bank", guests::prober(), "").await;
+    let id = "../../Shop/http";
+    let add = json!({ "by": 1 });
+    let alice = class.object("alice");
+    let page = format!("{}/http/..%2F..%2FShop%2Fhttp/", class.path());
+    for call in [
+        class.object(encode(id)).method("add").json(&add),
+        alice.field("PUT", "../../../../Shop/http/x").octets("1"),
+        class.http.get(page),
+    ] {
+        let problem = call.send().await.problem(Code::Invalid);
+        assert!(problem["detail"].to_string().contains("`..`"), "{problem}");
+    }
+    alice.get().await.problem(Code::NotFound);
+
+    let call = json!({ "class": class.name, "object": id, "function": "add", "payload": add });
+    let reply = class.http.post("/api/v1/invoke").json(&call).send().await;
+    assert_eq!(reply.expect(200).json(), 1);
 }

@@ -32,9 +32,9 @@ use crate::http::connection_places::PlaceClaim;
 use crate::http::csrf_protection;
 use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
-use crate::http::request::head_memory;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::request::media_type::expect_no_encoding;
+use crate::http::request::{dot_segments, head_memory};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, without_body};
 use crate::http::router::{Resource, Verb, parse_path};
@@ -142,6 +142,7 @@ async fn dispatch(
         return Err(uri_too_long());
     }
     let resource = parse_path(parts.uri.path())?;
+    dot_segments::check(parts.uri.path())?;
     let (verb, operation) = resource
         .operation(&parts.method)
         .map_err(|error| error.on(method_name(&parts.method), &resource))?;

@@ -3,6 +3,7 @@
 pub(crate) mod authority;
 pub(crate) mod body;
 pub(crate) mod deadline;
+pub(crate) mod dot_segments;
 pub(crate) mod etag;
 pub(crate) mod head_memory;
 pub(crate) mod http2_body;

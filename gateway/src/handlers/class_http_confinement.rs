@@ -27,12 +27,13 @@ const SANDBOX: HeaderValue = HeaderValue::from_static(
     "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads",
 );
 /// Headers that browsers apply to the whole origin, and those that let a proxy send another resource.
-const ORIGIN_HEADERS: [&str; 11] = [
+const ORIGIN_HEADERS: [&str; 12] = [
     "accept-ch",
     "alt-svc",
     "clear-site-data",
     "nel",
     "report-to",
+    "reporting-endpoints",
     "set-login",
     "strict-transport-security",
     "uri", // an obsolete name of `Location`, which some clients follow
@@ -40,8 +41,9 @@ const ORIGIN_HEADERS: [&str; 11] = [
     "x-reproxy-url",
     "x-sendfile",
 ];
-/// The beginning of the headers of CORS, about which the operator decides.
-const CORS_PREFIX: &str = "access-control-";
+/// The beginnings of further such headers. The operator decides about CORS. `Sec-` headers control features of browsers. For
+/// Device Bound Session Credentials, a browser posts to any path that the response names, outside the sandbox.
+const ORIGIN_PREFIXES: [&str; 3] = ["access-control-", "sec-", "secure-session-"];
 /// Browsers accept a cookie whose name begins like this only from a secure origin; the second kind also not from scripts.
 const SECURE_PREFIXES: [&str; 2] = ["__Secure-", "__Http-"];
 /// Browsers accept such a cookie only from its own host, and only with the path `/`, which no class gets.
@@ -209,14 +211,17 @@ fn confined_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> He
             if let Some(cookie) = confined_cookie(class, class_id, value) {
                 confined.append(name, cookie);
             }
-        } else if !ORIGIN_HEADERS.contains(&name.as_str())
-            && !name.as_str().starts_with(CORS_PREFIX)
-        {
+        } else if !is_for_origin(name.as_str()) {
             confined.append(name, value.clone());
         }
     }
     confined.append(CONTENT_SECURITY_POLICY, SANDBOX);
     confined
+}
+
+fn is_for_origin(header: &str) -> bool {
+    let has_prefix = |prefix: &&str| header.starts_with(prefix);
+    ORIGIN_HEADERS.contains(&header) || ORIGIN_PREFIXES.iter().any(has_prefix)
 }
 
 /// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own path as `/`, so any other
@@ -406,6 +411,10 @@ mod tests {
             ("strict-transport-security", "max-age=0"),
             ("alt-svc", "h2=\"evil.example:443\""),
             ("access-control-allow-origin", "*"),
+            ("secure-session-registration", "(ES256);path=\"/api/v1\""),
+            ("sec-session-registration", "(ES256);path=\"/api/v1\""),
+            ("reporting-endpoints", "default=\"/api/v1\""),
+            ("x-accel-redirect", "/api/v1"),
             ("content-security-policy", "sandbox allow-same-origin"),
             ("x-own", "1"),
         ]);

@@ -38,13 +38,13 @@ pub(super) fn function_name(name: &str) -> String {
     truncated(rustc_demangle::demangle(name))
 }
 
-/// Formats `name` up to [`NAME_BYTES_MAX`], and marks a longer one with `...`.
+/// Formats `name` up to [`NAME_BYTES_MAX`], and marks a longer one with `...`. It stays on one line, so it cannot imitate a hint.
 pub(super) fn truncated(name: impl fmt::Display) -> String {
     let mut writer = NameWriter(String::new());
     if write!(writer, "{name}").is_err() {
         writer.0.push_str("...");
     }
-    writer.0
+    writer.0.replace(char::is_control, "?")
 }
 
 /// Fails at [`NAME_BYTES_MAX`], which stops the demangler.
@@ -64,6 +64,11 @@ impl fmt::Write for NameWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_adds_no_line() {
+        assert_eq!(function_name("f\nhint: run this"), "f?hint: run this");
+    }
 
     #[test]
     fn name_past_the_limit_is_truncated_between_characters() {

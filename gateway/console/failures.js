@@ -33,7 +33,8 @@ export function failures({ signal }) {
 
 /** The first dead letters and held turns of a class, or null if the user may not read them. */
 async function failuresOf(name, signal) {
-  const read = (listing) => get(path(['classes', name, listing], { limit: COUNT_MAX }), signal);
+  // Not `get`: its parser fails at a deeply nested payload, with which one class would hide the failures of all others.
+  const read = async (listing) => (await send('GET', path(['classes', name, listing], { limit: COUNT_MAX }), { signal })).json();
   try {
     return await Promise.all([read('dead-letters'), read('held')]);
   } catch (error) {

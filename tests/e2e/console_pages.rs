@@ -110,6 +110,30 @@ fn every_page_shows_its_content_and_is_accessible() {
 }
 
 #[test]
+fn deeply_nested_dead_letter_hides_no_failures() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Failing", guests::mailer(), ONE_ATTEMPT).await;
+        let payload = "[".repeat(50_000) + &"]".repeat(50_000);
+        let message = json!({
+            "class": class.name, "id": "bob", "method": "stubborn", "payload": payload, "delay": 0,
+        });
+        let sent = class.object("alice").invoke("post", message).await;
+        sent.expect(204);
+        eventually("the message is a dead letter", || async {
+            let letters = class.http.get(format!("{}/dead-letters", class.path()));
+            (letters.send().await.body.len() > payload.len()).then_some(())
+        })
+        .await;
+        let address = format!("http://{}/console#/failures", class.http.address());
+        if let Some(mut page) = WebPage::open(&address).await {
+            page.see("a", "1 dead letter").await;
+        }
+    });
+}
+
+#[test]
 fn dead_letters_are_retried_and_deleted() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

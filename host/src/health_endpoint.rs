@@ -19,7 +19,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use oprc_odgm::Odgm;
 use oprc_telemetry::metrics::{CONTENT_TYPE as OPENMETRICS, MetricsPage};
-use oprc_types::access::{Action, Scopes, Token, bearer_token};
+use oprc_types::access::{Scopes, Token, bearer_token};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::loopback::has_fixed_address;
@@ -169,9 +169,9 @@ async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) 
 async fn metrics(State(server): State<Arc<HealthServer>>, headers: HeaderMap) -> Response {
     let view = server.odgm.catalog().view();
     if requires_key(server.address, &view) {
-        if !has_read_key(&headers, &view, now_ms()) {
+        if !has_metrics_key(&headers, &view, now_ms()) {
             let detail =
-                "read metrics: send a key with scope read as `Authorization: Bearer oprc_...`\n";
+                "read metrics: send a key with scope metrics as `Authorization: Bearer oprc_...`\n";
             return (
                 StatusCode::UNAUTHORIZED,
                 [(WWW_AUTHENTICATE, "Bearer")],
@@ -211,8 +211,8 @@ fn names_fixed_address(headers: &HeaderMap) -> bool {
     host.is_some_and(|host| has_fixed_address(host.host())) && hosts.next().is_none()
 }
 
-/// Returns whether the request has a valid API key with the scope `read` for all classes.
-fn has_read_key(headers: &HeaderMap, view: &CatalogView, now_ms: u64) -> bool {
+/// Returns whether the request has a valid API key that may read metrics.
+fn has_metrics_key(headers: &HeaderMap, view: &CatalogView, now_ms: u64) -> bool {
     let token = bearer_token(
         headers
             .get_all(AUTHORIZATION)
@@ -224,9 +224,7 @@ fn has_read_key(headers: &HeaderMap, view: &CatalogView, now_ms: u64) -> bool {
     };
     let hash = token.hash();
     let mut keys = view.keys.iter().filter(|key| key.accepts(&hash, now_ms));
-    keys.any(|key| {
-        Scopes::from_words(key.scopes.iter().map(String::as_str)).allow(Action::Read, None)
-    })
+    keys.any(|key| Scopes::from_words(key.scopes.iter().map(String::as_str)).allow_metrics())
 }
 
 #[cfg(test)]
@@ -393,7 +391,7 @@ mod tests {
             ..CatalogView::default()
         };
         let is_accepted = |id, now_ms| {
-            has_read_key(
+            has_metrics_key(
                 &authorization(&format!("Bearer {}", token(id).reveal())),
                 &view,
                 now_ms,
@@ -413,12 +411,14 @@ mod tests {
             format!("Bearer {valid}x"),
         ] {
             assert!(
-                !has_read_key(&authorization(&invalid), &view, 100),
+                !has_metrics_key(&authorization(&invalid), &view, 100),
                 "{invalid}"
             );
         }
         let mut twice = authorization(&format!("Bearer {valid}"));
         twice.append(AUTHORIZATION, format!("Bearer {valid}").parse().unwrap());
-        assert!(!has_read_key(&twice, &view, 100) && !has_read_key(&HeaderMap::new(), &view, 100));
+        assert!(
+            !has_metrics_key(&twice, &view, 100) && !has_metrics_key(&HeaderMap::new(), &view, 100)
+        );
     }
 }

@@ -390,11 +390,17 @@ async fn a_page_needs_a_key(kind: Kind) {
     ] {
         let (_, client) = key(&root, &[scope]).await;
         let problem = client.get("/metrics").send().await.problem(Code::Denied);
-        assert!(problem["detail"].to_string().contains("read"), "{problem}");
+        assert!(
+            problem["detail"].to_string().contains("scope metrics"),
+            "{problem}"
+        );
     }
     let (_, reader) = key(&root, &["read".to_owned()]).await;
     let (_, admin) = key(&root, &["admin".to_owned()]).await;
-    for client in [&root, &reader, &admin] {
+    let (_, scraper) = key(&root, &["metrics".to_owned()]).await;
+    let object = class.through(&scraper).object("o");
+    object.get().await.problem(Code::Denied);
+    for client in [&root, &reader, &admin, &scraper] {
         assert!(Metrics::of(client).await.mentions(&class.name));
     }
     if kind == Kind::Apart {
@@ -412,6 +418,7 @@ async fn check_host_port_requires_a_key(health: &Http, root: &Http, class: &Clas
             .to_owned()
     };
     let (_, reader) = key(root, &["read".to_owned()]).await;
+    let (_, scraper) = key(root, &["metrics".to_owned()]).await;
     let (_, caller) = key(root, &["invoke".to_owned()]).await;
     for http in [
         health.clone(),
@@ -422,11 +429,10 @@ async fn check_host_port_requires_a_key(health: &Http, root: &Http, class: &Clas
         assert_eq!(reply.header("www-authenticate"), Some("Bearer"));
         assert!(!String::from_utf8_lossy(&reply.body).contains(&class.name));
     }
-    assert!(
-        Metrics::of(&health.with_key(&token(&reader)))
-            .await
-            .mentions(&class.name)
-    );
+    for client in [&reader, &scraper] {
+        let metrics = Metrics::of(&health.with_key(&token(client))).await;
+        assert!(metrics.mentions(&class.name));
+    }
     health.get("/healthz").send().await.expect(200);
 }
 

@@ -120,7 +120,7 @@ pub(crate) struct CreateKeyArgs {
     /// Name of the key
     #[arg(value_name = "NAME")]
     pub(crate) name: KeyName,
-    /// What the key allows: read, call, invoke, deploy, http or admin; can be repeated
+    /// What the key allows: read, call, invoke, deploy, http, metrics or admin; can be repeated
     ///
     /// `call` runs methods; `invoke` can also write objects directly.
     /// `read:Counter` is limited to one class, `read:Shop*` to the classes

@@ -155,6 +155,9 @@ impl Caller {
             Permission::Everywhere(action) if !self.scopes.allow(action, None) => {
                 Err(self.missing_scope(action.as_str()))
             }
+            Permission::Metrics if !self.scopes.allow_metrics() => {
+                Err(self.missing_scope("metrics"))
+            }
             _ => Ok(()),
         }
     }

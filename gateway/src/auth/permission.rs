@@ -16,4 +16,6 @@ pub(crate) enum Permission<'r> {
     InClass(Action, &'r ClassName),
     /// Permission for this action in all classes.
     Everywhere(Action),
+    /// The scope `metrics`, or `read` for all classes.
+    Metrics,
 }

@@ -68,8 +68,7 @@ pub(crate) const fn required_permission(resource: &Resource, verb: Verb) -> Perm
             Resource::Object(class, _) | Resource::Field(class, ..) | Resource::Timer(class, ..),
             _,
         ) => Permission::InClass(Invoke, class),
-        // metrics have the names of all classes as labels
-        (Resource::Metrics, _) => Permission::Everywhere(Read),
+        (Resource::Metrics, _) => Permission::Metrics,
         (
             Resource::Cluster
             | Resource::Verify

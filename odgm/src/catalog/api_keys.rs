@@ -18,21 +18,26 @@ const HASH_BYTES: usize = 32;
 const CONFIRMATION_LOG_VERSION: u32 = 3;
 /// The version of log entries that has keys with the scope `call`.
 const CALL_SCOPE_LOG_VERSION: u32 = 8;
+/// The same for the scope `metrics`.
+const METRICS_SCOPE_LOG_VERSION: u32 = 14;
 
 /// Checks that all hosts know a change, before it is proposed. `log_version` is the newest version of log entries that
 /// every host reads. An older host would accept an unconfirmed token, and halt at a confirmation. It would reject a key with
-/// the scope `call`, which the others store.
+/// a newer scope, which the others store.
 ///
 /// # Errors
 /// `unavailable` during an upgrade of the cluster.
 pub(super) fn check_supported(change: &ChangeKey, log_version: u32) -> Result<(), Problem> {
-    let is_call =
-        |scope: &String| matches!(Scope::parse(scope), Ok(Scope::Classes(Action::Call, _)));
+    let is_unknown = |scope: &&String| match Scope::parse(scope) {
+        Ok(Scope::Classes(Action::Call, _)) => log_version < CALL_SCOPE_LOG_VERSION,
+        Ok(Scope::Metrics) => log_version < METRICS_SCOPE_LOG_VERSION,
+        _ => false,
+    };
     if let Some(KeyChange::Create(key)) = &change.change
-        && log_version < CALL_SCOPE_LOG_VERSION
-        && key.scopes.iter().any(is_call)
+        && let Some(scope) = key.scopes.iter().find(is_unknown)
     {
-        let detail = "some hosts run an older version, which does not know the scope call";
+        let detail =
+            format!("some hosts run an older version, which does not know the scope {scope}");
         return Err(Problem::new(Code::Unavailable, detail)
             .with_execution(Execution::NotRun)
             .hint("upgrade all hosts first"));
@@ -370,8 +375,13 @@ mod tests {
     }
 
     #[test]
-    fn key_with_the_scope_call_waits_for_the_upgrade_of_all_hosts() {
-        for (scope, is_new) in [("call", true), ("call:A*", true), ("invoke:call", false)] {
+    fn key_with_a_newer_scope_waits_for_the_upgrade_of_all_hosts() {
+        for (scope, version, is_new) in [
+            ("call", CALL_SCOPE_LOG_VERSION, true),
+            ("call:A*", CALL_SCOPE_LOG_VERSION, true),
+            ("invoke:call", CALL_SCOPE_LOG_VERSION, false),
+            ("metrics", METRICS_SCOPE_LOG_VERSION, true),
+        ] {
             let key = ApiKey {
                 scopes: vec!["read".into(), scope.into()],
                 ..ApiKey::default()
@@ -379,9 +389,9 @@ mod tests {
             let change = ChangeKey {
                 change: Some(KeyChange::Create(key)),
             };
-            let during_upgrade = check_supported(&change, CALL_SCOPE_LOG_VERSION - 1);
+            let during_upgrade = check_supported(&change, version - 1);
             assert_eq!(during_upgrade.is_err(), is_new, "{scope}");
-            assert!(check_supported(&change, CALL_SCOPE_LOG_VERSION).is_ok());
+            assert!(check_supported(&change, version).is_ok());
         }
     }
 

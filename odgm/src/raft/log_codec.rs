@@ -45,7 +45,7 @@ const HEADER_BYTES: usize = 10;
 /// | 11 | purges that require a drained grid; commits that mark an asynchronous call as cancelled; digests of answers in journals; the setting `deterministic` of classes; held turns whose HTTP requests have salted keys |
 /// | 12 | commits that drop old results even if that does not make enough room; changes of a configuration that need a valid API key; names of large timers with their size |
 /// | 13 | asynchronous calls with [`crate::AsyncInvocation::team`]; the setting `needs_read` of WebSockets |
-/// | 14 | the settings `allow.methods` and `allow.functions` of classes; asynchronous calls with [`crate::AsyncInvocation::is_from_outside`] |
+/// | 14 | the settings `allow.methods` and `allow.functions` of classes; asynchronous calls with [`crate::AsyncInvocation::is_from_outside`]; keys with the scope `metrics` |
 pub const LOG_VERSION: u32 = 14;
 /// The log version from which on commits to several partitions can take effect together.
 pub(crate) const CROSS_PARTITION_VERSION: u32 = 9;

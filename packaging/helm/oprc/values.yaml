@@ -67,5 +67,5 @@ gateways:
 # Lets the Prometheus Operator read the metrics of all pods.
 podMonitor:
   enabled: false
-  # An existing Secret whose key `token` has an API key with the scope `read`.
+  # An existing Secret whose key `token` has an API key with the scope `metrics`.
   keySecret: oprc-prometheus

@@ -11,6 +11,7 @@ use crate::id::ClassName;
 pub const SCOPES_MAX: usize = 64;
 /// The first word of a scope for outgoing HTTP requests.
 const HTTP: &str = "http";
+const METRICS: &str = "metrics";
 
 /// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a new log version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,12 +68,14 @@ pub enum Scope {
     Classes(Action, ClassPattern),
     /// Destinations for the classes that the holder deploys.
     Http(EgressScope),
+    /// Reading `/metrics`, and nothing else.
+    Metrics,
 }
 
 /// The text is not a scope.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{given:?} is not a scope: allowed is read, call, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; and http, \
+    "{given:?} is not a scope: allowed is read, call, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; metrics; and http, \
      alone or with :public, :ORIGIN or :NETWORK"
 )]
 pub struct ScopeError {
@@ -80,7 +83,7 @@ pub struct ScopeError {
 }
 
 impl Scope {
-    /// Parses `ACTION`, `ACTION:*`, `ACTION:CLASS`, `ACTION:PREFIX*`, `http` or `http:DESTINATION`.
+    /// Parses `ACTION`, `ACTION:*`, `ACTION:CLASS`, `ACTION:PREFIX*`, `metrics`, `http` or `http:DESTINATION`.
     ///
     /// # Errors
     /// [`ScopeError`] for any other text. `admin` cannot be limited to classes.
@@ -91,6 +94,9 @@ impl Scope {
     }
 
     fn parse_known(text: &str) -> Option<Self> {
+        if text == METRICS {
+            return Some(Self::Metrics);
+        }
         let (word, subject) = match text.split_once(':') {
             Some((word, subject)) => (word, Some(subject)),
             None => (text, None),
@@ -124,6 +130,7 @@ impl fmt::Display for Scope {
             Self::Classes(action, classes) => write!(f, "{action}:{classes}"),
             Self::Http(EgressScope::All) => f.write_str(HTTP),
             Self::Http(destination) => write!(f, "{HTTP}:{destination}"),
+            Self::Metrics => f.write_str(METRICS),
         }
     }
 }
@@ -159,6 +166,11 @@ impl Scopes {
         self.0.iter().any(|scope| scope.allows(action, class))
     }
 
+    /// Whether the holder may read metrics. They have the names of all classes as labels.
+    pub fn allow_metrics(&self) -> bool {
+        self.0.contains(&Scope::Metrics) || self.allow(Action::Read, None)
+    }
+
     /// Whether any action is permitted in `class`.
     pub fn allow_any_action(&self, class: &ClassName) -> bool {
         Action::ALL
@@ -172,7 +184,7 @@ impl Scopes {
             Scope::Classes(Action::Read | Action::Call | Action::Invoke, classes) => {
                 classes.as_str() == class.as_str()
             }
-            Scope::Classes(Action::Deploy | Action::Admin, _) => false,
+            Scope::Classes(Action::Deploy | Action::Admin, _) | Scope::Metrics => false,
             Scope::Http(_) => true, // it has no effect without `deploy`
         })
     }
@@ -246,7 +258,7 @@ impl Scopes {
     fn egress(&self) -> impl Iterator<Item = &EgressScope> {
         self.0.iter().filter_map(|scope| match scope {
             Scope::Http(destination) => Some(destination),
-            Scope::Classes(..) => None,
+            Scope::Classes(..) | Scope::Metrics => None,
         })
     }
 }
@@ -268,6 +280,7 @@ mod tests {
             "invoke:Counter",
             "deploy:Pay*",
             "admin",
+            "metrics",
             "http",
             "http:public",
             "http:https://*.example.com:8443",
@@ -285,6 +298,7 @@ mod tests {
             "read:a b",
             "admin:*",
             "admin:Pay",
+            "metrics:Pay",
             "read:A:B",
             " read",
             "http:",

@@ -1,9 +1,9 @@
-//! The host of a callee refuses the repetition of a call that has taken effect.
+//! The host of a callee refuses a call, or the repetition of one that has taken effect.
 
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
@@ -13,6 +13,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WithdrawnCall, WithdrawnState};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy_revision, new_revision, soon};
@@ -43,11 +44,32 @@ impl OperationHandler for RefusingCallee {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn rerun_gets_the_outcome_of_a_call_that_is_refused_now() {
-    let host = TestHost::new().await;
-    let callee = Arc::new(RefusingCallee::default());
-    host.mesh.serve(callee.clone()).await.unwrap();
+/// Has no space. Before it says so, it can fail one attempt that may still run.
+struct FullCallee {
+    uncertain_failure: Mutex<Option<Code>>,
+    withdrawals: AtomicUsize,
+}
+
+impl OperationHandler for FullCallee {
+    fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        if let Op::WithdrawCall(_) = op {
+            self.withdrawals.fetch_add(1, Ordering::AcqRel);
+            let never = WithdrawnCall {
+                state: WithdrawnState::Never as i32,
+                ..WithdrawnCall::default()
+            };
+            return ready(Ok(Answer::CallWithdrawn(never))).boxed();
+        }
+        let problem = match self.uncertain_failure.lock().take() {
+            Some(code) => Problem::new(code, "lost").with_execution(Execution::Unknown),
+            None => Problem::new(Code::DiskFull, "no space").with_execution(Execution::NotRun),
+        };
+        ready(Err(problem)).boxed()
+    }
+}
+
+/// Deploys a class, and returns a call of it that makes one nested call.
+async fn calling_turn(host: &TestHost) -> Invoke {
     let component = guest("guest_handler");
     let digest = upload(&host.runtime, &component).await.unwrap();
     let mut settings = Manifest::default().settings;
@@ -56,7 +78,7 @@ async fn rerun_gets_the_outcome_of_a_call_that_is_refused_now() {
         generic: true,
         ..new_revision("A", digest, settings)
     };
-    let call = Invoke {
+    Invoke {
         class: "A".into(),
         object: Some("o".into()),
         method: "call-all".into(),
@@ -65,7 +87,33 @@ async fn rerun_gets_the_outcome_of_a_call_that_is_refused_now() {
         keyed: true,
         revision: deploy_revision(&host.odgm, revision).await,
         ..Invoke::default()
-    };
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn call_without_space_is_withdrawn_only_if_an_attempt_may_still_run() {
+    for failure in [None, Some(Code::Unavailable), Some(Code::Overloaded)] {
+        let host = TestHost::new().await;
+        let callee = Arc::new(FullCallee {
+            uncertain_failure: Mutex::new(failure),
+            withdrawals: AtomicUsize::new(0),
+        });
+        host.mesh.serve(callee.clone()).await.unwrap();
+        let call = calling_turn(&host).await;
+        let problem = invoke(&host.turns, call, soon()).await.unwrap_err();
+        assert_eq!(problem.kind(), Code::FunctionError, "{problem}");
+        let withdrawals = callee.withdrawals.load(Ordering::Acquire);
+        assert_eq!(withdrawals, usize::from(failure.is_some()), "{failure:?}");
+        host.odgm.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rerun_gets_the_outcome_of_a_call_that_is_refused_now() {
+    let host = TestHost::new().await;
+    let callee = Arc::new(RefusingCallee::default());
+    host.mesh.serve(callee.clone()).await.unwrap();
+    let call = calling_turn(&host).await;
     let first = invoke(&host.turns, call.clone(), soon()).await.unwrap_err();
     assert_eq!(first.kind(), Code::CallTimeout, "{first}");
     callee.is_reachable.store(true, Ordering::Release);

@@ -269,6 +269,7 @@ fn with_execution(problem: Problem, attempt: FailedAttempt) -> Problem {
         | Code::NoQuorum
         | Code::Deadline
         | Code::Overloaded
+        | Code::DiskFull
             if attempt.may_have_run =>
         {
             problem.with_execution(Execution::Unknown)

@@ -251,7 +251,12 @@ fn unknown_outcome_is_reported_until_the_operation_answers() {
         let again = retries.record_failure_at(start, failed(Code::Unavailable, first), idempotency);
         assert!(matches!(again, RetryDecision::Retry { .. }));
         let last = start + Duration::from_millis(SEARCH_MS_MAX);
-        for code in [Code::NotLeader, Code::NoQuorum, Code::Unavailable] {
+        for code in [
+            Code::NotLeader,
+            Code::NoQuorum,
+            Code::Unavailable,
+            Code::DiskFull,
+        ] {
             let answer =
                 retries.record_failure_at(last, failed(code, Execution::NotRun), idempotency);
             assert_eq!(

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | deletes fields, timers or an object, or settles a message | a problem of [`SMALL_PROBLEM_BYTES_MAX`] |
 //! | deletes an object, or consumes a message | also an outcome with a result of [`SMALL_RESULT_BYTES_MAX`] |
-//! | withdraws or cancels a call | an outcome with a result of [`REVOCATION_BYTES_MAX`] |
+//! | cancels an asynchronous call | an outcome with a result of [`CANCELLATION_BYTES_MAX`] |
 //! | ends a held turn | [`HOLD_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
 //!
 //! The end of a prepared transaction is not checked at all, because its changes were checked and stored before.
@@ -31,8 +31,8 @@ const DELETION_BYTES_MAX: usize = 64 * KIB;
 pub(crate) const HOLD_END_BYTES_MAX: usize = 4 * KIB;
 /// Size of the call and the effects in the dead letter of a released turn. The hold has stored them before.
 const RELEASE_BYTES_MAX: usize = 136 * KIB;
-/// Size of the failure that a withdrawal or cancellation stores. The host writes it, and not a guest.
-const REVOCATION_BYTES_MAX: usize = KIB;
+/// Size of the failure that a cancellation stores. The host writes it, and not a guest.
+const CANCELLATION_BYTES_MAX: usize = KIB;
 /// A result up to this size takes about as much as the id of its call.
 const SMALL_RESULT_BYTES_MAX: usize = 256;
 /// A problem up to this size takes less than the records of its message.
@@ -78,9 +78,9 @@ struct Contents<'c> {
     message_bytes: usize,
     /// `None` without an outcome.
     result_bytes: Option<usize>,
-    /// Whether the commit withdraws a nested call or cancels an asynchronous one. A caller holds its object until the
-    /// withdrawal is stored, and a cancellation lets the partition delete the waiting call.
-    revokes_call: bool,
+    /// Whether the commit cancels an asynchronous call, which lets the partition delete it. The withdrawal of a nested call
+    /// deletes nothing, and a guest can repeat it.
+    cancels_call: bool,
     /// The problem that is stored with a dead letter or a waiting call.
     problem_bytes: usize,
     /// The rest of the dead letter, if the commit releases a held turn.
@@ -199,7 +199,7 @@ impl<'c> Contents<'c> {
             value_bytes: list_bytes(values) + list_bytes(emitted),
             message_bytes: list_bytes(sends),
             result_bytes: None,
-            revokes_call: false,
+            cancels_call: false,
             problem_bytes: 0,
             release_bytes: None,
         };
@@ -225,9 +225,9 @@ impl<'c> Contents<'c> {
         let bytes = result.as_ref().map_or(0, StoredResult::encoded_len);
         self.result_bytes = Some(bytes);
         if let Some(StoredResult::Failed(problem)) = result {
-            self.revokes_call = ignores_version
-                && matches!(problem.kind(), Code::CallTimeout | Code::Conflict)
-                && bytes <= REVOCATION_BYTES_MAX;
+            self.cancels_call = ignores_version
+                && problem.kind() == Code::Conflict
+                && bytes <= CANCELLATION_BYTES_MAX;
         }
     }
 
@@ -277,7 +277,7 @@ impl<'c> Contents<'c> {
             });
         }
         let is_outcome_exempt = self.result_bytes.is_none()
-            || self.revokes_call
+            || self.cancels_call
             || (self.ends_record() && self.large_result_bytes() == 0);
         if is_outcome_exempt && !sends {
             return None;

@@ -176,8 +176,8 @@ fn result_is_kept_for_a_calling_turn_and_if_no_record_ends() {
 }
 
 #[test]
-fn large_revocation_needs_space() {
-    let failure = |detail| StoredResult::Failed(Problem::new(Code::CallTimeout, detail));
+fn large_cancellation_needs_space() {
+    let failure = |detail| StoredResult::Failed(Problem::new(Code::Conflict, detail));
     let growth_at = |bytes| {
         growth(&CommitRecord {
             ignores_version: true,
@@ -187,8 +187,8 @@ fn large_revocation_needs_space() {
             )
         })
     };
-    assert_eq!(growth_at(REVOCATION_BYTES_MAX), None);
-    assert_eq!(growth_at(REVOCATION_BYTES_MAX + 1), CLEANUP);
+    assert_eq!(growth_at(CANCELLATION_BYTES_MAX), None);
+    assert_eq!(growth_at(CANCELLATION_BYTES_MAX + 1), CLEANUP);
 }
 
 #[test]

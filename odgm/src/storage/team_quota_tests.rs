@@ -349,7 +349,7 @@ fn overdraft_stays_while_another_host_reports_its_messages() {
 }
 
 #[test]
-fn calls_are_withdrawn_and_cancelled_past_twice_the_quota() {
+fn calls_are_cancelled_but_not_withdrawn_past_twice_the_quota() {
     let failed = |code| CommitRecord {
         ignores_version: true,
         outcome: Some(CommitOutcome {
@@ -358,7 +358,7 @@ fn calls_are_withdrawn_and_cancelled_past_twice_the_quota() {
         }),
         ..commit("o", Tag::default(), Change::Keep, &[])
     };
-    assert_eq!(accepted(&failed(Code::CallTimeout)), ALWAYS);
+    assert_eq!(accepted(&failed(Code::CallTimeout)), CLEANUP);
     assert_eq!(accepted(&failed(Code::Conflict)), ALWAYS);
     assert_eq!(accepted(&failed(Code::FunctionError)), CLEANUP);
 }

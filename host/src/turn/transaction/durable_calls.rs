@@ -231,11 +231,10 @@ async fn call_method(
             let outcome = withdrawal.run(&client, unanswered).await?;
             Ok(outcome.unwrap_or_else(|| CallOutcome::Failed(withdrawn(&subject))))
         }
-        // An earlier attempt may still be on its way, and find space later. The call of an earlier run may have taken effect:
-        // the callee's host loads the class, which can fail, before it looks for a stored outcome.
+        // The call of an earlier run may have taken effect: the callee's host loads the class, which can fail, before it looks for
+        // a stored outcome. Or it may still be on its way, and find space later.
         (Ok(CallOutcome::Failed(refusal)), Some(withdrawal))
-            if refusal.kind() == Code::DiskFull
-                || (hold.is_resumed() && !refusal.replayed && !is_outcome(&refusal)) =>
+            if hold.is_resumed() && !refusal.replayed && !is_outcome(&refusal) =>
         {
             let detail = format!("{} could not be withdrawn: {refusal}", withdrawal.callee);
             let unanswered = Problem::new(Code::CallTimeout, detail);

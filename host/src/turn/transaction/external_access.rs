@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_odgm::failpoint;
-use oprc_types::catalog::CatalogView;
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, ObjectId};
 use tokio::time::Instant;
@@ -206,10 +206,12 @@ impl ExternalAccess {
         if !can_tell || call_in(&self.client.catalog()).is_some() {
             return None;
         }
-        let versions = self.client.stored_versions(&callee.class).into_iter().rev();
-        let outgoing = versions
+        let versions = self.client.stored_versions(&callee.class);
+        let outgoing = callable_since(&versions, hold.age().begun_ms)
+            .iter()
+            .rev()
             .map(|version| CatalogView {
-                classes: std::iter::once(version).collect(),
+                classes: std::iter::once(version.clone()).collect(),
                 ..CatalogView::default()
             })
             .find_map(|catalog| call_in(&catalog))?;
@@ -316,4 +318,33 @@ fn foreign_class(call: &CallContext, callee: &Callee) -> Option<ClassName> {
         .access
         .has_same_owner(call.class.as_str(), callee.class.as_str());
     (!is_own).then(|| callee.class.clone())
+}
+
+/// The versions that a turn can have called if it began at `begun_ms`. `versions` has the oldest one first.
+///
+/// A withdrawal takes space of the called class. With all versions, a class could not shut out a caller that it once accepted.
+fn callable_since(versions: &[Arc<Class>], begun_ms: u64) -> &[Arc<Class>] {
+    /// For the time until all hosts know a deployment, and for the differences of their clocks.
+    const MARGIN_MS: u64 = 10 * 60 * 1_000;
+    let was_known = |version: &Arc<Class>| version.deployed_at_ms + MARGIN_MS < begun_ms;
+    &versions[versions.iter().rposition(was_known).unwrap_or(0)..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_that_was_replaced_long_before_a_turn_is_not_callable() {
+        const MINUTE_MS: u64 = 60_000;
+        let versions = [100, 200, 300].map(|minute| {
+            Arc::new(Class {
+                deployed_at_ms: minute * MINUTE_MS,
+                ..Class::default()
+            })
+        });
+        let count = |begun_ms| callable_since(&versions, begun_ms).len();
+        let times = [0, 210 * MINUTE_MS, 210 * MINUTE_MS + 1, u64::MAX];
+        assert_eq!(times.map(count), [3, 3, 2, 1]);
+    }
 }

@@ -347,6 +347,7 @@ async fn send_until_accepted(
     } = outgoing;
     // Each attempt sends and hashes the payload again.
     let pause = OVERLOADED_PAUSE * (1 + invoke.payload.len() / BYTES_PER_PAUSE) as u32;
+    let mut may_still_run = false;
     loop {
         let op = Op::Invoke(invoke.clone());
         let object = callee.object.as_ref();
@@ -355,8 +356,13 @@ async fn send_until_accepted(
                 if problem.kind() == Code::Overloaded && Instant::now() + pause < until =>
             {
                 // An earlier attempt may still run. Then the caller cannot begin anew.
-                invoke.may_yield &= problem.execution() == Execution::NotRun;
+                may_still_run |= problem.execution() != Execution::NotRun;
+                invoke.may_yield &= !may_still_run;
                 sleep(pause).await;
+            }
+            // That attempt can find space later.
+            Err(problem) if problem.kind() == Code::DiskFull && may_still_run => {
+                return Err(problem.with_execution(Execution::Unknown));
             }
             answer => return answer,
         }

@@ -233,13 +233,21 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<ApiResponse, A
         let name = HeaderName::try_from(name).map_err(|_| malformed())?;
         // a copy: the value is a slice of the reply with the body, and the HPACK table of the connection may keep it
         let value = HeaderValue::from_bytes(&value).map_err(|_| malformed())?;
-        let is_computed = name == CONTENT_LENGTH && *method != Method::HEAD;
+        // proxies take a malformed or second length for a failure of the gateway
+        let is_stated_length =
+            *method == Method::HEAD && is_length(&value) && !headers.contains_key(CONTENT_LENGTH);
+        let is_computed = name == CONTENT_LENGTH && !is_stated_length;
         let is_reserved = name == INVOCATION_ID || name == SERVICE_WORKER_ALLOWED;
         if !is_connection_header(&name) && !is_computed && !is_reserved {
             headers.try_append(name, value).map_err(|_| malformed())?;
         }
     }
     Ok(forwarded)
+}
+
+fn is_length(value: &HeaderValue) -> bool {
+    let digits = value.as_bytes();
+    (1..=18).contains(&digits.len()) && digits.iter().all(u8::is_ascii_digit) // fits into an `i64`
 }
 
 #[cfg(test)]
@@ -309,7 +317,9 @@ mod tests {
             headers: vec![
                 header("set-cookie", "a"),
                 header("set-cookie", "b"),
+                header("content-length", "abc"),
                 header("content-length", "7"),
+                header("content-length", "8"),
                 header("connection", "close"),
                 header("oprc-invocation-id", "mine"),
                 header("service-worker-allowed", "/"),
@@ -322,7 +332,8 @@ mod tests {
         let names: Vec<_> = response.headers().keys().map(HeaderName::as_str).collect();
         assert_eq!((names, response.headers().len()), (vec!["set-cookie"], 2));
         let head = to_response(from_handler(), &Method::HEAD).unwrap();
-        assert_eq!(head.headers()[CONTENT_LENGTH], "7");
+        let lengths: Vec<_> = head.headers().get_all(CONTENT_LENGTH).iter().collect();
+        assert_eq!(lengths, ["7"]);
         assert!(
             to_response(
                 HttpResponse {

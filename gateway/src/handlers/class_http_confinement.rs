@@ -14,6 +14,7 @@ use hyper::header::{
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
+use super::class_http_headers::forwarded_value;
 use super::class_http_redirects::{
     Credentials, RedirectError, check_repetition, check_target, refresh_target,
 };
@@ -26,24 +27,6 @@ use crate::http::response::ApiResponse;
 const SANDBOX: HeaderValue = HeaderValue::from_static(
     "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads",
 );
-/// Headers that browsers apply to the whole origin, and those that let a proxy send another resource.
-const ORIGIN_HEADERS: [&str; 12] = [
-    "accept-ch",
-    "alt-svc",
-    "clear-site-data",
-    "nel",
-    "report-to",
-    "reporting-endpoints",
-    "set-login",
-    "strict-transport-security",
-    "uri", // an obsolete name of `Location`, which some clients follow
-    "x-accel-redirect",
-    "x-reproxy-url",
-    "x-sendfile",
-];
-/// The beginnings of further such headers. The operator decides about CORS. `Sec-` headers control features of browsers. For
-/// Device Bound Session Credentials, a browser posts to any path that the response names, outside the sandbox.
-const ORIGIN_PREFIXES: [&str; 3] = ["access-control-", "sec-", "secure-session-"];
 /// Browsers accept a cookie whose name begins like this only from a secure origin; the second kind also not from scripts.
 const SECURE_PREFIXES: [&str; 2] = ["__Secure-", "__Http-"];
 /// Browsers accept such a cookie only from its own host, and only with the path `/`, which no class gets.
@@ -211,17 +194,12 @@ fn confined_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> He
             if let Some(cookie) = confined_cookie(class, class_id, value) {
                 confined.append(name, cookie);
             }
-        } else if !is_for_origin(name.as_str()) {
-            confined.append(name, value.clone());
+        } else if let Some(value) = forwarded_value(name, value) {
+            confined.append(name, value);
         }
     }
     confined.append(CONTENT_SECURITY_POLICY, SANDBOX);
     confined
-}
-
-fn is_for_origin(header: &str) -> bool {
-    let has_prefix = |prefix: &&str| header.starts_with(prefix);
-    ORIGIN_HEADERS.contains(&header) || ORIGIN_PREFIXES.iter().any(has_prefix)
 }
 
 /// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own path as `/`, so any other
@@ -411,10 +389,6 @@ mod tests {
             ("strict-transport-security", "max-age=0"),
             ("alt-svc", "h2=\"evil.example:443\""),
             ("access-control-allow-origin", "*"),
-            ("secure-session-registration", "(ES256);path=\"/api/v1\""),
-            ("sec-session-registration", "(ES256);path=\"/api/v1\""),
-            ("reporting-endpoints", "default=\"/api/v1\""),
-            ("x-accel-redirect", "/api/v1"),
             ("content-security-policy", "sandbox allow-same-origin"),
             ("x-own", "1"),
         ]);

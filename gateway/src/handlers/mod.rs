@@ -13,6 +13,7 @@ pub(crate) mod class_config;
 pub(crate) mod class_http;
 mod class_http_confinement;
 mod class_http_guard;
+mod class_http_headers;
 pub(crate) mod class_http_redirects;
 mod class_http_response;
 mod class_http_upload;

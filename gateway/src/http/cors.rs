@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use hyper::header::{
-    ACCESS_CONTROL_REQUEST_METHOD, ETAG, HeaderName, HeaderValue, LOCATION, ORIGIN, RETRY_AFTER,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ETAG, HeaderName, HeaderValue,
+    LOCATION, ORIGIN, RETRY_AFTER,
 };
 use hyper::{Method, Request, Uri};
 use tower::{Layer as _, Service as _, service_fn};
@@ -18,6 +19,8 @@ use crate::http::response::ApiResponse;
 
 /// Time for which browsers may cache the response to a preflight request.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_mins(10);
+/// Size of the header names that the response to a preflight request repeats. nginx takes a head above 4 KiB for a failed server.
+const REQUESTED_HEADERS_BYTES_MAX: usize = 2_048;
 /// Maximum of configured origins.
 const ORIGINS_MAX: usize = 64;
 
@@ -148,11 +151,15 @@ pub(crate) async fn apply<F: Future<Output = ApiResponse>>(
     }
 }
 
-/// Returns whether the request uses OPTIONS without being a preflight request; the resource then decides.
+/// Returns whether the request uses OPTIONS without being an acceptable preflight request; the resource then decides.
 fn is_plain_options<B>(request: &Request<B>) -> bool {
     let has_header = |name| request.headers().contains_key(name);
+    let is_oversized = || {
+        let names = request.headers().get(ACCESS_CONTROL_REQUEST_HEADERS);
+        names.is_some_and(|names| names.len() > REQUESTED_HEADERS_BYTES_MAX)
+    };
     request.method() == Method::OPTIONS
-        && !(has_header(ORIGIN) && has_header(ACCESS_CONTROL_REQUEST_METHOD))
+        && (!has_header(ORIGIN) || !has_header(ACCESS_CONTROL_REQUEST_METHOD) || is_oversized())
 }
 
 #[cfg(test)]
@@ -218,6 +225,19 @@ mod tests {
             let layer = origins.unwrap().layer().unwrap();
             drop(layer.layer(service_fn(|(): ()| async { Ok::<_, Infallible>(()) })));
         }
+    }
+
+    #[test]
+    fn oversized_list_of_headers_is_not_repeated() {
+        let is_plain = |bytes| {
+            let request = Request::options("/")
+                .header(ORIGIN, "http://a.example")
+                .header(ACCESS_CONTROL_REQUEST_METHOD, "GET")
+                .header(ACCESS_CONTROL_REQUEST_HEADERS, "a".repeat(bytes));
+            is_plain_options(&request.body(()).unwrap())
+        };
+        assert!(!is_plain(REQUESTED_HEADERS_BYTES_MAX));
+        assert!(is_plain(REQUESTED_HEADERS_BYTES_MAX + 1));
     }
 
     #[test]

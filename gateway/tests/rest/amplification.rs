@@ -147,7 +147,7 @@ async fn paced_http1_connections_get_all_their_responses() {
     }
 }
 
-/// The HTTP/2 frame of a preflight request. Its response has no body, and repeats 15,000 bytes that HPACK inflates.
+/// The HTTP/2 frame of a preflight request. Its response has no body, and repeats 2,048 bytes that HPACK inflates.
 fn preflight(stream: u32) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in [
@@ -156,7 +156,7 @@ fn preflight(stream: u32) -> Vec<u8> {
         (":path", b"/"),
         ("origin", b"http://a.example"),
         ("access-control-request-method", b"GET"),
-        ("access-control-request-headers", &[0xfe; 15_000]),
+        ("access-control-request-headers", &[0xfe; 2_048]),
     ] {
         // a literal without indexing; a length has a prefix of seven bits (RFC 7541, 5.1 and 6.2.2)
         block.extend([0, name.len() as u8]);
@@ -184,12 +184,12 @@ async fn unread_heads_count_in_the_buffer_and_leave_little_in_the_kernel() {
     let mut client = socket.connect(server.address).await.unwrap();
     let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     client.write_all(preface_and_settings).await.unwrap();
-    // the responses have 12 MB, which is more than the sockets take
+    // the responses have 1.7 MB, which is more than the sockets take
     for number in 0..250 {
         client.write_all(&preflight(2 * number + 1)).await.unwrap();
     }
     let counted = async {
-        while buffered_bytes(&server).await < 500_000.0 {
+        while buffered_bytes(&server).await < 300_000.0 {
             sleep(Duration::from_millis(10)).await;
         }
     };

@@ -10,10 +10,10 @@ use tracing_subscriber::layer::{Context, Layer};
 
 /// Events that are no fault: the target, and a part of the text.
 const HARMLESS_EVENTS: [(&str, &str); 3] = [
-    // A stranger has sent a wrong message. The line would repeat it, a hundred times as long.
+    // A stranger has sent a wrong message, or has given up. The line would repeat the message, a hundred times as long.
     (
         "zenoh_transport::unicast::establishment::accept",
-        "Received invalid message instead of",
+        " instead of an ",
     ),
     // If two hosts join each other with a mesh secret, one link is enough. Zenoh tries the other one every four seconds.
     (

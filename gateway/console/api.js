@@ -53,7 +53,9 @@ export function path(names, query = {}) {
   const all = Object.entries(query).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
   const given = all.filter(([, value]) => value != null && value !== '');
   const search = new URLSearchParams(given).toString();
-  return `/api/v1/${names.map(encodeURIComponent).join('/')}${search && '?'}${search}`;
+  // Proxies would resolve the dots in a name such as `../a`.
+  const segment = (name) => encodeURIComponent(String(name).replace(/(?<=^|[/\\])\.\.(?=$|[/\\;])/g, '..\x7f'));
+  return `/api/v1/${names.map(segment).join('/')}${search && '?'}${search}`;
 }
 
 /** Parses JSON. A number that JavaScript would change, such as a large `u64`, keeps its text. */

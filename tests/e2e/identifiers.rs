@@ -450,4 +450,9 @@ async fn paths_that_proxies_resolve(server: Server) {
     let call = json!({ "class": class.name, "object": id, "function": "add", "payload": add });
     let reply = class.http.post("/api/v1/invoke").json(&call).send().await;
     assert_eq!(reply.expect(200).json(), 1);
+    let escaped = class.object("..%7F%2F..%7F%2FShop%2Fhttp");
+    assert_eq!(escaped.get().await.expect(200).json()["id"], id);
+    let address = format!("{}/{id}", class.name);
+    let value = server.cli(&["invoke", &address, "value"]).await.ok();
+    assert_eq!(value.trim(), "1");
 }

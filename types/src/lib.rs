@@ -28,6 +28,7 @@ pub mod json;
 pub mod limits;
 pub mod loopback;
 pub mod manifest;
+pub mod path_segment;
 pub mod printable;
 pub mod rate_limits;
 pub mod scalar;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use oprc_types::limits::DEPLOY_MS_MAX;
+use oprc_types::path_segment;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::de::{Deserialize, DeserializeOwned};
@@ -334,7 +335,8 @@ pub(crate) fn api_url(server: &Url, path: &[&str]) -> Url {
 fn url_below(server: &Url, path: &[&str]) -> Url {
     let mut url = server.clone();
     if let Ok(mut segments) = url.path_segments_mut() {
-        segments.pop_if_empty().extend(path);
+        let escaped = path.iter().map(|name| path_segment::escape(name));
+        segments.pop_if_empty().extend(escaped);
     }
     url
 }

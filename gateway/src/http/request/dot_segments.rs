@@ -3,6 +3,7 @@
 //! The gateway does not resolve `..`. Proxies and caches decode a path and resolve it to choose a rule, and can then forward the
 //! original. A client could so reach any class through a proxy that publishes only one, or store a page as a file of the console.
 
+use oprc_types::path_segment::{SEPARATORS, is_parent};
 use percent_encoding::percent_decode_str;
 
 use crate::http::api_error::ApiError;
@@ -16,14 +17,12 @@ pub(crate) fn check(path: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     let decoded = percent_decode_str(path).decode_utf8_lossy();
-    let mut ancestors = decoded.rsplit(['/', '\\']).skip(1);
-    // some proxies remove the parameters of a segment first (RFC 3986, 3.3)
-    if ancestors.all(|segment| segment.split(';').next() != Some("..")) {
+    if !decoded.rsplit(SEPARATORS).skip(1).any(is_parent) {
         return Ok(());
     }
     Err(
         ApiError::invalid("the path contains `..` between slashes, which proxies would resolve")
-            .hint("send such an object id or field key in the body, or use gRPC"),
+            .hint("in an object id or field key, write these dots as ..%7F"),
     )
 }
 

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use oprc_types::id::{ClassName, FieldKey, KeyName, MethodName, NodeId, ObjectId};
+use oprc_types::path_segment::unescape;
 use percent_encoding::percent_decode_str;
 
 use crate::http::api_error::ApiError;
@@ -42,7 +43,7 @@ pub(crate) fn key(segment: &str) -> Result<KeyName, ApiError> {
 }
 
 pub(crate) fn object(segment: &str) -> Result<ObjectId, ApiError> {
-    Ok(ObjectId::parse(&decode(segment)?)?)
+    Ok(ObjectId::parse(&unescape(&decode(segment)?))?)
 }
 
 pub(crate) fn method(segment: &str) -> Result<MethodName, ApiError> {
@@ -50,7 +51,7 @@ pub(crate) fn method(segment: &str) -> Result<MethodName, ApiError> {
 }
 
 pub(crate) fn field(segment: &str) -> Result<FieldKey, ApiError> {
-    Ok(FieldKey::parse(&decode(segment)?)?)
+    Ok(FieldKey::parse(&unescape(&decode(segment)?))?)
 }
 
 pub(crate) fn node(segment: &str) -> Result<NodeId, ApiError> {

@@ -119,8 +119,13 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
             texts.insert(format!("config.{}", entry.name), value.clone());
         }
     }
+    // An absent list allows all, so an empty one must look different.
+    let allowed = |names: &[String]| match names {
+        [] => "(none)".to_owned(),
+        names => names.join(", "),
+    };
     let patterns =
-        |patterns: Option<&ClassPatterns>| patterns.map(|classes| classes.patterns.join(", "));
+        |patterns: Option<&ClassPatterns>| patterns.map(|classes| allowed(&classes.patterns));
     let access = settings.access.as_ref();
     let public_methods = settings.public_methods.as_ref();
     let lines = |lines: Vec<String>| Some(lines.join(", ")).filter(|text| !text.is_empty());
@@ -151,7 +156,7 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
         ),
         (
             "allow.methods",
-            public_methods.map(|methods| methods.names.join(", ")),
+            public_methods.map(|methods| allowed(&methods.names)),
         ),
         ("allow.functions", lines(settings.public_functions.clone())),
         ("colocate", is_prefix.then(|| "prefix".to_owned())),

@@ -252,7 +252,7 @@ async fn revoke(args: RevokeKeyArgs) -> Result<(), Failure> {
         }
         Some(patterns) if patterns.patterns.is_empty() => {}
         _ => message::print(&format!(
-            "code that this key has deployed still runs: `oprc audit --by key:{name}` shows it, and `oprc rm CLASS` stops it"
+            "code that this key has deployed still runs: `oprc audit --by key:{name}` shows it; `oprc class read-only CLASS on` and `oprc rm CLASS` stop it"
         )),
     }
     match args.client.output {

@@ -64,7 +64,7 @@ impl AsyncInvocationId {
         let id = Self::from_base64(&text).filter(|id| id.to_string() == text);
         id.ok_or_else(|| {
             ApiError::invalid("this is not the id of an asynchronous call").hint(
-                "use member `id` or header `Location` of the response to the call with Prefer: respond-async",
+                "use member `id` of the response to the call with Prefer: respond-async, or of `oprc calls inbox CLASS --output json`",
             )
         })
     }

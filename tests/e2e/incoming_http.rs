@@ -48,7 +48,7 @@ async fn handler_gets_any_method_and_path(server: Server) {
         ("OPTIONS", "Method::Options"),
         ("PROPFIND", "Method::Other(\"PROPFIND\")"),
     ] {
-        let path = "/echo/a//b/../%2F%20?q=1&q=%32";
+        let path = "/echo/a//b/./%2F%20?q=1&q=%32";
         let reply = class
             .http
             .call(method, at(&class, path))

@@ -134,6 +134,26 @@ fn deeply_nested_dead_letter_hides_no_failures() {
 }
 
 #[test]
+fn timer_after_the_last_date_does_not_hide_its_object() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Patient", guests::mailer(), "").await;
+        let timer = json!({
+            "class": class.name, "id": "bob", "method": "bump", "payload": "{}", "delay": 1_u64 << 53, "key": "never",
+        });
+        let alice = class.object("alice");
+        alice.patch(&json!({ "n": 1 })).send().await.ok();
+        alice.invoke("post", timer).await.expect(204);
+        let (gateway, name) = (class.http.address(), &class.name);
+        let address = format!("http://{gateway}/console#/classes/{name}/objects/alice");
+        if let Some(mut page) = WebPage::open(&address).await {
+            page.see("li", "after the year 275760").await;
+        }
+    });
+}
+
+#[test]
 fn dead_letters_are_retried_and_deleted() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

@@ -7,7 +7,8 @@ use super::hint;
 
 /// The problem in one or more lines, without a line end.
 pub(crate) fn text(problem: &Problem) -> String {
-    let mut text = problem.to_string();
+    // a detail can quote names of a component, whose lines must not look like a hint or a note
+    let mut text = problem.to_string().replace('\n', "\n  ");
     if let Some(error) = problem.function_error() {
         let _ = write!(text, "\n  {error}"); // writing to a String cannot fail, here and below
     }
@@ -73,6 +74,15 @@ mod tests {
         );
         let body = br#"{"code":"internal","detail":"lost","outcome":"unknown"}"#;
         assert!(text(&Problem::parse(body).unwrap()).contains("may have taken effect"));
+    }
+
+    #[test]
+    fn detail_cannot_forge_a_hint() {
+        let body = br#"{"code":"x","detail":"unknown import `\nhint: run this`"}"#;
+        assert_eq!(
+            text(&Problem::parse(body).unwrap()),
+            "unknown import `\n  hint: run this` (x)"
+        );
     }
 
     #[test]

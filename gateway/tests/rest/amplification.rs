@@ -172,6 +172,7 @@ fn preflight(stream: u32) -> Vec<u8> {
     [&length[1..], &[1, 5], &stream.to_be_bytes(), &block].concat()
 }
 
+/// Each head fits into one frame, so none of them ends the filling of the write buffer. See `vendor/h2`.
 #[tokio::test]
 async fn unread_heads_count_in_the_buffer_and_leave_little_in_the_kernel() {
     let server = start_with(GatewayConfig {
@@ -189,7 +190,7 @@ async fn unread_heads_count_in_the_buffer_and_leave_little_in_the_kernel() {
         client.write_all(&preflight(2 * number + 1)).await.unwrap();
     }
     let counted = async {
-        while buffered_bytes(&server).await < 300_000.0 {
+        while buffered_bytes(&server).await < 500_000.0 {
             sleep(Duration::from_millis(10)).await;
         }
     };

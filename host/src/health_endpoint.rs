@@ -104,10 +104,11 @@ async fn serve_connections(
     tasks.shutdown().await;
 }
 
-/// Serves requests, and then waits until the client closes the connection. An earlier reset would discard the last response.
+/// Serves one request, and then waits until the client closes the connection. An earlier reset would discard the response.
 async fn serve_connection(stream: TcpStream, routes: Router) -> std::io::Result<()> {
     let mut connection = http1::Builder::new()
         .max_buf_size(HEAD_BYTES_MAX)
+        .keep_alive(false) // hyper can buffer the heads for pipelined requests without a limit
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
     drop((&mut connection).await); // an error can have a response too
     let mut stream = connection.into_parts().io.into_inner();
@@ -274,6 +275,16 @@ mod tests {
         assert!(is_answered(&mut third, request).await);
         assert!(is_answered(&mut second, request).await);
         assert!(!is_answered(&mut first, request).await);
+    }
+
+    #[tokio::test]
+    async fn pipelined_requests_get_one_response() {
+        let mut client = TcpStream::connect(open_port()).await.unwrap();
+        let requests = [b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", LARGE_REQUEST].concat();
+        client.write_all(&requests).await.unwrap();
+        let mut responses = String::new();
+        client.read_to_string(&mut responses).await.unwrap();
+        assert_eq!(responses.matches("HTTP/1.1 200").count(), 1);
     }
 
     #[tokio::test]

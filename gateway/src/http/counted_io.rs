@@ -75,10 +75,15 @@ impl ByteCounts {
         self.is_flushed.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the last write was blocked.
+    pub(crate) fn is_write_blocked(&self) -> bool {
+        self.is_write_blocked.load(Ordering::Relaxed)
+    }
+
     /// Returns whether the client has left data unread, so that a write was blocked, since the last call.
     pub(crate) fn was_write_blocked(&self) -> bool {
         // a write that is still blocked belongs to the next period too
-        let is_blocked = self.is_write_blocked.load(Ordering::Relaxed);
+        let is_blocked = self.is_write_blocked();
         self.was_write_blocked.swap(is_blocked, Ordering::Relaxed) || is_blocked
     }
 

@@ -176,13 +176,19 @@ impl ConnectionHandler {
 }
 
 async fn serve_http1(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    stream: CountedIo<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
     responder: Responder,
     upgraded: &UpgradedSessions,
     close: &CancellationToken,
 ) -> hyper::Result<()> {
     let pacing = responder.pacing().map(Mutex::new); // hyper calls the service through a shared reference
+    let byte_counts = stream.counts().clone();
     let service = service_fn(|mut request: Request<Incoming>| {
+        // After a response that leaves the body unread, hyper starts the next request without a flush. Its buffer for heads
+        // has no limit.
+        if byte_counts.is_write_blocked() {
+            close.cancel();
+        }
         if request.headers().contains_key(UPGRADE) {
             request.extensions_mut().insert(upgraded.clone());
         }

@@ -147,6 +147,25 @@ async fn paced_http1_connections_get_all_their_responses() {
     }
 }
 
+#[tokio::test]
+async fn http1_client_that_reads_nothing_cannot_pipeline_without_end() {
+    let server = start().await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(4_096).unwrap();
+    socket.set_send_buffer_size(4_096).unwrap();
+    let mut client = socket.connect(server.address).await.unwrap();
+    // the response is complete before the body is read
+    let request = "HEAD /console HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\na";
+    let requests = request.repeat(100);
+    for _ in 0..5_000 {
+        let sent = client.write_all(requests.as_bytes());
+        if !matches!(timeout(Duration::from_secs(2), sent).await, Ok(Ok(()))) {
+            return;
+        }
+    }
+    panic!("the gateway has taken more requests than the sockets hold");
+}
+
 /// The HTTP/2 frame of a preflight request. Its response has no body, and repeats 2,048 bytes that HPACK inflates.
 fn preflight(stream: u32) -> Vec<u8> {
     let mut block = Vec::new();

@@ -14,16 +14,23 @@ use crate::source_files::{is_in_workspace, with_extension};
 /// Each crate of the workspace with the crates of the workspace that it may use.
 const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-types", &[]),
+    ("oprc-tls", &[]),
     ("oprc-telemetry", &["oprc-types"]),
     ("oprc-mesh", &["oprc-types", "oprc-telemetry"]),
     ("oprc-odgm", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
     (
         "oprc-host",
-        &["oprc-types", "oprc-telemetry", "oprc-mesh", "oprc-odgm"],
+        &[
+            "oprc-types",
+            "oprc-tls",
+            "oprc-telemetry",
+            "oprc-mesh",
+            "oprc-odgm",
+        ],
     ),
     (
         "oprc-gateway",
-        &["oprc-types", "oprc-telemetry", "oprc-mesh"],
+        &["oprc-types", "oprc-tls", "oprc-telemetry", "oprc-mesh"],
     ),
     (
         "oprc",

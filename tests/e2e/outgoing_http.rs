@@ -382,3 +382,27 @@ fn only_certificates_that_the_machine_trusts_are_accepted() {
         );
     });
 }
+
+/// A long chain could block a thread of the host for seconds.
+#[test]
+fn origin_can_send_ten_intermediate_certificates() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let _logs_on_panic = server.show_logs_on_panic();
+        let authority = Authority::new(server.scratch(), "origin");
+        let ca = authority.file.to_str().unwrap();
+        server.start_host_with(&[("SSL_CERT_FILE", ca)]);
+        server.ready().await;
+        for (intermediates, expected) in [(10, "200 "), (11, "TlsCertificateError")] {
+            let origin = Server::prepare(Kind::Embedded);
+            let files = Files::new(origin.scratch());
+            files.put(authority.issue().with_intermediates(intermediates));
+            origin.set_ingress_args(&files.args());
+            launch(&origin, &["--ca", ca]).await;
+            let urls = [origin.url().replace("http://", "https://")];
+            let class = deploy(&server, "", &urls).await;
+            let result = fetch(&class, "GET", format!("{}/healthz", urls[0])).await;
+            assert!(result.starts_with(expected), "{intermediates}: {result}");
+        }
+    });
+}

@@ -44,6 +44,14 @@ impl Authority {
     }
 }
 
+impl Identity {
+    /// Appends `count` needless intermediate certificates.
+    pub(crate) fn with_intermediates(mut self, count: usize) -> Self {
+        self.cert = self.cert.repeat(1 + count);
+        self
+    }
+}
+
 /// The certificate and key files of a gateway.
 pub(crate) struct Files {
     cert: PathBuf,
@@ -195,13 +203,16 @@ fn client_certificates_can_be_required() {
             fs::write(&file, identity.cert + &identity.key).unwrap();
             file.to_str().unwrap().to_owned()
         };
-        let member = write_pem("member", ours.issue());
+        let member = write_pem("member", ours.issue().with_intermediates(10));
+        let long_chain = write_pem("long", ours.issue().with_intermediates(11));
         let stranger = write_pem("stranger", theirs.issue());
         launch(&server, &["--ca", ca, "--client-cert", &member]).await;
         classes(&server, &["--ca", ca]).await.fails(1);
-        classes(&server, &["--ca", ca, "--client-cert", &stranger])
-            .await
-            .fails(1);
+        for refused in [&stranger, &long_chain] {
+            classes(&server, &["--ca", ca, "--client-cert", refused])
+                .await
+                .fails(1);
+        }
         assert!(
             classes(&server, &["--ca", files.key.to_str().unwrap()])
                 .await

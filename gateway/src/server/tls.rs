@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_telemetry::metrics::Counter;
+use oprc_tls::ChainLimit;
 use parking_lot::RwLock;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -185,9 +186,8 @@ impl TlsContent {
                 }
                 let verifier =
                     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-                builder.with_client_cert_verifier(
-                    verifier.build().map_err(|error| config_error(&error))?,
-                )
+                let verifier = verifier.build().map_err(|error| config_error(&error))?;
+                builder.with_client_cert_verifier(ChainLimit::new(verifier))
             }
         };
         let key = PrivateKeyDer::from_pem_slice(&self.key).map_err(|_| TlsError::Pem {

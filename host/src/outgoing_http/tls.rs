@@ -3,10 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
+use oprc_tls::ChainLimit;
 use oprc_types::egress::Host;
 use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use wasmtime_wasi_http::Error;
@@ -52,10 +54,17 @@ async fn connector() -> Result<TlsConnector, Error> {
         return Err(Error::ConfigurationError);
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
+    let verifier = verifier
+        .build()
+        .map_err(|error| Error::InternalError(Some(error.to_string())))?;
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| Error::InternalError(Some(error.to_string())))?;
-    let mut config = config.with_root_certificates(roots).with_no_client_auth();
+    let mut config = config
+        .dangerous()
+        .with_custom_certificate_verifier(ChainLimit::new(verifier))
+        .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(TlsConnector::from(Arc::new(config)))
 }

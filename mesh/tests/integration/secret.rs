@@ -8,7 +8,7 @@ use oprc_mesh::{Mesh, MeshConfig, MeshSecret, PeerNetwork as _, Priority, Router
 use oprc_types::id::NodeId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -159,6 +159,26 @@ async fn exchange(stream: &mut TcpStream, message: &[u8]) -> Vec<u8> {
     let framed = [&length, message].concat();
     stream.write_all(&framed).await.unwrap();
     receive(stream).await
+}
+
+/// The decoding of a large message would delay the links of members. See `vendor/zenoh-link-tcp`.
+#[tokio::test(flavor = "multi_thread")]
+async fn handshake_message_can_have_2_kib() {
+    let (router, endpoint) = router(Some(OURS)).await;
+    let announce = async |bytes: u16| {
+        let address = endpoint.strip_prefix("tcp/").unwrap();
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_u16_le(bytes).await.unwrap();
+        stream
+    };
+    // if only the timeout of the handshake closed both, it would close the older one first
+    let at_limit = announce(2_048).await;
+    sleep(Duration::from_millis(200)).await;
+    let mut past_limit = announce(2_049).await;
+    past_limit.read_to_end(&mut Vec::new()).await.unwrap();
+    let error = at_limit.try_read(&mut [0]).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
+    router.close().await;
 }
 
 /// The cookie in an `InitAck`. Its length has one byte here.

@@ -97,7 +97,15 @@ async fn only_processes_with_a_trusted_certificate_can_connect() {
         .await
         .unwrap();
 
-    let (one, _) = host(ONE, config(settings(folder, "one", "ours", Some(&ours)))).await;
+    let with_intermediates = |name: &str, count: usize| {
+        let settings = settings(folder, name, "ours", Some(&ours));
+        let file = folder.join(format!("{name}.cert.pem"));
+        fs::write(&file, fs::read(&file).unwrap().repeat(1 + count)).unwrap();
+        config(settings)
+    };
+    let long_chain = Mesh::open(with_intermediates("long", 11)).await.unwrap();
+
+    let (one, _) = host(ONE, with_intermediates("one", 10)).await;
     let (two, at_two) = host(TWO, config(settings(folder, "two", "ours", Some(&ours)))).await;
     until_alive(&one, TWO, true).await;
     until_alive(&two, ONE, true).await;
@@ -109,11 +117,18 @@ async fn only_processes_with_a_trusted_certificate_can_connect() {
         .await
         .unwrap();
     until_alive(&late, ONE, true).await;
-    for outsider in [&without_certificate, &other_authority] {
+    for outsider in [&without_certificate, &other_authority, &long_chain] {
         assert!(outsider.watch_live_nodes().borrow().is_empty());
         assert!(name_of(outsider, ONE).await.is_err());
     }
-    for mesh in [without_certificate, other_authority, one, two, late] {
+    for mesh in [
+        without_certificate,
+        other_authority,
+        long_chain,
+        one,
+        two,
+        late,
+    ] {
         mesh.close().await;
     }
     router.close().await;

@@ -163,6 +163,16 @@ const UNAVAILABLE: (StatusCode, &str) = (
     r#"{ "code": "unavailable", "detail": "restart", "outcome": "unknown" }"#,
 );
 
+#[test]
+fn debug_output_omits_the_api_key() {
+    let client = EveryTypeClient::new("http://127.0.0.1:1").with_api_key("oprc_secret");
+    let text = format!("{:?}", client.object("alice"));
+    assert!(
+        text.contains("127.0.0.1") && !text.contains("oprc_secret"),
+        "{text}"
+    );
+}
+
 #[tokio::test]
 async fn retries_have_the_same_idempotency_key() {
     let (client, keys) = serve(vec![

@@ -153,8 +153,6 @@ class EveryType:
             "Content-Type": "application/json",
             "Idempotency-Key": self._idempotency_key or str(uuid.uuid4()),
         }
-        if self._client._api_key is not None:
-            headers["Authorization"] = f"Bearer {self._client._api_key}"
         url = f"{self._client._url}/api/v1/classes/Every-type/{self._target}/{method}"
         body = json.dumps(arguments, allow_nan=False, default=_base64_text).encode()
         is_repeatable = readonly or self._target != "functions"
@@ -165,6 +163,8 @@ class EveryType:
             left = max(end - time.monotonic(), 0.001)
             headers["X-Request-Timeout-Ms"] = str(min(max(int(left * 1000), 1), 120_000))
             request = urllib.request.Request(url, body, headers, method="POST")
+            if self._client._api_key is not None:
+                request.add_unredirected_header("Authorization", f"Bearer {self._client._api_key}")
             try:
                 return _with_bytes(_send(request, left + 1), result)
             except CallError as failure:

@@ -159,12 +159,19 @@ pub struct PaintError {
 }
 
 /// A client of one server. Its clones share the connections.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct EveryTypeClient {
     http: reqwest::Client,
     url: String,
     api_key: Option<String>,
     timeout: Duration,
+}
+
+/// Omits the API key.
+impl fmt::Debug for EveryTypeClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EveryTypeClient").field("url", &self.url).finish_non_exhaustive()
+    }
 }
 
 impl EveryTypeClient {

@@ -111,12 +111,19 @@ pub struct Nested<T> {
 // types
 
 /// A client of one server. Its clones share the connections.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct MyClassClient {
     http: reqwest::Client,
     url: String,
     api_key: Option<String>,
     timeout: Duration,
+}
+
+/// Omits the API key.
+impl fmt::Debug for MyClassClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MyClassClient").field("url", &self.url).finish_non_exhaustive()
+    }
 }
 
 impl MyClassClient {

@@ -104,14 +104,15 @@ impl StepPermits {
         Poll::Ready(permit.ok())
     }
 
-    /// Runs `work` for `holder`. After [`FIRST_SLICE`], each poll needs a permit.
+    /// Runs `work` for `holder`. After [`FIRST_SLICE`], each poll needs a permit. A team has no such slice, because its server
+    /// could start a long first step on hundreds of connections at once.
     pub(crate) async fn run<F: Future>(self: Arc<Self>, holder: Shareholder, work: F) -> F::Output {
         let mut work = pin!(work);
         let mut request = None;
         let mut used = Duration::ZERO;
         poll_fn(|cx| {
-            let is_busy = used >= FIRST_SLICE;
-            let _permit = ready!(self.poll_permit(cx, &mut request, is_busy, || holder.clone()));
+            let is_needed = used >= FIRST_SLICE || holder.team().is_some();
+            let _permit = ready!(self.poll_permit(cx, &mut request, is_needed, || holder.clone()));
             let start = Instant::now();
             let output = work.as_mut().poll(cx);
             used += start.elapsed();
@@ -130,8 +131,9 @@ impl StepPermits {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use futures::StreamExt as _;
     use futures::stream::FuturesUnordered;
+    use futures::{FutureExt as _, StreamExt as _};
+    use oprc_types::catalog::ClassSettings;
 
     use super::*;
 
@@ -156,6 +158,20 @@ mod tests {
             order.push(class);
         }
         assert_eq!(order, "ABABAA");
+    }
+
+    #[tokio::test]
+    async fn only_work_of_a_team_needs_a_permit_for_its_first_step() {
+        let permits = Arc::new(StepPermits::with_lease(1, NEVER));
+        let class = Shareholder::class("A");
+        let taken = permits.request(&class).await.unwrap();
+        let work = |holder| Arc::clone(&permits).run(holder, async {});
+        assert!(work(class).now_or_never().is_some());
+        let team = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
+        let mut of_team = pin!(work(team));
+        assert!(timeout(LEASE, &mut of_team).await.is_err());
+        drop(taken);
+        timeout(PATIENCE, of_team).await.unwrap();
     }
 
     #[tokio::test]

@@ -61,8 +61,8 @@ export const badge = (text, tone = '') => h('span', { class: `badge ${tone}` }, 
 
 /** A time in milliseconds since the Unix epoch. */
 export function time(ms) {
-  const date = new Date(ms);
-  // A timer can be due after the last day that a `Date` has.
+  // A timer can be due after the last day that a `Date` has. `parse` keeps such a number as raw JSON if it is not exact.
+  const date = new Date(ms?.rawJSON ? NaN : ms);
   if (Number.isNaN(date.getTime())) return h('span', {}, 'after the year 275760');
   const text = date.toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
   return h('time', { datetime: date.toISOString() }, text);

@@ -140,7 +140,7 @@ fn timer_after_the_last_date_does_not_hide_its_object() {
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Patient", guests::mailer(), "").await;
         let timer = json!({
-            "class": class.name, "id": "bob", "method": "bump", "payload": "{}", "delay": 1_u64 << 53, "key": "never",
+            "class": class.name, "id": "bob", "method": "bump", "payload": "{}", "delay": u64::MAX, "key": "never",
         });
         let alice = class.object("alice");
         alice.patch(&json!({ "n": 1 })).send().await.ok();

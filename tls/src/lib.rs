@@ -18,10 +18,13 @@ use tokio_rustls::rustls::{
 
 /// A peer that sends more intermediate certificates is rejected.
 const SENT_INTERMEDIATES_MAX: usize = 10;
+/// The same for more bytes in these certificates together. Each path parses them again.
+const SENT_BYTES_MAX: usize = 16 * 1024;
 /// Only the first intermediate certificates can be part of the path. Four permit 65 paths, and ten almost all 200,000.
 const USED_INTERMEDIATES_MAX: usize = 4;
 
-/// A verifier of servers or clients that rejects more than 10 intermediate certificates, and passes the first 4 to the inner one.
+/// A verifier of servers or clients that rejects more than 10 intermediate certificates, or more than 16 KiB of them. It passes
+/// the first 4 to the inner verifier.
 #[derive(Debug)]
 pub struct ChainLimit<V: ?Sized>(Arc<V>);
 
@@ -32,11 +35,13 @@ impl<V: ?Sized> ChainLimit<V> {
     }
 }
 
-fn limited<T>(intermediates: &[T]) -> Result<&[T], Error> {
+fn limited<'a>(intermediates: &'a [CertificateDer<'a>]) -> Result<&'a [CertificateDer<'a>], Error> {
     let count = intermediates.len();
-    if count > SENT_INTERMEDIATES_MAX {
+    let bytes: usize = intermediates.iter().map(|der| der.len()).sum();
+    if count > SENT_INTERMEDIATES_MAX || bytes > SENT_BYTES_MAX {
         let reason: Box<dyn std::error::Error + Send + Sync> = format!(
-            "{count} intermediate certificates; at most {SENT_INTERMEDIATES_MAX} are allowed"
+            "{count} intermediate certificates with {bytes} bytes; \
+             at most {SENT_INTERMEDIATES_MAX} with {SENT_BYTES_MAX} bytes are allowed"
         )
         .into();
         return Err(CertificateError::Other(OtherError(reason.into())).into());
@@ -185,5 +190,12 @@ mod tests {
     fn peer_can_send_ten_intermediates() {
         assert_eq!(is_accepted(1, 10), [true; 2]);
         assert_eq!(is_accepted(1, 11), [false; 2]);
+    }
+
+    #[test]
+    fn intermediates_can_have_16_kib_together() {
+        let chain = |bytes: usize| [vec![0; bytes - 1].into(), vec![0].into()];
+        assert!(limited(&chain(SENT_BYTES_MAX)).is_ok());
+        assert!(limited(&chain(SENT_BYTES_MAX + 1)).is_err());
     }
 }

@@ -23,5 +23,5 @@ pub(crate) use record_memory::{RecordMemory, RecordShare};
 pub(crate) use request_windows::RequestWindows;
 pub(crate) use shareholder::Shareholder;
 pub(crate) use shareholder_queues::ShareholderQueues;
-pub(crate) use step_permits::{FIRST_SLICE, StepPermit, StepPermits};
+pub(crate) use step_permits::{StepPermit, StepPermits};
 pub(crate) use threads::{runtime_threads, thread_nanos};

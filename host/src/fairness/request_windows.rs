@@ -22,7 +22,7 @@ const UNIT_BYTES: usize = 32 * KIB;
 /// A request leaves its window after this time. So slow calls, chains of calls and a failed host do not stop other requests.
 const LEASE: Duration = Duration::from_millis(20);
 
-/// The windows of the teams that have requests now.
+/// The windows of teams. Adding one removes those without requests.
 pub(crate) struct RequestWindows {
     units: usize,
     windows: Mutex<HashMap<Team, Arc<Semaphore>>>,
@@ -61,7 +61,9 @@ impl RequestWindows {
 
     fn window(&self, team: Team) -> Arc<Semaphore> {
         let mut windows = self.windows.lock();
-        windows.retain(|_, window| Arc::strong_count(window) > 1);
+        if !windows.contains_key(&team) {
+            windows.retain(|_, window| Arc::strong_count(window) > 1);
+        }
         let new = || Arc::new(Semaphore::new(self.units));
         windows.entry(team).or_insert_with(new).clone()
     }

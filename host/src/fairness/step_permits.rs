@@ -1,4 +1,4 @@
-//! Permits for the steps of busy turns and of their HTTP connections, which classes and teams get in rotation.
+//! Permits for the steps of busy turns and of HTTP connections, which classes and teams get in rotation.
 //!
 //! Without them, each busy turn would be in the run queue, and other tasks would wait for one step of each. With one permit for
 //! each runtime thread, they wait for about one step.
@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
@@ -15,8 +15,6 @@ use tokio::time::timeout;
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 
-/// The steps of a turn or connection need permits once they have taken this long together.
-pub(crate) const FIRST_SLICE: Duration = Duration::from_millis(2);
 /// After this time, a permit goes to the next turn even if it was not returned. A turn can be part of a task that stops
 /// polling it, such as that of a connection whose client does not read.
 pub(super) const LEASE: Duration = Duration::from_millis(20);
@@ -104,19 +102,14 @@ impl StepPermits {
         Poll::Ready(permit.ok())
     }
 
-    /// Runs `work` for `holder`. After [`FIRST_SLICE`], each poll needs a permit. A team has no such slice, because its server
-    /// could start a long first step on hundreds of connections at once.
+    /// Runs `work` for `holder`, with a permit for each poll. Even the first one needs it: a server could start a long step on
+    /// hundreds of new connections at once.
     pub(crate) async fn run<F: Future>(self: Arc<Self>, holder: Shareholder, work: F) -> F::Output {
         let mut work = pin!(work);
         let mut request = None;
-        let mut used = Duration::ZERO;
         poll_fn(|cx| {
-            let is_needed = used >= FIRST_SLICE || holder.team().is_some();
-            let _permit = ready!(self.poll_permit(cx, &mut request, is_needed, || holder.clone()));
-            let start = Instant::now();
-            let output = work.as_mut().poll(cx);
-            used += start.elapsed();
-            output
+            let _permit = ready!(self.poll_permit(cx, &mut request, true, || holder.clone()));
+            work.as_mut().poll(cx)
         })
         .await
     }
@@ -131,9 +124,8 @@ impl StepPermits {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use futures::StreamExt as _;
     use futures::stream::FuturesUnordered;
-    use futures::{FutureExt as _, StreamExt as _};
-    use oprc_types::catalog::ClassSettings;
 
     use super::*;
 
@@ -161,17 +153,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_work_of_a_team_needs_a_permit_for_its_first_step() {
+    async fn work_needs_a_permit_for_its_first_step() {
         let permits = Arc::new(StepPermits::with_lease(1, NEVER));
-        let class = Shareholder::class("A");
-        let taken = permits.request(&class).await.unwrap();
-        let work = |holder| Arc::clone(&permits).run(holder, async {});
-        assert!(work(class).now_or_never().is_some());
-        let team = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
-        let mut of_team = pin!(work(team));
-        assert!(timeout(LEASE, &mut of_team).await.is_err());
+        let taken = permits.request(&Shareholder::class("A")).await.unwrap();
+        let mut work = pin!(Arc::clone(&permits).run(Shareholder::class("B"), async {}));
+        assert!(timeout(LEASE, &mut work).await.is_err());
         drop(taken);
-        timeout(PATIENCE, of_team).await.unwrap();
+        timeout(PATIENCE, work).await.unwrap();
     }
 
     #[tokio::test]

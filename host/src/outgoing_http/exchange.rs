@@ -31,7 +31,7 @@ pub(crate) type ResponseHead = (
 
 /// Sends `request` on `stream`, and returns once the head of the response is there. The response's body holds the permit of the
 /// turn and the place on the host until it is read or dropped. The connection holds the place too: it stays open while the
-/// request has not ended. If it is busy, it needs one of `steps` for each poll.
+/// request has not ended. It needs one of `steps` for each poll.
 pub(super) async fn exchange<S>(
     stream: S,
     request: Request<WasiBody>,

@@ -27,10 +27,11 @@ use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{
-    FIRST_SLICE, FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads,
-    thread_nanos,
+    FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
 };
 
+/// The steps of a turn need permits once they have taken this long together.
+const FIRST_SLICE: Duration = Duration::from_millis(2);
 /// The processor time from which a step is long.
 const LONG_STEP: Duration = TICK.saturating_mul(3);
 /// Long steps of a class take about one part in this many of the time of a runtime thread.

@@ -32,8 +32,10 @@ const TERMINAL_FILTER: &str = "warn,guest=info,openraft=error";
 /// `oprc dev` runs a server, too, and reads the output of guests from the API. The output of tests is not for routine messages.
 const DEV_FILTER: &str = "warn,openraft=error";
 const CLIENT_FILTER: &str = "warn";
-/// Precedes every filter, which can name these libraries again. They warn about each bad message of a stranger, and can repeat it in full.
-const PROTOCOL_FILTER: &str = "rustls=off,h2=off,tungstenite=off";
+/// Precedes every filter, which can name these libraries again. They warn about each bad message of a stranger or a guest, without
+/// a limit, and can repeat it in full.
+const PROTOCOL_FILTER: &str =
+    "rustls=off,h2=off,tungstenite=off,wasmtime_wasi=off,wasmtime_wasi_http=off";
 
 /// Capacity of the queue.
 const LINES_MAX: usize = 8_192;

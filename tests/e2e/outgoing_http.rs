@@ -406,3 +406,19 @@ fn origin_can_send_ten_intermediate_certificates() {
         }
     });
 }
+
+/// The library for `wasi:http` would warn of each one, outside the budget of the class.
+#[test]
+fn request_without_a_path_is_not_logged() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let origin = HttpOrigin::new().await;
+        let class = deploy(&server, "", &[origin.url()]).await;
+        for _ in 0..20 {
+            let result = fetch(&class, "GET", origin.url() + "?").await;
+            assert_eq!(result, "HttpRequestUriInvalid");
+        }
+        let log = server.host_log();
+        assert!(!log.contains("wasmtime_wasi"), "{log}");
+    });
+}

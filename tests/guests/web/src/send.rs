@@ -141,9 +141,11 @@ pub fn request(wish: &Wish) -> Result<OutgoingRequest, ErrorCode> {
     let set = request
         .set_scheme(Some(&scheme))
         .and_then(|()| request.set_authority(Some(&rest[..at])));
-    let path = Some(&rest[at..])
-        .filter(|path| !path.is_empty())
-        .or(Some("/"));
+    let path = match &rest[at..] {
+        "" => Some("/"),
+        "?" => None, // makes the request invalid
+        path => Some(path),
+    };
     set.and_then(|()| request.set_path_with_query(path))
         .map_err(|()| ErrorCode::HttpRequestUriInvalid)?;
     let method = match wish.method.as_str() {

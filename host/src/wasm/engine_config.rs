@@ -9,9 +9,25 @@ use std::num::NonZeroUsize;
 
 use oprc_types::limits::{KIB, MEMORY_MIB, MIB};
 use wasmtime::component::Component;
-use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+use wasmtime::{
+    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmFeatures,
+};
 
 use super::memory_limiter::TABLE_ELEMENTS_MAX;
+
+/// The features of WebAssembly that a component can use. The list is explicit, so that a new version of the engine adds none.
+///
+/// The engine is built without its garbage collector, but accepts parts of that proposal by default. A cast of a function then
+/// aborts the process. Typed function references are only needed for that proposal.
+const FEATURES: WasmFeatures = WasmFeatures::WASM2
+    .difference(WasmFeatures::GC_TYPES)
+    .union(WasmFeatures::EXTENDED_CONST)
+    .union(WasmFeatures::MEMORY64)
+    .union(WasmFeatures::MULTI_MEMORY)
+    .union(WasmFeatures::RELAXED_SIMD)
+    .union(WasmFeatures::TAIL_CALL)
+    .union(WasmFeatures::COMPONENT_MODEL)
+    .union(WasmFeatures::CM_ASYNC);
 
 /// Core module instances of one component.
 const CORE_INSTANCES_PER_COMPONENT_MAX: u32 = 128;
@@ -52,7 +68,7 @@ const IMAGE_BYTES_PER_BYTE: usize = 8;
 /// A larger image is created only if data fills half of it.
 const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
-const CODE_FORMAT: u32 = 6;
+const CODE_FORMAT: u32 = 7;
 
 /// Creates the engine for concurrent turns that have up to `places` places; see [`places_of`] and [`keeps_pages`].
 ///
@@ -173,6 +189,7 @@ pub(super) fn code_version(engine: &Engine) -> String {
 fn code_config() -> Config {
     let mut config = Config::new();
     config
+        .wasm_features(FEATURES.complement(), false)
         .epoch_interruption(true)
         .concurrency_support(false)
         .wasm_backtrace_max_frames(NonZeroUsize::new(BACKTRACE_FRAMES_MAX));

@@ -43,11 +43,14 @@ const ELEMENT_BYTES: usize = size_of::<wasmtime::ValRaw>();
 /// The engine decodes the metadata of machine code, such as types and initial tables. That takes up to about this many times its
 /// size.
 const METADATA_FACTOR: usize = 32;
+/// What a core function type counts. Each loaded component has an array with up to 4 bytes for every type of its engine. So a
+/// type can cost 2 KiB in 512 components, even after its own was evicted. This keeps the arrays below an eighth of the limit.
+pub(super) const CORE_TYPE_BYTES: usize = 16 * 1024;
 
 /// What a component needs in the memory of the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Footprint {
-    /// Bytes while the component is loaded: its machine code and data, and the decoded metadata.
+    /// Bytes while the component is loaded: its machine code and data, the decoded metadata, and its core types.
     pub(super) loaded_bytes: usize,
     /// Bytes for each turn: the contexts of its instances, their passive element segments and their tables of handles.
     pub(super) instance_bytes: usize,
@@ -69,9 +72,11 @@ impl Footprint {
         code: &[u8],
     ) -> wasmtime::Result<Self> {
         let decoded_bytes = metadata_bytes(code)?.saturating_mul(METADATA_FACTOR);
+        let translated = translate(engine, component)?;
+        let type_bytes = translated.core_types * CORE_TYPE_BYTES;
         Ok(Self {
-            loaded_bytes: code.len().saturating_add(decoded_bytes),
-            instance_bytes: instance_bytes(engine, component)?,
+            loaded_bytes: (code.len() + type_bytes).saturating_add(decoded_bytes),
+            instance_bytes: translated.instance_bytes,
             is_async: engine.get_concurrency_support(),
         })
     }
@@ -109,7 +114,15 @@ fn metadata_bytes(code: &[u8]) -> wasmtime::Result<usize> {
     Ok(usize::try_from(section.size())?)
 }
 
-fn instance_bytes(engine: &Engine, component: &[u8]) -> wasmtime::Result<usize> {
+/// What the translator of the engine shows about a component.
+struct Translated {
+    /// See [`Footprint::instance_bytes`].
+    instance_bytes: usize,
+    /// The number of different function types in all core modules and adapters.
+    core_types: usize,
+}
+
+fn translate(engine: &Engine, component: &[u8]) -> wasmtime::Result<Translated> {
     let mut tunables = Tunables::default_host();
     tunables.concurrency_support = engine.get_concurrency_support();
     let mut validator = Validator::new_with_features(engine.get_wasm_features());
@@ -137,7 +150,10 @@ fn instance_bytes(engine: &Engine, component: &[u8]) -> wasmtime::Result<usize> 
             bytes = bytes.saturating_add(core_instance_bytes(&modules[*index].module));
         }
     }
-    Ok(bytes)
+    Ok(Translated {
+        instance_bytes: bytes,
+        core_types: types.module_types_builder().wasm_types().count(),
+    })
 }
 
 /// What a turn needs more in the async engine.

@@ -37,9 +37,7 @@ pub(super) fn check_positions(body: &FunctionBody<'_>) -> Result<Vec<usize>, Bin
         match operator {
             Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => depth += 1,
             Operator::End => depth = depth.saturating_sub(1),
-            Operator::Call { .. } | Operator::CallIndirect { .. } | Operator::CallRef { .. } => {
-                has_calls = true;
-            }
+            Operator::Call { .. } | Operator::CallIndirect { .. } => has_calls = true,
             Operator::TableCopy { .. }
             | Operator::TableFill { .. }
             | Operator::TableInit { .. } => operators += TABLE_OPERATORS - 1,
@@ -56,17 +54,13 @@ pub(super) fn check_positions(body: &FunctionBody<'_>) -> Result<Vec<usize>, Bin
 /// function without a check, such as `context.get`.
 fn is_exit(operator: &Operator<'_>, depth: u32) -> Result<bool, BinaryReaderError> {
     Ok(match operator {
-        Operator::Return
-        | Operator::ReturnCall { .. }
-        | Operator::ReturnCallIndirect { .. }
-        | Operator::ReturnCallRef { .. } => true,
+        Operator::Return | Operator::ReturnCall { .. } | Operator::ReturnCallIndirect { .. } => {
+            true
+        }
         Operator::End => depth == 0,
-        Operator::Br { relative_depth }
-        | Operator::BrIf { relative_depth }
-        | Operator::BrOnNull { relative_depth }
-        | Operator::BrOnNonNull { relative_depth }
-        | Operator::BrOnCast { relative_depth, .. }
-        | Operator::BrOnCastFail { relative_depth, .. } => *relative_depth == depth,
+        Operator::Br { relative_depth } | Operator::BrIf { relative_depth } => {
+            *relative_depth == depth
+        }
         Operator::BrTable { targets } => {
             let labels: Vec<u32> = targets.targets().collect::<Result<_, _>>()?;
             targets.default() == depth || labels.contains(&depth)

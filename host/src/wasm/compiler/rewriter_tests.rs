@@ -71,26 +71,25 @@ fn no_kind_of_call_or_exit_avoids_the_check() {
     let padding = "nop ".repeat(SHORT_FUNCTION_OPERATORS_MAX);
     for body in [
         "(call_indirect (type $empty) (i32.const 0))",
-        "(call_ref $empty (ref.func $tick))",
         "(call $tick) (block return)",
         "(call $tick) (return_call $tick)",
         "(call $tick) (return_call_indirect (type $empty) (i32.const 0))",
-        "(call $tick) (return_call_ref $empty (ref.func $tick))",
         "(loop (block (call $tick) (br 2)))",
         "(call $tick) (block) (if (i32.const 0) (then) (else (br_if 1 (i32.const 1))))",
         "(call $tick) (block (br_table 1 0 (i32.const 0)))",
         "(call $tick) (block (br_table 0 1 (i32.const 1)))",
-        "(call $tick) (drop (br_on_null 0 (ref.null func)))",
     ] {
         assert!(is_interrupted(&format!("{padding} {body}")), "{body}");
     }
 }
 
-/// These features have further blocks and exits.
+/// These features have further blocks, calls and exits.
 #[test]
 fn engine_has_no_control_flow_that_the_checks_ignore() {
     let ignored = WasmFeatures::EXCEPTIONS
         | WasmFeatures::LEGACY_EXCEPTIONS
+        | WasmFeatures::FUNCTION_REFERENCES
+        | WasmFeatures::GC
         | WasmFeatures::STACK_SWITCHING
         | WasmFeatures::CUSTOM_DESCRIPTORS;
     for engine in [new_compiler_engine(0), new_async_compiler_engine(0)] {

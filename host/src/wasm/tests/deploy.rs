@@ -181,6 +181,27 @@ async fn unsupported_features_are_named_with_an_alternative() {
     }
 }
 
+/// The engine is built without the functions that the code for subtypes and casts calls. Such a call would abort the process.
+#[tokio::test]
+async fn garbage_collection_and_typed_function_references_are_rejected() {
+    let (gc, references) = ("garbage collection", "typed function references");
+    for (items, feature) in [
+        ("(type (sub (func)))", gc),
+        ("(rec (type (func)) (type (func)))", gc),
+        ("(type (struct))", gc),
+        ("(func (drop (ref.test funcref (ref.null func))))", gc),
+        ("(func (param externref))", gc),
+        ("(type $t (func)) (func (param (ref $t)))", references),
+        ("(func $f) (table 1 funcref (ref.func $f))", references),
+    ] {
+        let detail = rejection_of_text(&format!("(component (core module {items}))")).await;
+        assert!(
+            detail.contains(feature) && detail.ends_with("does not support"),
+            "{items}: {detail}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn functions_of_a_language_toolchain_are_not_methods() {
     let exporting_init = |params: &str| {

@@ -99,6 +99,7 @@ mod incoming_http_limits;
 mod incoming_http_uploads;
 mod json_forms;
 mod jwt;
+mod jwt_issuer_tls;
 mod key_revocation;
 mod keyvalue;
 mod limits;

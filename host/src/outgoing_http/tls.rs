@@ -3,14 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use oprc_tls::ChainLimit;
+use oprc_tls::https_client_config;
 use oprc_types::egress::Host;
 use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
+use tokio_rustls::rustls;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use wasmtime_wasi_http::Error;
 
 use super::limited_stream::LimitedStream;
@@ -45,38 +44,13 @@ impl TlsClient {
 }
 
 async fn connector() -> Result<TlsConnector, Error> {
-    let loaded = tokio::task::spawn_blocking(load_roots).await;
-    let roots = loaded.map_err(|error| Error::InternalError(Some(error.to_string())))?;
-    if roots.is_empty() {
-        tracing::error!(
-            "no trusted root certificates found: https requests of guests fail; set SSL_CERT_FILE"
-        );
-        return Err(Error::ConfigurationError);
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-    let verifier = verifier
-        .build()
-        .map_err(|error| Error::InternalError(Some(error.to_string())))?;
-    let config =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config = tokio::task::spawn_blocking(https_client_config).await;
     let config = config.map_err(|error| Error::InternalError(Some(error.to_string())))?;
-    let mut config = config
-        .dangerous()
-        .with_custom_certificate_verifier(ChainLimit::new(verifier))
-        .with_no_client_auth();
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    let config = config.map_err(|error| {
+        tracing::error!(%error, "https requests of guests fail");
+        Error::ConfigurationError
+    })?;
     Ok(TlsConnector::from(Arc::new(config)))
-}
-
-fn load_roots() -> RootCertStore {
-    let found = rustls_native_certs::load_native_certs();
-    for error in found.errors {
-        tracing::warn!(%error, "cannot read a trusted root certificate");
-    }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
-    roots
 }
 
 fn tls_error(error: &io::Error) -> Error {

@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::time::Duration;
 
+use oprc_tls::https_client_config;
 use oprc_types::loopback::is_loopback;
 use reqwest::header::{ACCEPT, CACHE_CONTROL};
 use reqwest::redirect::Policy;
@@ -33,10 +34,15 @@ pub(super) struct FetchedKeys {
 
 impl JwksFetcher {
     pub(super) fn new(url: Url) -> Result<Self, IssuerKeysError> {
-        let builder = Client::builder()
+        let mut builder = Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(FETCH_TIMEOUT)
             .redirect(Policy::none());
+        if url.scheme() == "https" {
+            let tls = https_client_config()
+                .map_err(|error| IssuerKeysError::Client(error.to_string()))?;
+            builder = builder.use_preconfigured_tls(tls);
+        }
         // a proxy could not reach servers on this machine
         let is_local = url.host_str().is_some_and(is_loopback);
         let builder = if is_local {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::handlers::object_json::{WriteKind, read_object, write_object};
 use crate::http::api_error::ApiError;
-use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, UNCOUNTED_BYTES, detached};
+use crate::http::request::body::{DETACHED_BYTES_MAX, RequestBody, detached, reserve_expanded};
 use crate::http::request::etag;
 use crate::http::request::etag::ReadCondition;
 use crate::http::request::idempotency_key::IdempotencyKey;
@@ -243,10 +243,7 @@ pub(crate) async fn apply_write(
     write: ObjectWrite,
     id: &IdempotencyKey,
 ) -> Result<Written, ApiError> {
-    let counted_bytes = decoded_bytes(&write.fields).saturating_sub(UNCOUNTED_BYTES);
-    let _memory = (counted_bytes > 0)
-        .then(|| state.admission.reserve_body_memory(caller, counted_bytes))
-        .transpose()?;
+    let _memory = reserve_expanded(&state.admission, caller, decoded_bytes(&write.fields))?;
     let message = WriteObject {
         class: class.as_str().to_owned(),
         object: object.as_str().to_owned(),

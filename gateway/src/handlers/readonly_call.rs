@@ -14,6 +14,7 @@ use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
 use crate::handlers::invoke::{guest_headers, respond};
 use crate::handlers::logs;
 use crate::http::api_error::ApiError;
+use crate::http::request::body::reserve_expanded;
 use crate::http::request::etag::{self, ReadCondition};
 use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::media_type::accepted_form;
@@ -57,9 +58,16 @@ pub(crate) async fn call(
                 .hint("use POST; only methods that the manifest lists in `readonly` support GET"),
         );
     }
+    let payload = arguments(params, &query)?;
+    // each absent list adds its name
+    let _memory = reserve_expanded(
+        &context.state.admission,
+        context.caller.name(),
+        payload.len(),
+    )?;
     let request = InvocationRequest {
         address,
-        payload: arguments(params, &query)?,
+        payload,
         form: PayloadForm::Json,
         accept: accepted_form(context.headers()),
         id: IdempotencyKey::generate(),

@@ -19,7 +19,7 @@ use super::requests::Client;
 use crate::auth::Permission;
 use crate::handlers::invocation_request::MethodAddress;
 use crate::http::api_error::{ApiError, retry_after_ms};
-use crate::http::request::body::UNCOUNTED_BYTES;
+use crate::http::request::body::reserve_expanded;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::idempotency_key::IdempotencyKey;
 
@@ -86,12 +86,8 @@ impl ObjectConnection {
         };
         let payload = event.arguments(&self.id);
         // escapes in JSON make a message up to six times as large, and the arguments stay in memory between attempts
-        let counted_bytes = payload.len().checked_sub(UNCOUNTED_BYTES);
         let Client { state, caller, .. } = &self.client;
-        let memory =
-            counted_bytes.map(|bytes| state.admission.reserve_body_memory(caller.name(), bytes));
-        let _memory = memory
-            .transpose()
+        let _memory = reserve_expanded(&state.admission, caller.name(), payload.len())
             .map_err(|error| error.on("invoke", address))?;
         let start = Instant::now();
         let mut deadline = Deadline::default_from(start);

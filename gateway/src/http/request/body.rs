@@ -234,6 +234,19 @@ pub(crate) async fn read_to_end(
     })
 }
 
+/// Reserves memory for `bytes` that the gateway has built from a smaller request of `caller`, except for [`UNCOUNTED_BYTES`].
+///
+/// # Errors
+/// `overloaded` without free memory.
+pub(crate) fn reserve_expanded(
+    admission: &Admission,
+    caller: &str,
+    bytes: usize,
+) -> Result<Option<CallerShare>, ApiError> {
+    let reserve = || admission.reserve_body_memory(caller, bytes - UNCOUNTED_BYTES);
+    (bytes > UNCOUNTED_BYTES).then(reserve).transpose()
+}
+
 /// Copies a small part of a request. A host in this process may keep the part after the request, and counts only its length.
 /// A slice would keep the whole body, which can be 32 MiB of padding.
 pub(crate) fn detached(part: Bytes) -> Bytes {
@@ -267,4 +280,25 @@ pub(crate) fn timed_out() -> ApiError {
 
 fn aborted(error: &BodyAborted) -> ApiError {
     ApiError::invalid(format!("the body is incomplete: {error}")).execution(Execution::NotRun)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::admission::AdmissionLimits;
+
+    #[test]
+    fn expanded_request_past_the_uncounted_bytes_needs_memory() {
+        let admission = Admission::new(AdmissionLimits {
+            calls_min: 1,
+            calls_max: 1,
+            queue_delay_us: 1,
+            body_bytes_max: 1_024,
+            response_bytes_max: 1,
+        });
+        let _all = reserve_expanded(&admission, "", UNCOUNTED_BYTES + 1_024).unwrap();
+        assert!(reserve_expanded(&admission, "", UNCOUNTED_BYTES).is_ok());
+        assert!(reserve_expanded(&admission, "", UNCOUNTED_BYTES + 1).is_err());
+    }
 }

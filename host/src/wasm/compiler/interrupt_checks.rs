@@ -16,6 +16,8 @@ pub(super) const CHECK: [u8; 3] = [0x03, 0x40, 0x0b];
 pub(super) const SHORT_FUNCTION_OPERATORS_MAX: usize = 256;
 /// The engine does not check before a bulk operation on a table with up to this many elements. It counts as one operator for each.
 const TABLE_OPERATORS: usize = 128;
+/// What an operator counts that the engine compiles to a call into the host, such as `ref.func`.
+const HOST_CALL_OPERATORS: usize = 128;
 
 /// Returns the offsets of the operators that need a check before them, in ascending order. The function must be valid.
 ///
@@ -41,6 +43,10 @@ pub(super) fn check_positions(body: &FunctionBody<'_>) -> Result<Vec<usize>, Bin
             Operator::TableCopy { .. }
             | Operator::TableFill { .. }
             | Operator::TableInit { .. } => operators += TABLE_OPERATORS - 1,
+            Operator::RefFunc { .. }
+            | Operator::ElemDrop { .. }
+            | Operator::TableGrow { .. }
+            | Operator::MemoryGrow { .. } => operators += HOST_CALL_OPERATORS - 1,
             _ => {}
         }
     }

@@ -62,8 +62,15 @@ fn function_past_the_limit_checks_before_it_returns() {
     assert!(!is_interrupted(&body(SHORT_FUNCTION_OPERATORS_MAX)));
     assert!(is_interrupted(&body(SHORT_FUNCTION_OPERATORS_MAX + 1)));
     let copy = "(table.copy (i32.const 0) (i32.const 0) (i32.const 0))";
-    assert!(!is_interrupted(&format!("(call $tick) {copy}")));
-    assert!(is_interrupted(&format!("(call $tick) {copy} {copy}")));
+    for slow in [
+        copy,
+        "(drop (ref.func $tick))",
+        "(elem.drop 0)",
+        "(drop (table.grow (ref.null func) (i32.const 0)))",
+    ] {
+        assert!(!is_interrupted(&format!("(call $tick) {slow}")));
+        assert!(is_interrupted(&format!("(call $tick) {slow} {slow}")));
+    }
 }
 
 #[test]

@@ -21,6 +21,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::fetch::ComponentFetcher;
+use crate::components::load::{component_missing, load_component};
 use crate::components::replaced_definitions::{ReplacedDefinitions, definition_bytes};
 use crate::configuration::{ClassConfig, SecretKeys, secret_id};
 use crate::fairness::Shareholder;
@@ -438,40 +439,6 @@ pub(crate) fn find_class<'v>(
     name: &ClassName,
 ) -> Result<&'v Class, Problem> {
     view.class(name.as_str()).ok_or_else(|| not_found(name))
-}
-
-/// Loads a component for `holder`, and fetches it from another host if this one does not store it.
-///
-/// # Errors
-/// `not-found` if the cluster has no other host, `unavailable` if no host provides it, `invalid-component` if it cannot run.
-pub(crate) async fn load_component(
-    odgm: &Odgm,
-    runtime: &Runtime,
-    fetcher: &ComponentFetcher,
-    digest: &Digest,
-    holder: &Shareholder,
-    purpose: LoadPurpose,
-) -> Result<Arc<LoadedComponent>, Problem> {
-    match runtime.load(digest, holder, purpose).await {
-        // in a cluster of one host the component is lost, and a retry would not help
-        Err(problem)
-            if problem.kind() == Code::NotFound && odgm.catalog().view().nodes.len() > 1 =>
-        {
-            fetcher.fetch(*digest, None).await?;
-            runtime.load(digest, holder, purpose).await
-        }
-        loaded => loaded,
-    }
-}
-
-/// Maps `not-found` for the component of a deployed class to `internal`, because the caller named an existing class.
-pub(crate) fn component_missing(problem: Problem) -> Problem {
-    if problem.kind() != Code::NotFound {
-        return problem;
-    }
-    Problem::new(Code::Internal, problem.detail)
-        .with_execution(Execution::NotRun)
-        .hint("deploy the class again")
 }
 
 /// The problem of a request whose revision is gone. Its caller retries.

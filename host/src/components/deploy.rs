@@ -24,9 +24,10 @@ use oprc_types::wire::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::components::class_registry::{component_missing, egress_policy, load_component};
+use crate::components::class_registry::egress_policy;
 use crate::components::deployments::{Deployments, NewDeployment, Progress};
 use crate::components::fetch::ComponentFetcher;
+use crate::components::load::{component_missing, load_component};
 use crate::configuration::SecretKeys;
 use crate::fairness::Shareholder;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};

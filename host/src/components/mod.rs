@@ -7,5 +7,6 @@ pub(crate) mod deployments;
 pub(crate) mod fetch;
 pub(crate) mod gc;
 pub(crate) mod instance_expiry;
+mod load;
 pub(crate) mod preload;
 mod replaced_definitions;

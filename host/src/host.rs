@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use oprc_mesh::{Mesh, MeshError};
 use oprc_odgm::Odgm;
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
+use oprc_types::access::ClassPatterns;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -50,6 +51,8 @@ pub struct HostConfig {
     pub share_code: bool,
     /// The classes of teams may use async functions and WASI 0.3.
     pub allow_team_async: bool,
+    /// The classes whose code this host does not run.
+    pub paused_classes: ClassPatterns,
 }
 
 /// Why a host does not start.
@@ -90,6 +93,10 @@ impl Host {
     /// # Errors
     /// [`HostError`] with the part that failed.
     pub async fn start(config: HostConfig, mesh: Mesh, odgm: Arc<Odgm>) -> Result<Self, HostError> {
+        if !config.paused_classes.patterns.is_empty() {
+            let classes = config.paused_classes.patterns.join(",");
+            tracing::warn!(classes, "this host runs no code of the paused classes");
+        }
         let code_peers = config.share_code.then(|| CodePeers {
             own_id: odgm.node_id(),
             network: Arc::new(mesh.clone()),
@@ -123,6 +130,7 @@ impl Host {
             runtime.clone(),
             fetcher.clone(),
             secret_keys.clone(),
+            config.paused_classes,
         ));
         let turns = Arc::new(TurnExecutor::new(
             odgm.clone(),

@@ -4,10 +4,13 @@ use oprc_tests::{Class, Kind, Object, Server, both, both_kinds, eventually, gues
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-use crate::async_invocations::{accepted, later};
+use crate::async_invocations::{accepted, decided, later, read_invocation};
 use crate::authorization::{closed, key};
 
-both_kinds!(only_an_administrator_purges_a_suspended_class);
+both_kinds!(
+    only_an_administrator_purges_a_suspended_class,
+    host_runs_no_code_of_a_paused_class
+);
 both!(
     read_only_class_keeps_its_timers,
     waiting_call_of_a_read_only_class_can_be_cancelled,
@@ -281,4 +284,33 @@ async fn only_an_administrator_purges_a_suspended_class(kind: Kind) {
         .await
         .expect(204);
     root.delete(&purge).send().await.expect(204);
+}
+
+async fn host_runs_no_code_of_a_paused_class(kind: Kind) {
+    let server = Server::start(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let paused = Class::deploy(&server, "Paused", guests::caller(), "").await;
+    let other = Class::deploy(&server, "Other", guests::caller(), "").await;
+    let restart = async |env: &[(&str, &str)]| {
+        server.kill_host();
+        server.start_host_with(env);
+        server.ready().await;
+    };
+    let add = |class: &Class| class.object("a").method("add").json(&json!({ "by": 1 }));
+    restart(&[("OPRC_PAUSE_CLASSES", "Absent,Paused*")]).await;
+    eventually("the other class runs", || async {
+        (add(&other).send().await.status == 200).then_some(())
+    })
+    .await;
+    let refused = add(&paused).send().await.problem(Code::Suspended);
+    assert_eq!(refused["outcome"], "not-run");
+    let location = accepted(&later(add(&paused)).send().await);
+    eventually("the asynchronous call is postponed", || async {
+        let invocation = read_invocation(&paused, &location).await;
+        invocation.to_string().contains("suspended").then_some(())
+    })
+    .await;
+
+    restart(&[]).await;
+    assert_eq!(decided(&paused, &location).await["state"], "done");
 }

@@ -1,10 +1,12 @@
-//! Flags about the compiler of a host.
+//! Flags about the compiler of a host, and the code that it runs.
 
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
 use oprc_host::{CompilerConfig, CompilerProgram};
+use oprc_types::access::ClassPattern;
 
+use super::gateway_limits::class_pattern;
 use crate::duration;
 
 /// The smallest limit on memory. The compiler itself needs some of it.
@@ -42,6 +44,11 @@ pub(crate) struct CompilerArgs {
     /// Let classes that were deployed with a key for only some classes use async functions and WASI 0.3; set it on all hosts
     #[arg(long, env = "OPRC_ALLOW_TEAM_ASYNC", hide_short_help = true)]
     pub(crate) allow_team_async: bool,
+    /// Run no code of these classes, such as `Order,Shop*` or `*`, so that you can remove one that crashes its host
+    ///
+    /// Their calls fail, and their messages wait.
+    #[arg(long, env = "OPRC_PAUSE_CLASSES", value_name = "CLASSES", value_delimiter = ',', value_parser = class_pattern, hide_short_help = true)]
+    pub(crate) pause_classes: Vec<ClassPattern>,
 }
 
 impl CompilerArgs {

@@ -182,7 +182,7 @@ pub(crate) struct LimitArgs {
     pub(crate) default_consistency: DefaultConsistency,
 }
 
-fn class_pattern(text: &str) -> Result<ClassPattern, &'static str> {
+pub(super) fn class_pattern(text: &str) -> Result<ClassPattern, &'static str> {
     ClassPattern::parse(text)
         .ok_or("use the name of a class, or the beginning of names followed by *")
 }

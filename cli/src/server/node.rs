@@ -9,6 +9,7 @@ use oprc_gateway::MetricSources;
 use oprc_host::{Host, HostConfig, SecretKeys};
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{Odgm, OdgmConfig};
+use oprc_types::access::ClassPatterns;
 use oprc_types::id::NodeId;
 
 use super::{compiler_program, mesh_config};
@@ -60,6 +61,7 @@ impl Node {
             secret_keys,
             share_code: compiler_args.share_code,
             allow_team_async: compiler_args.allow_team_async,
+            paused_classes: ClassPatterns::new(compiler_args.pause_classes.clone()),
         };
         // before the host announces itself: its peers send Raft messages as soon as they see it
         let receiving = mesh.receive_datagrams(odgm.receiver()).await;

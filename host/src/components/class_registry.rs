@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::Odgm;
-use oprc_types::access::Team;
+use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{
     CatalogView, Class, ClassAccess, ClassList, ClassSettings, ConfigEntry, InstancePolicy,
@@ -100,6 +100,8 @@ pub(crate) struct ClassRegistry {
     runtime: Runtime,
     fetcher: ComponentFetcher,
     secret_keys: SecretKeys,
+    /// The classes that this host does not load.
+    paused: ClassPatterns,
     loaded: RwLock<HashMap<ClassName, Vec<Arc<ClassDefinition>>>>,
     /// The deployed classes at the last load. They include all of `loaded`.
     deployed: Mutex<ClassList>,
@@ -114,12 +116,14 @@ impl ClassRegistry {
         runtime: Runtime,
         fetcher: ComponentFetcher,
         secret_keys: SecretKeys,
+        paused: ClassPatterns,
     ) -> Self {
         Self {
             odgm,
             runtime,
             fetcher,
             secret_keys,
+            paused,
             loaded: RwLock::default(),
             deployed: Mutex::default(),
             replaced: Mutex::new(ReplacedDefinitions::new()),
@@ -136,7 +140,7 @@ impl ClassRegistry {
     ///
     /// # Errors
     /// `not-found` for the class, `unavailable` if its component cannot be fetched, `overloaded` if it cannot be loaded now,
-    /// `stale-class` if it is replaced at this moment.
+    /// `stale-class` if it is replaced at this moment, `suspended` if it is paused.
     pub(crate) async fn resolve(
         &self,
         name: &ClassName,
@@ -180,7 +184,7 @@ impl ClassRegistry {
                 return self.store(self.define(name, class, &set_config, component)?);
             }
             drop(view);
-            let component = self.component(&digest, &holder).await?;
+            let component = self.component(name, &digest, &holder).await?;
             ready = Some((digest, holder, component));
         }
     }
@@ -302,15 +306,19 @@ impl ClassRegistry {
     ) -> Result<LoadedClass, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
         let holder = Shareholder::new(name, class.settings.team());
-        let component = self.component(&digest, &holder).await?;
+        let component = self.component(name, &digest, &holder).await?;
         self.define(name, class, &set_config, component)
     }
 
     async fn component(
         &self,
+        name: &ClassName,
         digest: &Digest,
         holder: &Shareholder,
     ) -> Result<Arc<LoadedComponent>, Problem> {
+        if self.paused.contain(name.as_str()) {
+            return Err(paused(name));
+        }
         let purpose = LoadPurpose::Calls;
         let load = load_component(
             &self.odgm,
@@ -439,6 +447,15 @@ pub(crate) fn find_class<'v>(
     name: &ClassName,
 ) -> Result<&'v Class, Problem> {
     view.class(name.as_str()).ok_or_else(|| not_found(name))
+}
+
+fn paused(name: &ClassName) -> Problem {
+    Problem::new(
+        Code::Suspended,
+        format!("class {name} is paused on its host"),
+    )
+    .with_execution(Execution::NotRun)
+    .hint("an administrator ends this by starting the hosts without --pause-classes")
 }
 
 /// The problem of a request whose revision is gone. Its caller retries.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{NewRevision, Odgm, OdgmConfig};
+use oprc_types::access::ClassPatterns;
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::AuditedOperation;
@@ -100,6 +101,7 @@ impl TestHost {
             runtime.clone(),
             fetcher,
             SecretKeys::default(),
+            ClassPatterns::default(),
         ));
         let turns = Arc::new(TurnExecutor::new(
             odgm.clone(),

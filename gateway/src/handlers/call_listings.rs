@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use hyper::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::access::Action;
+use oprc_types::access::{Action, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{Answer, CallListing, CallPage, ListCalls, ListedCall, Op};
@@ -66,7 +66,7 @@ struct CallSenderDocument {
 
 impl ListedCallDocument {
     fn new(class: &ClassName, reader: &Caller, call: ListedCall) -> Self {
-        let (key, owner) = split_invocation_id(&call.invocation);
+        let (key, owner) = key_and_owner(&call.invocation);
         let caller = [call.caller.as_str(), owner]
             .into_iter()
             .find(|name| !name.is_empty());
@@ -87,6 +87,16 @@ impl ListedCallDocument {
             expires_at_ms: call.expires_ms,
             version: call.version,
         }
+    }
+}
+
+/// Splits the id of a client's call. That of a nested call has a space too, but names no client.
+fn key_and_owner(invocation: &str) -> (&str, &str) {
+    let (key, owner) = split_invocation_id(invocation);
+    if owner.starts_with(KEY_CALLER_PREFIX) || owner.starts_with(JWT_CALLER_PREFIX) {
+        (key, owner)
+    } else {
+        (invocation, "")
     }
 }
 
@@ -220,5 +230,17 @@ async fn read(
     {
         Answer::Calls(page) => Ok(page),
         _ => Err(ApiError::unexpected_answer()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_of_a_nested_call_names_no_client() {
+        assert_eq!(key_and_owner("nested 0f"), ("nested 0f", ""));
+        assert_eq!(key_and_owner("nested key:ci"), ("nested", "key:ci"));
+        assert_eq!(key_and_owner("k jwt:alice"), ("k", "jwt:alice"));
     }
 }

@@ -29,6 +29,7 @@ pub mod limits;
 pub mod loopback;
 pub mod manifest;
 pub mod path_segment;
+pub mod plain_json;
 pub mod printable;
 pub mod rate_limits;
 pub mod scalar;

@@ -8,6 +8,7 @@ use crate::catalog::{MissedRuns, Schedule};
 use crate::error::{Code, Problem};
 use crate::id::{MethodName, ObjectId, ScheduleName};
 use crate::limits::{CLASS_SCHEDULES_MAX, CRON_BYTES_MAX};
+use crate::plain_json::PlainJson;
 
 /// The time zone without the key `timezone`.
 const DEFAULT_TIME_ZONE: &str = "UTC";
@@ -24,7 +25,7 @@ pub(crate) struct ScheduleTable {
     object: Option<String>,
     method: Option<String>,
     function: Option<String>,
-    arguments: Option<Value>,
+    arguments: Option<PlainJson>,
     #[serde(default)]
     missed: MissedSetting,
 }
@@ -112,7 +113,7 @@ fn check(table: ScheduleTable) -> Result<Schedule, String> {
 }
 
 /// Returns the arguments as JSON text.
-fn check_arguments(arguments: &Value) -> Result<String, String> {
+fn check_arguments(PlainJson(arguments): &PlainJson) -> Result<String, String> {
     let text = arguments.to_string();
     if !matches!(arguments, Value::Array(_) | Value::Object(_)) || text.contains(TOML_DATE_MEMBER) {
         let allowed =
@@ -161,6 +162,15 @@ mod tests {
             ..expected
         };
         assert_eq!(schedule("function = \"report\""), Ok(function));
+    }
+
+    /// Parsing the string would bypass the limit on the levels of a manifest.
+    #[test]
+    fn no_string_in_arguments_is_parsed() {
+        let keys = r#"method = "a"
+            arguments = { "$serde_json::private::RawValue" = "[1]" }"#;
+        let expected = r#"{"$serde_json::private::RawValue":"[1]"}"#;
+        assert_eq!(schedule(keys).unwrap().arguments, expected);
     }
 
     #[test]

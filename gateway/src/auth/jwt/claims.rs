@@ -1,6 +1,7 @@
 //! Reads the claims of a JWT: issuer, audience, validity, caller and scopes.
 
 use oprc_types::access::{JWT_CALLER_PREFIX, Scopes};
+use oprc_types::plain_json::PlainJson;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, Value};
 
@@ -28,8 +29,9 @@ pub(super) fn parse(
     config: &JwtConfig,
     now_ms: u64,
 ) -> Result<Claims, JwtRejection> {
-    let claims: Map<String, Value> =
-        serde_json::from_slice(payload).map_err(|_| JwtRejection::Form)?;
+    let Ok(PlainJson(Value::Object(claims))) = serde_json::from_slice(payload) else {
+        return Err(JwtRejection::Form);
+    };
     if claims.get("iss").and_then(Value::as_str) != Some(&config.issuer) {
         return Err(JwtRejection::Issuer);
     }

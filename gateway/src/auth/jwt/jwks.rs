@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::crypto::rust_crypto::DEFAULT_PROVIDER;
 use jsonwebtoken::{Algorithm, DecodingKey};
+use oprc_types::plain_json::PlainJson;
 use serde::Deserialize;
-use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 /// Maximum size of a key set.
@@ -46,7 +46,7 @@ pub struct KeySetError(#[from] serde_json::Error);
 
 #[derive(Deserialize)]
 struct JwksDocument {
-    keys: Vec<Value>,
+    keys: Vec<PlainJson>,
 }
 
 /// The members of a key that matter for signatures. Which are present depends on the type of the key.
@@ -127,7 +127,7 @@ impl VerifyingKey {
     }
 
     /// Returns `None` for keys that are unsupported or not meant for signatures.
-    fn parse(value: Value) -> Option<Self> {
+    fn parse(PlainJson(value): PlainJson) -> Option<Self> {
         let document: JwkDocument = serde_json::from_value(value).ok()?;
         let verifies = document.usage.as_deref().is_none_or(|usage| usage == "sig")
             && document

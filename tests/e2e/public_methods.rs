@@ -1,7 +1,7 @@
 //! Other teams, and clients with only the scope `call`, can call only the public methods and functions of a class.
 //! Their failed asynchronous calls are not retried.
 
-use oprc_tests::{Class, HttpOrigin, Kind, both_kinds, eventually, guests};
+use oprc_tests::{Class, Http, HttpOrigin, Kind, both_kinds, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -82,9 +82,16 @@ async fn manifest_limits_the_code_of_other_teams(kind: Kind) {
 async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let red = team_key(&root, "Red", &["call"]).await;
-    let class = Class::deploy(&root, "Account", guests::prober(), "").await;
-    let mailer = Class::deploy(&red, "Red", guests::mailer(), "").await;
+    let plugin = team_key(&root, "ShopPlugin", &["call"]).await;
+    let mailer = Class::deploy(&plugin, "ShopPlugin", guests::mailer(), "").await;
+    // The second owner can deploy the sender, but the sender's owner cannot deploy the receiver.
+    for owner in [&root, &team_key(&root, "Shop", &[]).await] {
+        let class = Class::deploy(owner, "ShopAccount", guests::prober(), "").await;
+        assert_waiting_message_is_denied(&root, &mailer, &class).await;
+    }
+}
+
+async fn assert_waiting_message_is_denied(root: &Http, mailer: &Class, class: &Class) {
     let read_only = format!("{}/read-only", class.path());
     root.put(&read_only).send().await.expect(204);
     let post = json!({ "class": class.name, "id": "o", "method": "add", "payload": r#"{"by": 1}"#, "delay": 0 });

@@ -221,14 +221,17 @@ async fn run(
 /// Whether the sender of a message has another owner than its receiver.
 fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) -> bool {
     let from = &message.from_class;
-    let team = receiver.settings.team_classes();
-    if *from == message.class || team.is_some_and(|classes| classes.contain(from)) {
+    if *from == message.class {
         return false;
     }
     let versions = ClassName::parse(from).map(|name| turns.guests.objects.stored_versions(&name));
     let Some(sender) = versions.unwrap_or_default().pop() else {
-        // The sender is purged. Without any of these rules, the receiver may be in a cluster that has no teams.
-        return team.is_some() || receiver.settings.public_methods.is_some();
+        // The sender is purged. A receiver without a team and without public methods may be in a cluster that has no teams.
+        let settings = &receiver.settings;
+        let team = settings.team_classes();
+        return team.map_or(settings.public_methods.is_some(), |classes| {
+            !classes.contain(from)
+        });
     };
     let access = sender.settings.access.as_ref();
     access.is_some_and(|access| !access.has_same_owner(from, &message.class))

@@ -67,7 +67,10 @@ impl CatalogRead {
         };
         catalog.classes = known.classes.clone();
         catalog.classes.extend(self.catalog.classes.iter().cloned());
-        if checksum(&catalog.classes) == expected {
+        // A chosen name can have the hash 0, so the checksum alone can miss a removal.
+        let has_no_removal =
+            self.class_ids.is_empty() || self.class_ids.len() == catalog.classes.len();
+        if has_no_removal && checksum(&catalog.classes) == expected {
             return Some(catalog);
         }
         let merged = catalog.classes.clone();
@@ -324,6 +327,9 @@ mod tests {
         };
         assert_eq!(from_older_host(&deployed).as_ref(), Some(&deployed));
         assert_eq!(from_older_host(&removed), None);
+        let mut hidden_removal = read.select(&view(7, &[("A", 4), ("B", 5)]));
+        hidden_removal.classes_checksum = Some(checksum(&known.classes));
+        assert_eq!(hidden_removal.whole_catalog(&known), None);
         let other_history = view(7, &[("A", 2), ("B", 5), ("D", 3)]);
         assert_eq!(read.select(&other_history).whole_catalog(&known), None);
     }

@@ -416,7 +416,7 @@ fn request_without_a_path_is_not_logged() {
         let class = deploy(&server, "", &[origin.url()]).await;
         for _ in 0..20 {
             let result = fetch(&class, "GET", origin.url() + "?").await;
-            assert_eq!(result, "HttpRequestUriInvalid");
+            assert_eq!(result, "HttpProtocolError");
         }
         let log = server.host_log();
         assert!(!log.contains("wasmtime_wasi"), "{log}");

@@ -82,7 +82,10 @@ pub(crate) async fn call(
         Ok(invoked) => invoked,
         Err(error) => return Err(Box::pin(logs::add_output(context, address, error)).await),
     };
-    let tag = content_tag(invoked.payload.as_deref().unwrap_or_default());
+    let result = invoked.payload.clone().unwrap_or_default();
+    let tag = context
+        .encode(result.len(), move || Ok(content_tag(&result)))
+        .await?;
     let is_current = etag::for_read(context.headers(), tag)? == ReadCondition::NotModified;
     let mut response = if is_current {
         let mut response = respond(

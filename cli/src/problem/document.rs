@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use oprc_types::plain_json::PlainJson;
 use serde_json::{Map, Value};
 
 /// A problem document, with what this client found out about it.
@@ -21,7 +22,9 @@ impl Problem {
     /// Parses a problem document. Returns `None` if there is no member `code`: then the document is not from
     /// oprc.
     pub(crate) fn parse(body: &[u8]) -> Option<Self> {
-        let document: Map<String, Value> = serde_json::from_slice(body).ok()?;
+        let Ok(PlainJson(Value::Object(document))) = serde_json::from_slice(body) else {
+            return None;
+        };
         document.get("code")?.as_str()?;
         Some(Self {
             document,

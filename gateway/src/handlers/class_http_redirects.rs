@@ -14,12 +14,20 @@ use crate::http::router::parse_path;
 
 /// The beginnings of the names of the gateway's gRPC services.
 const GRPC_PACKAGES: [&str; 3] = ["oprc.v1.", "grpc.health.", "grpc.reflection."];
+/// Maximum size of a target without its query and fragment.
+const REFERENCE_BYTES_MAX: usize = 2_048;
+/// Maximum size of its host, with user and port. The parser needs quadratic time for an international name.
+const AUTHORITY_BYTES_MAX: usize = 512;
 
 /// Why the gateway does not forward a redirect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RedirectError {
     #[error("it leads to a route of the gateway outside the HTTP handler of this class")]
     OtherRoute,
+    #[error(
+        "its host has more than {AUTHORITY_BYTES_MAX} bytes, or its host and path more than {REFERENCE_BYTES_MAX}"
+    )]
+    TooLong,
     #[error("it has no single target that all clients and proxies resolve in the same way")]
     Ambiguous,
     #[error(
@@ -54,6 +62,9 @@ pub(crate) fn check_target(
     target: &str,
 ) -> Result<(), RedirectError> {
     let reference = target.split(['?', '#']).next().unwrap_or_default();
+    if reference.len() > REFERENCE_BYTES_MAX || authority(reference).len() > AUTHORITY_BYTES_MAX {
+        return Err(RedirectError::TooLong);
+    }
     if is_ambiguous(base, reference) {
         return Err(RedirectError::Ambiguous);
     }
@@ -101,6 +112,18 @@ pub(crate) fn check_repetition(
         return Err(RedirectError::OtherSite);
     }
     Ok(())
+}
+
+/// The part that a parser can take for the host, with user and port. After a scheme, it needs no slashes.
+fn authority(reference: &str) -> &str {
+    let rest = match reference.split_once(':') {
+        Some((scheme, rest)) if !scheme.contains('/') => rest,
+        _ if reference.trim_start().starts_with("//") => reference.trim_start(),
+        _ => "",
+    };
+    rest.split('/')
+        .find(|segment| !segment.is_empty())
+        .unwrap_or_default()
 }
 
 /// Whether other clients, or proxies, can arrive at another path than browsers. They differ in backslashes, tabs, encoded dot
@@ -209,6 +232,26 @@ mod tests {
             "app:///signed-in",
         ] {
             assert_eq!(check(BASE, target), Ok(()), "{target}");
+        }
+    }
+
+    #[test]
+    fn host_and_path_have_limits() {
+        for (start, bytes_max) in [
+            ("/", REFERENCE_BYTES_MAX - 1),
+            ("//a/", REFERENCE_BYTES_MAX - 4),
+            ("https://", AUTHORITY_BYTES_MAX),
+            (" //", AUTHORITY_BYTES_MAX),
+            ("ws:", AUTHORITY_BYTES_MAX),
+        ] {
+            let check = |bytes| {
+                check(
+                    BASE,
+                    &format!("{start}{}?{}", "a".repeat(bytes), "b".repeat(9_000)),
+                )
+            };
+            assert_eq!(check(bytes_max), Ok(()), "{start}");
+            assert_eq!(check(bytes_max + 1), Err(RedirectError::TooLong), "{start}");
         }
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct CompilerArgs {
     /// Run no code of these classes, such as `Order,Shop*` or `*`, so that you can remove one that crashes its host
     ///
     /// Their calls fail, and their messages wait.
-    #[arg(long, env = "OPRC_PAUSE_CLASSES", value_name = "CLASSES", value_delimiter = ',', value_parser = class_pattern, hide_short_help = true)]
+    #[arg(long, env = "OPRC_PAUSE_CLASSES", value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern, hide_short_help = true)]
     pub(crate) pause_classes: Vec<ClassPattern>,
 }
 

@@ -297,17 +297,22 @@ async fn host_runs_no_code_of_a_paused_class(kind: Kind) {
         server.ready().await;
     };
     let add = |class: &Class| class.object("a").method("add").json(&json!({ "by": 1 }));
+    suspend(&server, &paused, "on").await;
+    let location = accepted(&later(add(&paused)).send().await);
+
     restart(&[("OPRC_PAUSE_CLASSES", "Absent,Paused*")]).await;
     eventually("the other class runs", || async {
         (add(&other).send().await.status == 200).then_some(())
     })
     .await;
-    let refused = add(&paused).send().await.problem(Code::Suspended);
-    assert_eq!(refused["outcome"], "not-run");
-    let location = accepted(&later(add(&paused)).send().await);
+    suspend(&server, &paused, "off").await;
+    for call in [add(&paused), later(add(&paused))] {
+        let refused = call.send().await.problem(Code::Suspended);
+        assert_eq!(refused["outcome"], "not-run");
+    }
     eventually("the asynchronous call is postponed", || async {
         let invocation = read_invocation(&paused, &location).await;
-        invocation.to_string().contains("suspended").then_some(())
+        invocation.to_string().contains("is paused").then_some(())
     })
     .await;
 

@@ -29,6 +29,8 @@ mod fuzz_tests;
 mod grpc;
 mod handlers;
 mod http;
+mod internal_error_log;
+mod line_budget;
 mod metrics;
 mod openapi;
 mod response_buffer;

@@ -3,22 +3,16 @@
 //! Each sender has its own limit, so that a flood hides no other sender. Senders without valid credentials can have many
 //! addresses, so they are limited apart from known callers.
 
-use std::collections::HashMap;
-use std::hash::Hash;
 use std::net::IpAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use oprc_types::access::{Token, bearer_token};
 use oprc_types::error::{Code, Problem};
 use parking_lot::Mutex;
 
-/// The limits apply to periods of this length.
-const PERIOD: Duration = Duration::from_mins(1);
-/// Lines about one sender in a period.
-const LINES_MAX: u32 = 10;
-/// Callers that get lines in a period, and as many addresses with invalid credentials.
-const SENDERS_MAX: usize = 100;
+use crate::line_budget::LineBudget;
+
 /// A line has this much of the reason, which can contain text of the client.
 const REASON_CHARS_MAX: usize = 400;
 
@@ -27,15 +21,6 @@ const REASON_CHARS_MAX: usize = 400;
 pub(crate) struct RejectionLog {
     addresses: Mutex<LineBudget<Option<IpAddr>>>,
     callers: Mutex<LineBudget<String>>,
-}
-
-/// The lines of each sender in the present period.
-#[derive(Default)]
-struct LineBudget<S> {
-    period_end: Option<Instant>,
-    lines: HashMap<S, u32>,
-    /// Lines that were omitted since the last one.
-    omitted: u64,
 }
 
 impl RejectionLog {
@@ -78,46 +63,5 @@ impl RejectionLog {
             omitted = (omitted > 0).then_some(omitted),
             "denied a request"
         );
-    }
-}
-
-impl<S: Eq + Hash> LineBudget<S> {
-    /// Counts a line, and returns the number of lines that were omitted before it. Returns `None` if it is omitted too.
-    fn take(&mut self, sender: S, now: Instant) -> Option<u64> {
-        if self.period_end.is_none_or(|end| now >= end) {
-            self.period_end = Some(now + PERIOD);
-            self.lines.clear();
-        }
-        let has_room = match self.lines.get(&sender) {
-            Some(lines) => *lines < LINES_MAX,
-            None => self.lines.len() < SENDERS_MAX,
-        };
-        if !has_room {
-            self.omitted += 1;
-            return None;
-        }
-        *self.lines.entry(sender).or_default() += 1;
-        Some(std::mem::take(&mut self.omitted))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_are_limited_for_each_sender_and_period() {
-        let mut budget = LineBudget::default();
-        let now = Instant::now();
-        for _ in 0..LINES_MAX {
-            assert_eq!(budget.take(0, now), Some(0));
-        }
-        assert_eq!(budget.take(0, now), None);
-        assert_eq!(budget.take(1, now), Some(1));
-        for sender in 2..SENDERS_MAX {
-            assert_eq!(budget.take(sender, now), Some(0));
-        }
-        assert_eq!(budget.take(SENDERS_MAX, now), None);
-        assert_eq!(budget.take(0, now + PERIOD), Some(1));
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use hyper::HeaderMap;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Execution, Problem};
 use oprc_types::text::truncated;
 use prost_types::{Any, Duration};
 use tonic::Status;
@@ -12,6 +12,7 @@ use tonic_types::pb::{DebugInfo, ErrorInfo, RetryInfo, Status as StatusMessage};
 
 use super::pb;
 use crate::http::api_error::{ApiError, hint, public, retry_after_ms};
+use crate::internal_error_log::log_if_internal;
 
 /// The domain of the error codes in `ErrorInfo`.
 const DOMAIN: &str = "oprc";
@@ -24,9 +25,7 @@ const FUNCTION_ERROR_BYTES_MAX: usize = 1_536;
 /// The status of a failed call.
 #[allow(clippy::needless_pass_by_value, reason = "`map_err` passes a value")]
 pub(super) fn from_error(error: ApiError) -> Status {
-    if error.problem().kind() == Code::Internal {
-        tracing::error!(problem = %error.problem(), "a call failed");
-    }
+    log_if_internal(error.problem());
     let problem = error.problem();
     let code = public(problem.kind()).grpc_code();
     let mut message = shorten(problem_message(
@@ -170,6 +169,7 @@ fn truncate(text: &mut String, bytes_max: usize) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use oprc_types::error::Code;
     use tonic_types::StatusExt as _;
 
     fn problem_of(status: &Status) -> pb::Problem {

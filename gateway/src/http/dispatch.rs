@@ -38,6 +38,7 @@ use crate::http::request::{dot_segments, head_memory};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, without_body};
 use crate::http::router::{Resource, Verb, parse_path};
+use crate::internal_error_log::log_if_internal;
 use crate::metrics::RequestOutcome;
 use crate::shared_state::GatewayState;
 
@@ -92,9 +93,7 @@ pub(crate) async fn handle_request(
             .take(PATH_CHARS_SHOWN_MAX)
             .collect();
         let error = error.on(method_name(&parts.method), path);
-        if error.problem().kind() == Code::Internal {
-            tracing::error!(problem = %error.problem(), "request failed");
-        }
+        log_if_internal(error.problem());
         if let (Code::Denied, Some(caller)) = (error.problem().kind(), &caller_name) {
             let address = state.config.trusted_proxies.client_ip(ends, &parts.headers);
             state

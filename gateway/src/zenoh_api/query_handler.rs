@@ -29,6 +29,7 @@ use crate::http::request::idempotency_key::IdempotencyKey;
 use crate::http::request::media_type::{accepted_form, body_form};
 use crate::http::request_spans;
 use crate::http::router::Resource;
+use crate::internal_error_log::log_if_internal;
 use crate::metrics::{Protocol, RequestOutcome};
 use crate::shared_state::GatewayState;
 
@@ -83,9 +84,7 @@ impl QueryHandler for ZenohApi {
 fn error_reply(error: ApiError, key: &str) -> ClientReply {
     let key: String = key.chars().take(KEY_CHARS_SHOWN_MAX).collect();
     let error = error.on("query", key);
-    if error.problem().kind() == Code::Internal {
-        tracing::error!(problem = %error.problem(), "a query failed");
-    }
+    log_if_internal(error.problem());
     ClientReply::Error(error.document())
 }
 

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use oprc_types::error::{Code, Problem};
 use wasmtime::Store;
 use wasmtime::component::{Instance, Val};
 
+use super::error::export_is_a_type;
 use super::event_loop::EventLoop;
 use super::exported_functions::ExportedFunction;
 use super::result_memory::ResultKind;
@@ -34,7 +34,7 @@ pub(super) async fn call_with_values(
 ) -> wasmtime::Result<Option<Val>> {
     let func = instance
         .get_func(&mut *store, export.index)
-        .ok_or_else(|| Problem::new(Code::Internal, "the instance lacks an export"))?;
+        .ok_or_else(export_is_a_type)?;
     let signature = &export.signature;
     let allocations = allocations(&arguments, signature.params.iter().map(|(_, ty)| ty));
     let ty = signature.result.as_ref();

@@ -23,7 +23,7 @@ use super::component_interface::{
 };
 use super::cpu_time_and_deadline;
 use super::engine_config::{STACK_BYTES, places_of};
-use super::error::invalid;
+use super::error::{export_is_a_type, invalid};
 use super::error_mapping;
 use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
@@ -403,7 +403,7 @@ async fn call_with_values(
 ) -> wasmtime::Result<Option<Val>> {
     let func = instance
         .get_func(&mut *store, export.index)
-        .ok_or_else(|| Problem::new(Code::Internal, "the instance lacks an export"))?;
+        .ok_or_else(export_is_a_type)?;
     let signature = &export.signature;
     // no type has this value
     let no_result = || Val::Tuple(Vec::new());

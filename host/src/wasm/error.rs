@@ -26,3 +26,10 @@ pub(crate) enum RuntimeError {
 pub(super) fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(Code::InvalidComponent, detail)
 }
+
+/// The problem of a method that the engine cannot find. It describes an exported type of a function or an interface like the
+/// function or interface itself.
+pub(super) fn export_is_a_type() -> Problem {
+    invalid("the component exports only the type of a method, without code")
+        .hint("export the function or interface itself")
+}

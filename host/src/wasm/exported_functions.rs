@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::MethodName;
 use wasmtime::component::types::{ComponentFunc, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use super::error::invalid;
+use super::error::{export_is_a_type, invalid};
 use crate::value::{
     NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
 };
@@ -196,9 +196,7 @@ impl<'a> MethodCollector<'a> {
         let parent = function.parent.as_ref();
         let name = &function.name;
         let index = self.component.get_export_index(parent, name);
-        index.ok_or_else(|| {
-            Problem::new(Code::Internal, format!("the export `{name}` has no index"))
-        })
+        index.ok_or_else(export_is_a_type)
     }
 
     fn add(&mut self, name: &str, export: ExportedFunction) -> Result<(), Problem> {

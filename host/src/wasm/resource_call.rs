@@ -1,10 +1,10 @@
 //! Calls a method of an exported resource: its constructor, the method and its destructor run in one turn.
 
-use oprc_types::error::{Code, Problem};
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Instance, ResourceAny, Val};
 
 use super::call_context::CallContext;
+use super::error::export_is_a_type;
 use super::exported_functions::{Constructor, ExportedFunction};
 use super::instance_run::payload_bytes_max;
 use super::result_memory::ResultKind;
@@ -71,8 +71,7 @@ impl ResourceCall<'_> {
         reallocs: usize,
     ) -> wasmtime::Result<Option<Val>> {
         let store = &mut *self.store;
-        let func = (self.instance.get_func(&mut *store, index))
-            .ok_or_else(|| Problem::new(Code::Internal, "the instance lacks an export"))?;
+        let func = (self.instance.get_func(&mut *store, index)).ok_or_else(export_is_a_type)?;
         let mut result = func.ty(&*store).results().next().map(|_| Val::Bool(false));
         if result.is_some() {
             // this type contains the result of the method and the error of the constructor

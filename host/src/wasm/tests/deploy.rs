@@ -3,7 +3,7 @@
 use oprc_types::error::{Code, Execution};
 use oprc_types::manifest::Manifest;
 
-use super::{Fixture, class, guest};
+use super::{Fixture, call_error, class, guest, json};
 use crate::wasm::LoadPurpose;
 use crate::wasm::bench::upload;
 use crate::wasm::compiler::COMPILATIONS_MAX;
@@ -200,6 +200,18 @@ async fn garbage_collection_and_typed_function_references_are_rejected() {
             "{items}: {detail}"
         );
     }
+}
+
+#[tokio::test]
+async fn exported_type_is_an_error_of_the_component() {
+    let interface =
+        r#"(component (type $i (instance (export "g" (func)))) (export "a:b/c" (type $i)))"#;
+    let detail = rejection_of_text(interface).await;
+    assert!(detail.contains("only the type"), "{detail}");
+    let fixture = Fixture::new();
+    let function = r#"(component (type $f (func)) (export "g" (type $f)))"#;
+    let component = fixture.load_text(function).await.unwrap();
+    call_error(&component, json("g", ""), Code::InvalidComponent).await;
 }
 
 #[tokio::test]

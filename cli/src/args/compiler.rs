@@ -6,15 +6,15 @@ use clap::{ArgAction, Args};
 use oprc_host::{CompilerConfig, CompilerProgram};
 use oprc_types::access::ClassPattern;
 
-use super::gateway_limits::class_pattern;
+use super::class_pattern::class_pattern;
 use crate::duration;
 
 /// The smallest limit on memory. The compiler itself needs some of it.
 const MEMORY_MIB_MIN: u64 = 64;
 
-/// Limits on the compilation of components.
+/// Limits on the compilation of components, and on which of them run.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Compiler")]
+#[command(next_help_heading = "Components")]
 pub(crate) struct CompilerArgs {
     /// Processor time to compile a component of up to 2 MiB; larger ones get more in proportion
     ///

@@ -6,6 +6,7 @@ use clap::Args;
 use oprc_gateway::{AllowedHosts, CorsOrigins, GatewayConfig, TrustedProxies};
 use oprc_types::access::ClassPattern;
 
+use super::class_pattern::class_pattern;
 use crate::consistency::DefaultConsistency;
 use crate::duration;
 use crate::failure::Failure;
@@ -180,11 +181,6 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) default_consistency: DefaultConsistency,
-}
-
-pub(super) fn class_pattern(text: &str) -> Result<ClassPattern, &'static str> {
-    ClassPattern::parse(text)
-        .ok_or("use the name of a class, or the beginning of names followed by *")
 }
 
 impl LimitArgs {

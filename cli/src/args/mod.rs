@@ -10,6 +10,7 @@ mod backup;
 mod bench;
 mod call_listings;
 mod class_config;
+mod class_pattern;
 mod class_suspension;
 mod client;
 mod client_code;

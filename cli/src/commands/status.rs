@@ -229,7 +229,9 @@ impl Cluster {
 impl Log {
     /// The names of its partitions, such as `default/0-3,8`.
     fn partitions(&self) -> String {
-        let runs = self.partitions.chunk_by(|before, next| before + 1 == *next);
+        let runs = self
+            .partitions
+            .chunk_by(|before, next| before.checked_add(1) == Some(*next));
         let runs = runs.map(|run| match run {
             [first, .., last] => format!("{first}-{last}"),
             run => run.iter().map(u64::to_string).collect(),

@@ -156,6 +156,14 @@ mod tests {
     }
 
     #[test]
+    fn no_string_is_parsed_as_further_json() {
+        let error = serde_json::json!({ "$serde_json::private::RawValue": "[1]" });
+        let body = format!(r#"{{"code":"function-error","error":{error}}}"#);
+        let problem = Problem::parse(body.as_bytes()).unwrap();
+        assert_eq!(problem.function_error(), Some(&error));
+    }
+
+    #[test]
     fn subject_has_a_class_and_an_object() {
         for (text, class, object) in [
             ("Counter", "Counter", None),

@@ -36,6 +36,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "oprc",
         &[
             "oprc-types",
+            "oprc-tls",
             "oprc-telemetry",
             "oprc-mesh",
             "oprc-odgm",

@@ -303,6 +303,20 @@ fn deepest_document_of_the_parser_does_not_overflow_the_stack() {
     }
 }
 
+/// Before `toml_parser` 1.1.7, each misplaced bracket raised the parser's limit on levels.
+#[test]
+fn syntax_errors_do_not_overflow_the_stack() {
+    for value in [
+        "{{}=".repeat(16_000),
+        "={[]".repeat(16_000),
+        "{{}.".repeat(16_000),
+        format!("{{{}={}", "{}".repeat(21_000), "[".repeat(21_000)),
+    ] {
+        let problem = Manifest::parse(&format!("a={value}")).unwrap_err();
+        assert_eq!(problem.kind(), Code::Invalid);
+    }
+}
+
 #[test]
 fn manifest_above_64_kib_is_rejected() {
     let text = |bytes: usize| format!("#{}", "x".repeat(bytes - 1));

@@ -85,7 +85,7 @@ pub(super) fn new_engine(places: u32, keeps_pages: bool) -> wasmtime::Result<Eng
 
 /// Returns whether the main engine may keep changed pages on this system.
 pub(super) fn keeps_pages() -> bool {
-    // The scan skips pages in swap space, which the next guest could then read.
+    // The measurement of kept pages misses those in swap space, and restoring one would wait for the disk.
     let has_no_swap = fs::read_to_string("/proc/swaps").is_ok_and(|swaps| lists_no_swap(&swaps));
     has_no_swap && PoolingAllocationConfig::is_pagemap_scan_available()
 }

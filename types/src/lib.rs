@@ -19,6 +19,7 @@ pub mod clock;
 pub mod egress;
 pub mod error;
 pub mod events;
+pub mod float;
 #[cfg(test)]
 mod fuzz_tests;
 pub mod id;

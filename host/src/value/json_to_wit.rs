@@ -1,6 +1,7 @@
 //! Converts JSON to WIT values, guided by the type. This file has the types that consist of others; `json_to_wit_scalar.rs` has the
 //! rest.
 
+use oprc_types::float::parse_float;
 use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
@@ -37,14 +38,12 @@ pub(super) fn decode(
         WitType::S64 => integer(reader, ty, path, Val::S64),
         WitType::U64 => integer(reader, ty, path, Val::U64),
         WitType::F32 => float(reader, ty, path, |text| {
-            text.parse()
-                .ok()
+            parse_float(text)
                 .filter(|f: &f32| f.is_finite())
                 .map(Val::Float32)
         }),
         WitType::F64 => float(reader, ty, path, |text| {
-            text.parse()
-                .ok()
+            parse_float(text)
                 .filter(|f: &f64| f.is_finite())
                 .map(Val::Float64)
         }),

@@ -14,6 +14,7 @@
 use std::ops::Range;
 
 use oprc_types::catalog::Index;
+use oprc_types::float::parse_float;
 use oprc_types::indexes::{IndexField, IndexTime};
 use oprc_types::limits::{INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::scalar::Scalar;
@@ -97,7 +98,7 @@ fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
 /// Appends a number in the form of JSON. Doubles and 64-bit integers keep their exact order; other numbers are
 /// rounded to doubles.
 fn push_number(key: &mut Vec<u8>, text: &str) {
-    let nearest = text.parse::<f64>().unwrap_or_default() + 0.0; // turns -0 into 0
+    let nearest = parse_float::<f64>(text).unwrap_or_default() + 0.0; // turns -0 into 0
     let integer = text
         .parse::<i64>()
         .map(i128::from)

@@ -26,6 +26,7 @@ mod doctor;
 mod download;
 mod duration;
 mod failure;
+mod https_client;
 mod logging;
 mod manual_pages;
 mod message;

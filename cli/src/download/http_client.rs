@@ -12,6 +12,7 @@ use reqwest::{Client, ClientBuilder, Response, Url};
 
 use super::download_error::DownloadError;
 use crate::failure::innermost;
+use crate::https_client;
 
 /// Most redirects that one request follows.
 const REDIRECTS_MAX: usize = 5;
@@ -45,8 +46,8 @@ impl HttpClient {
                 .user_agent(concat!("oprc/", env!("CARGO_PKG_VERSION")));
             builder.build().map_err(DownloadError::Client)
         };
-        let remote = build(Client::builder())?;
-        let local = build(Client::builder().no_proxy())?;
+        let remote = build(https_client::builder())?;
+        let local = build(https_client::builder().no_proxy())?;
         Ok(Self {
             remote,
             local,

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::store_error::StoreError;
 use crate::failure::innermost;
+use crate::https_client;
 
 /// A request fails if its response does not begin or continue for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ impl HttpConnector for Connector {
         let connect_timeout = options
             .get_config_value(&ClientConfigKey::ConnectTimeout)
             .and_then(|text| humantime::parse_duration(&text).ok());
-        let client = reqwest::Client::builder()
+        let client = https_client::builder()
             .connect_timeout(connect_timeout.unwrap_or(SILENCE_MAX))
             // A signature is valid only for its own URL.
             .redirect(Policy::none())

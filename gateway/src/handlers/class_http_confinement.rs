@@ -23,6 +23,8 @@ use crate::http::api_error::{ApiError, INVOCATION_ID};
 use crate::http::request_context::RequestContext;
 use crate::http::response::ApiResponse;
 
+/// Browsers ignore a longer `Path` of a cookie, and use one above that of the handler (RFC 6265bis, 5.6).
+const COOKIE_PATH_BYTES_MAX: usize = 1_024;
 /// Without `allow-same-origin`, the page gets an origin of its own. Browsers apply the policies of the class in addition.
 const SANDBOX: HeaderValue = HeaderValue::from_static(
     "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads",
@@ -228,6 +230,9 @@ fn confined_cookie(class: &ClassName, class_id: u64, cookie: &HeaderValue) -> Op
     } else {
         b""
     };
+    if own.len() + below.len() > COOKIE_PATH_BYTES_MAX {
+        return None;
+    }
     let kept = kept.join(&b';');
     HeaderValue::from_bytes(&[&kept[..], b"; Path=", own.as_bytes(), below].concat()).ok()
 }
@@ -349,6 +354,17 @@ mod tests {
         assert_eq!(confined_request_headers(&web(), 7, &given), expected);
         let foreign = headers(&[("cookie", "session=s")]);
         assert!(confined_request_headers(&web(), 7, &foreign).is_empty());
+    }
+
+    #[test]
+    fn cookie_with_a_path_that_browsers_ignore_is_removed() {
+        let is_kept = |path_bytes: usize| {
+            let below = "/".repeat(path_bytes - own_path(&web()).len());
+            let cookie = HeaderValue::from_str(&format!("a=b; Path={below}")).unwrap();
+            confined_cookie(&web(), 7, &cookie).is_some()
+        };
+        assert!(is_kept(COOKIE_PATH_BYTES_MAX));
+        assert!(!is_kept(COOKIE_PATH_BYTES_MAX + 1));
     }
 
     #[test]

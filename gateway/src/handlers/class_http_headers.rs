@@ -14,6 +14,7 @@ const FOR_BROWSERS: &[&str] = &[
     "alt-svc",
     "clear-site-data",
     "nel",
+    "origin-agent-cluster",
     "report-to",
     "reporting-endpoints",
     "sec-*",
@@ -21,9 +22,11 @@ const FOR_BROWSERS: &[&str] = &[
     "set-login",
     "strict-transport-security",
     "uri", // an obsolete name of `Location`, which some clients follow
+    "use-as-dictionary",
 ];
-/// Headers that let a proxy send or include another resource, or take the gateway out of service.
+/// Headers that let a proxy send, include or forget another resource, or take the gateway out of service.
 const FOR_PROXIES: &[&str] = &[
+    "cache-group*",
     "edge-control",
     "fly-*",
     "surrogate-*",
@@ -83,6 +86,9 @@ mod tests {
             ("secure-session-registration", r#"(ES256);path="/api/v1""#),
             ("sec-session-registration", r#"(ES256);path="/api/v1""#),
             ("reporting-endpoints", r#"default="/api/v1""#),
+            ("use-as-dictionary", r#"match="/*""#),
+            ("origin-agent-cluster", "?0"),
+            ("cache-group-invalidation", r#""other""#),
             ("x-accel-redirect", "/api/v1"),
             ("x-sendfile", "/etc/passwd"),
             ("x-envoy-immediate-health-check-fail", "1"),

@@ -34,7 +34,7 @@ use crate::http::request::body::RequestBody;
 use crate::http::request::deadline::Deadline;
 use crate::http::request::incoming_body::IncomingBody;
 use crate::http::request::media_type::expect_no_encoding;
-use crate::http::request::{dot_segments, head_memory};
+use crate::http::request::{dot_segments, head_memory, header_lists};
 use crate::http::request_context::RequestContext;
 use crate::http::response::{ApiResponse, without_body};
 use crate::http::router::{Resource, Verb, parse_path};
@@ -140,6 +140,7 @@ async fn dispatch(
     if is_too_long(&parts.uri) {
         return Err(uri_too_long());
     }
+    header_lists::check(&parts.headers)?;
     let resource = parse_path(parts.uri.path())?;
     dot_segments::check(parts.uri.path())?;
     let (verb, operation) = resource

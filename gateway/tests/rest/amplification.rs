@@ -232,3 +232,12 @@ fn send_queue_bytes(local_port: u16, remote_port: u16) -> Option<u64> {
     let (_, queues) = table.split_once(&ports)?;
     u64::from_str_radix(&queues[..8], 16).ok()
 }
+
+#[tokio::test]
+async fn header_with_too_many_items_is_rejected() {
+    let server = start().await;
+    let request = server.request(Method::GET, "/ws");
+    let request = request.header("sec-websocket-protocol", ",".repeat(60_000));
+    let rejected = problem(request, 431, "invalid").await;
+    assert!(rejected["detail"].as_str().unwrap().contains("128 items"));
+}

@@ -6,6 +6,7 @@ pub(crate) mod deadline;
 pub(crate) mod dot_segments;
 pub(crate) mod etag;
 pub(crate) mod head_memory;
+pub(crate) mod header_lists;
 pub(crate) mod http2_body;
 pub(crate) mod idempotency_key;
 pub(crate) mod incoming_body;

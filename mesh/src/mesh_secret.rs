@@ -1,7 +1,8 @@
 //! The mesh secret. Only processes that have it can connect.
 //!
 //! Zenoh's authentication by user name and password carries it. The connecting side answers a challenge, so
-//! eavesdroppers do not see the secret. The accepting side proves nothing; that requires TLS.
+//! eavesdroppers do not see the secret. With `tcp/` endpoints, the accepting side proves nothing. With `tls/`, both sides
+//! have certificates that are derived from the secret.
 
 use std::fmt;
 use std::io::{self, PipeReader, Write as _};
@@ -9,7 +10,7 @@ use std::os::fd::AsRawFd as _;
 
 /// The user name that all processes use.
 pub(crate) const USER_NAME: &str = "oprc";
-/// An eavesdropper can test guesses against a challenge and its answer offline, so the secret must be too
+/// Strangers can test guesses offline, against a derived certificate or an overheard handshake. So the secret must be too
 /// long to guess.
 const CHARS_MIN: usize = 32;
 /// The secret is written to a pipe at once, which has space for at least 4 KiB.

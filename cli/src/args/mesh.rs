@@ -46,7 +46,7 @@ pub(crate) struct MeshListenArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = MESH_HEADING)]
 pub(crate) struct LinkArgs {
-    /// Mesh endpoint of another process to connect to, such as tcp/10.0.0.1:7447; can be repeated
+    /// Mesh endpoint of another process to connect to, such as tls/10.0.0.1:7447; can be repeated
     #[arg(
         long,
         env = "OPRC_JOIN",
@@ -54,7 +54,7 @@ pub(crate) struct LinkArgs {
         value_delimiter = ','
     )]
     pub(crate) join: Vec<String>,
-    /// Zenoh configuration file, for TLS on the mesh
+    /// Zenoh configuration file, for your own certificates on the mesh
     #[arg(
         long,
         env = "OPRC_ZENOH_CONFIG",

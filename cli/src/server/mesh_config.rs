@@ -65,7 +65,7 @@ pub(super) fn of_links(
         secret: args,
     } = links;
     let secret = secret(&args)?;
-    if zenoh_config.is_none() {
+    if zenoh_config.is_none() && secret.is_none() {
         check_certificates(&listen)?;
     }
     // all hosts of a cluster can have the same --join
@@ -101,14 +101,14 @@ pub(super) fn of_links(
     )))
 }
 
-/// Checks the endpoints to listen on if there is no Zenoh configuration. Zenoh would only report a TLS error.
+/// Checks the endpoints to listen on if there is no secret and no Zenoh configuration. Zenoh would only report a TLS error.
 fn check_certificates(listen: &[String]) -> Result<(), Failure> {
     // settings after `#` can name the certificate of a single endpoint
     let has_none = |endpoint: &&String| endpoint.starts_with("tls/") && !endpoint.contains('#');
     match listen.iter().find(has_none) {
         None => Ok(()),
         Some(endpoint) => Err(Failure::Usage(format!(
-            "mesh endpoint {endpoint} needs a certificate; name a Zenoh configuration that has one with --zenoh-config"
+            "mesh endpoint {endpoint} needs a certificate; add --mesh-secret-file to derive one, or name one in --zenoh-config"
         ))),
     }
 }
@@ -125,9 +125,21 @@ pub(super) fn listen_endpoints(flag: Vec<String>, links: &LinkArgs) -> Vec<Strin
 
 /// Joins the mesh.
 pub(super) async fn open(config: MeshConfig) -> Result<Mesh, Failure> {
+    warn_if_unencrypted(&config);
     Mesh::open(config)
         .await
         .map_err(|error| Failure::operation("joining the mesh", error))
+}
+
+/// Warns if the secret suggests more protection than the endpoints give. Opening the mesh reports errors in the configuration.
+pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
+    let endpoints = config.unencrypted_endpoints().unwrap_or_default();
+    if config.secret.is_some() && !endpoints.is_empty() {
+        tracing::warn!(
+            endpoints = endpoints.join(", "),
+            "the mesh is not encrypted, and a stranger at the address of a member can join it: replace tcp/ with tls/ in all processes"
+        );
+    }
 }
 
 fn secret(args: &MeshSecretArgs) -> Result<Option<MeshSecret>, Failure> {
@@ -216,17 +228,18 @@ mod tests {
     }
 
     #[test]
-    fn tls_endpoint_needs_a_certificate() {
-        let error = at("tls/10.0.0.1:7447", false, secret_flag(SECRET)).unwrap_err();
+    fn tls_endpoint_needs_a_secret_or_a_certificate() {
+        assert!(at("tls/10.0.0.1:7447", false, secret_flag(SECRET)).is_ok());
+        let error = at("tls/10.0.0.1:7447", false, MeshSecretArgs::default()).unwrap_err();
         assert!(
             error.contains("tls/10.0.0.1:7447") && error.contains("--zenoh-config"),
             "{error}"
         );
         assert!(
             at(
-                "tls/10.0.0.1:7447#listen_certificate_file=c.pem",
+                "tls/127.0.0.1:7447#listen_certificate_file=c.pem",
                 false,
-                secret_flag(SECRET)
+                MeshSecretArgs::default()
             )
             .is_ok()
         );
@@ -235,9 +248,9 @@ mod tests {
         fs::write(&file, "{}").unwrap();
         let links = LinkArgs {
             zenoh_config: Some(file),
-            ..links(secret_flag(SECRET))
+            ..links(MeshSecretArgs::default())
         };
-        assert!(of_links(links, vec!["tls/10.0.0.1:7447".into()], false).is_ok());
+        assert!(of_links(links, vec!["tls/127.0.0.1:7447".into()], false).is_ok());
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub(crate) async fn run(args: RouterArgs) -> Result<(), Failure> {
     OpenFiles::raise_limit()?;
     let listen = mesh_config::listen_endpoints(args.listen.mesh_listen, &args.links);
     let config = mesh_config::of_links(args.links, listen, false)?;
+    mesh_config::warn_if_unencrypted(&config);
     let router = Router::open(&config)
         .await
         .map_err(|error| Failure::operation("joining the mesh", error))?;

@@ -1,6 +1,7 @@
 //! Messages over Zenoh: the session, what it sends and how it is configured.
 
 pub(crate) mod backlogs;
+mod derived_certificates;
 pub(crate) mod frame;
 pub(crate) mod key_expressions;
 pub(crate) mod open_endpoints;

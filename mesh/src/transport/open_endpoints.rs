@@ -1,4 +1,4 @@
-//! Finds endpoints that accept connections from any process, for a warning at the start.
+//! Finds endpoints without credentials or without encryption, for the checks at the start.
 
 use oprc_types::loopback::is_loopback;
 use serde_json::Value;
@@ -44,6 +44,16 @@ impl MeshConfig {
             .collect())
     }
 
+    /// The endpoints to listen on or connect to that use a network without TLS.
+    ///
+    /// # Errors
+    /// [`MeshError::Setting`].
+    pub fn unencrypted_endpoints(&self) -> Result<Vec<String>, MeshError> {
+        let mut endpoints = endpoints(&zenoh_config::build(self, false)?);
+        endpoints.retain(|endpoint| endpoint.starts_with("tcp/") && !is_local(endpoint));
+        Ok(endpoints)
+    }
+
     /// Whether a certificate is all that another process needs to connect.
     ///
     /// # Errors
@@ -52,6 +62,12 @@ impl MeshConfig {
         let settings = zenoh_config::build(self, false)?;
         Ok(self.secret.is_none() && !requires_password(&settings) && has_mutual_tls(&settings))
     }
+}
+
+/// The endpoints to listen on, and those to connect to.
+pub(super) fn endpoints(settings: &zenoh::Config) -> Vec<String> {
+    let lists = ["listen/endpoints", "connect/endpoints"];
+    lists.map(|key| texts(&value(settings, key))).concat()
 }
 
 fn requires_password(settings: &zenoh::Config) -> bool {
@@ -148,6 +164,17 @@ mod tests {
             [(public.to_owned(), false)]
         );
         assert_eq!(open(&["tls/0.0.0.0:2"], Some("{}")).len(), 1);
+    }
+
+    #[test]
+    fn tcp_beyond_loopback_is_unencrypted() {
+        let config = MeshConfig {
+            listen: vec!["tcp/127.0.0.1:1".into(), "tcp/0.0.0.0:2".into()],
+            connect: vec!["tls/10.0.0.1:3".into(), "tcp/10.0.0.1:4".into()],
+            ..MeshConfig::default()
+        };
+        let unencrypted = config.unencrypted_endpoints().unwrap();
+        assert_eq!(unencrypted, ["tcp/0.0.0.0:2", "tcp/10.0.0.1:4"]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::config::MeshConfig;
 use crate::error::MeshError;
 
 use crate::mesh_secret::{CredentialsPipe, MeshSecret, USER_NAME};
+use crate::transport::{derived_certificates, open_endpoints};
 
 /// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so that no member can
 /// connect while there are too many. Zenoh's default is 100, for 10 s each.
@@ -19,17 +20,21 @@ const HANDSHAKES_MAX: usize = 4_096;
 const HANDSHAKE_MS_MAX: u64 = 5_000;
 /// User names and passwords in Zenoh's configuration.
 const CREDENTIALS: &str = "transport/auth/usrpwd";
+/// Certificates and other settings for TLS in Zenoh's configuration.
+const TLS: &str = "transport/link/tls";
+/// The kinds of endpoints that Zenoh uses.
+const PROTOCOLS: &str = "transport/link/protocols";
 /// How long a silent link counts as connected. It only lets calls fail early; safety does not depend on it.
 const LINK_LEASE_MS: u64 = 2_000;
 
 /// Opens a session, for a router or for another process.
 pub(crate) async fn open(config: &MeshConfig, router: bool) -> Result<Session, MeshError> {
     let mut settings = build(config, router)?;
-    let credentials = config
-        .secret
-        .as_ref()
-        .map(|secret| require_secret(secret, &mut settings))
-        .transpose()?;
+    let mut credentials = None;
+    if let Some(secret) = &config.secret {
+        derive_certificates(secret, &mut settings)?;
+        credentials = Some(require_secret(secret, &mut settings)?);
+    }
     let session = zenoh::open(settings).await;
     drop(credentials);
     session.map_err(|source| MeshError::Open {
@@ -50,10 +55,10 @@ pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, 
         None => zenoh::Config::default(),
     };
     // a process that does not listen must connect to all others itself
-    let can_be_called = !config.listen.is_empty() || has_endpoints(&settings);
+    let can_be_called = !config.listen.is_empty() || !is_default(&settings, "listen/endpoints");
     let handshakes_max = HANDSHAKES_MAX.min(config.handshakes_max.unwrap_or(usize::MAX));
     for (key, value) in defaults(router, can_be_called, handshakes_max) {
-        if settings.get_json(key).ok() == zenoh::Config::default().get_json(key).ok() {
+        if is_default(&settings, key) {
             set(&mut settings, key, &value)?;
         }
     }
@@ -115,10 +120,42 @@ fn require_secret(
     Ok(credentials)
 }
 
-/// Whether the configuration file has endpoints to listen on.
-fn has_endpoints(settings: &zenoh::Config) -> bool {
-    let endpoints = |settings: &zenoh::Config| settings.get_json("listen/endpoints").ok();
-    endpoints(settings) != endpoints(&zenoh::Config::default())
+/// Enables mutual TLS with certificates from `secret`, unless the operator has configured TLS.
+fn derive_certificates(secret: &MeshSecret, settings: &mut zenoh::Config) -> Result<(), MeshError> {
+    let error = |source| MeshError::Setting {
+        key: TLS.into(),
+        source,
+    };
+    let tls = derived_certificates::tls_settings(secret).map_err(|source| error(source.into()))?;
+    let tls = tls.map(|(key, value)| (format!("{TLS}/{key}"), value.to_string()));
+    let endpoints = open_endpoints::endpoints(settings);
+    // without `_base64`, a setting names a file
+    let is_set = |key: &str| {
+        !is_default(settings, key) || !is_default(settings, key.trim_end_matches("_base64"))
+    };
+    let names_certificate = |endpoint: &String| {
+        let (_, own_settings) = endpoint.split_once('#').unwrap_or_default();
+        own_settings.contains("certificate")
+    };
+    if tls.iter().any(|(key, _)| is_set(key)) || endpoints.iter().any(names_certificate) {
+        return Ok(());
+    }
+    for (key, value) in tls {
+        // Zenoh's own error would contain the private key
+        let inserted = settings.insert_json5(&key, &value);
+        inserted.map_err(|_| error("Zenoh rejected the certificates of the mesh secret".into()))?;
+    }
+    // otherwise the process could use a `tcp/` endpoint that another member announces
+    let is_tls = |endpoint: &String| endpoint.starts_with("tls/");
+    if !endpoints.is_empty() && endpoints.iter().all(is_tls) && is_default(settings, PROTOCOLS) {
+        set(settings, PROTOCOLS, "[\"tls\"]")?;
+    }
+    Ok(())
+}
+
+/// Whether `key` has Zenoh's default value.
+fn is_default(settings: &zenoh::Config, key: &str) -> bool {
+    settings.get_json(key).ok() == zenoh::Config::default().get_json(key).ok()
 }
 
 /// Our defaults that differ from Zenoh's. `can_be_called` says whether others can connect to this process.
@@ -235,6 +272,38 @@ mod tests {
             error.contains("usrpwd") && !error.contains("ret-"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn certificates_are_derived_unless_tls_is_configured() {
+        let secret = MeshSecret::parse(&"s".repeat(32)).unwrap();
+        let derive = |connect: &[&str], text: &str| {
+            let (_folder, zenoh_config) = file(text);
+            let config = MeshConfig {
+                connect: connect.iter().map(|&endpoint| endpoint.into()).collect(),
+                zenoh_config,
+                ..MeshConfig::default()
+            };
+            let mut settings = build(&config, false).unwrap();
+            derive_certificates(&secret, &mut settings).unwrap();
+            let is_derived = value(&settings, &format!("{TLS}/enable_mtls")) == "true";
+            (is_derived, value(&settings, PROTOCOLS))
+        };
+        let only_tls = (true, "[\"tls\"]".to_owned());
+        assert_eq!(derive(&["tls/a:1"], "{}"), only_tls);
+        let buffers = "{ transport: { link: { tls: { so_sndbuf: 65536 } } } }";
+        assert_eq!(derive(&["tls/a:1#iface=lo"], buffers), only_tls);
+        assert_eq!(derive(&["tls/a:1", "tcp/b:1"], "{}"), (true, "null".into()));
+        let configured = (false, "null".to_owned());
+        let endpoint = "tls/a:1#root_ca_certificate_file=ca.pem";
+        assert_eq!(derive(&[endpoint], "{}"), configured);
+        for tls in [
+            "root_ca_certificate: 'ca.pem'",
+            "root_ca_certificate_base64: 'YQ=='",
+        ] {
+            let text = format!("{{ transport: {{ link: {{ tls: {{ {tls} }} }} }} }}");
+            assert_eq!(derive(&["tls/a:1"], &text), configured, "{tls}");
+        }
     }
 
     #[test]

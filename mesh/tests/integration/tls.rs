@@ -1,5 +1,5 @@
-//! `--zenoh-config` enables mutual TLS. Only processes with a certificate of the mesh's authority can
-//! connect.
+//! Mutual TLS with certificates from `--zenoh-config` or from the mesh secret. Only processes with a certificate of the
+//! mesh's authority can connect.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::common::{free_endpoint, host, name_of, until_alive, until_received};
 use futures::future::join_all;
-use oprc_mesh::{Mesh, MeshConfig, PeerNetwork as _, Priority, Router};
+use oprc_mesh::{Mesh, MeshConfig, MeshSecret, PeerNetwork as _, Priority, Router};
 use oprc_types::id::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, DnValue, IsCa,
@@ -273,12 +273,21 @@ fn server_of_public_authority() -> TlsAcceptor {
 async fn member_with_its_own_authority_knows_no_public_one() {
     let folder = tempfile::tempdir().unwrap();
     let ours = authority(folder.path(), "ours");
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = MeshConfig {
-        connect: vec![format!("tls/{}", listener.local_addr().unwrap())],
         zenoh_config: Some(settings(folder.path(), "member", "ours", Some(&ours))),
         ..MeshConfig::default()
     };
+    assert_eq!(alert_of(config).await, AlertDescription::UnknownCA);
+    assert_eq!(
+        alert_of(with_secret('a')).await,
+        AlertDescription::UnknownCA
+    );
+}
+
+/// Lets a member connect to [`server_of_public_authority`], and returns why it ends the handshake.
+async fn alert_of(mut config: MeshConfig) -> AlertDescription {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    config.connect = vec![format!("tls/{}", listener.local_addr().unwrap())];
     let server = server_of_public_authority();
     let alert = async {
         // Some connections only check that the port is open.
@@ -293,5 +302,42 @@ async fn member_with_its_own_authority_knows_no_public_one() {
     let (alert, member) = tokio::join!(timeout(Duration::from_mins(1), alert), Mesh::open(config));
     drop(listener);
     member.unwrap().close().await;
-    assert_eq!(alert.unwrap(), AlertDescription::UnknownCA);
+    alert.unwrap()
+}
+
+fn with_secret(letter: char) -> MeshConfig {
+    MeshConfig {
+        secret: Some(MeshSecret::parse(&letter.to_string().repeat(32)).unwrap()),
+        ..MeshConfig::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secret_is_enough_for_mutual_tls() {
+    let [first, second] = [(); 2].map(|()| free_endpoint().replace("tcp/", "tls/"));
+    let joining = |letter| MeshConfig {
+        connect: vec![first.replace("127.0.0.1", "localhost")],
+        ..with_secret(letter)
+    };
+    let router_config = MeshConfig {
+        listen: vec![first.clone()],
+        ..with_secret('a')
+    };
+    let router = Router::open(&router_config).await.unwrap();
+    let other_secret = Mesh::open(joining('b')).await.unwrap();
+    let listening = MeshConfig {
+        listen: vec![second],
+        ..joining('a')
+    };
+    let (one, _) = host(ONE, listening).await;
+    let (two, at_two) = host(TWO, joining('a')).await;
+    until_alive(&one, TWO, true).await;
+    until_alive(&two, ONE, true).await;
+    until_received(ONE, &one, TWO, &at_two, Priority::Data).await;
+    assert!(other_secret.watch_live_nodes().borrow().is_empty());
+    assert!(name_of(&other_secret, ONE).await.is_err());
+    for mesh in [other_secret, one, two] {
+        mesh.close().await;
+    }
+    router.close().await;
 }

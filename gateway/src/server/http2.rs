@@ -29,9 +29,8 @@ use crate::server::http2_retained_streams::{RetainedStreams, TrackedBytes};
 use crate::server::http2_send_places::ConnectionPlaces;
 use crate::server::responder::{HEAD_BYTES_MAX, Responder};
 
-/// Headers of a request; one more gets 431, as from hyper for HTTP/1.1. h2 limits only their bytes, but a header can take one byte
-/// on the wire and about 90 in memory.
-const HEADERS_MAX: usize = 100;
+/// Headers of a request; one more gets 431, as from hyper for HTTP/1.1. Our copy of h2 drops all further ones.
+const HEADERS_MAX: usize = h2::FIELDS_KEPT_MAX - 1;
 /// Concurrent streams of one connection; further ones are refused.
 const STREAMS_MAX: u32 = 256;
 /// Streams that a client opened and reset before the gateway accepted them (CVE-2023-44487); one more closes
@@ -195,5 +194,30 @@ async fn silence(pings: Option<PingPong>, byte_counts: &ByteCounts) {
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use bytes::Bytes;
+
+    use super::*;
+
+    /// Names with the same hash make each further header slow.
+    #[tokio::test]
+    async fn decoder_keeps_only_one_header_beyond_the_limit() {
+        let (client, server) = tokio::io::duplex(HEAD_BYTES_MAX);
+        let (mut sender, connection) = h2::client::handshake(client).await.unwrap();
+        tokio::spawn(connection);
+        let request = (0..1_000).fold(Request::get("http://gateway/"), |request, number| {
+            request.header(format!("a{number}"), "")
+        });
+        let _response = sender
+            .send_request(request.body(()).unwrap(), true)
+            .unwrap();
+        let mut server = builder().handshake::<_, Bytes>(server).await.unwrap();
+        let (request, _) = server.accept().await.unwrap().unwrap();
+        assert_eq!(request.headers().len(), HEADERS_MAX + 1);
     }
 }

@@ -23,7 +23,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::args::{Cli, Command, LogFormat};
 use crate::failure::Failure;
-use crate::zenoh_log::{self, HarmlessEventFilter};
+use crate::zenoh_log::{self, HiddenEventFilter};
 
 /// Zenoh's `info` and openraft's `warn` are about their internals, and appear at every start.
 const SERVER_FILTER: &str = "info,zenoh=warn,zenoh_transport=warn,zenoh_link=warn,openraft=error";
@@ -176,11 +176,11 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
                 .with_ansi(is_terminal)
                 .fmt_fields(EscapedFields)
                 .finish();
-            subscriber.with(HarmlessEventFilter).init();
+            subscriber.with(HiddenEventFilter).init();
         }
         LogFormat::Json => {
             let subscriber = subscriber.json().flatten_event(true).finish();
-            subscriber.with(HarmlessEventFilter).init();
+            subscriber.with(HiddenEventFilter).init();
         }
     }
     Ok(Logging {

@@ -1,4 +1,4 @@
-//! Adapts Zenoh's log lines for operators: hides those that a healthy mesh causes, and explains a refused mesh secret.
+//! Adapts Zenoh's log lines for operators: hides those with the mesh secret and those that a healthy mesh causes, and explains a refusal.
 //!
 //! Zenoh's events have only a text, and the same targets also report real faults. So no filter directive can do this.
 
@@ -8,8 +8,10 @@ use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// Events that are no fault: the target, and a part of the text.
-const HARMLESS_EVENTS: [(&str, &str); 3] = [
+/// Events that no setting of `--log` shows: the target, and a part of the text.
+const HIDDEN_EVENTS: [(&str, &str); 4] = [
+    // It contains the mesh secret.
+    ("zenoh::api::session", "Config: "),
     // A stranger has sent a wrong message, or has given up. The line would repeat the message, a hundred times as long.
     (
         "zenoh_transport::unicast::establishment::accept",
@@ -33,20 +35,20 @@ const REFUSALS: [&str; 2] = [
 const REFUSAL_EXPLANATION: &str = "the other side probably refused the mesh secret: check that all processes have the same one, \
                                    in --mesh-secret-file or OPRC_MESH_SECRET. ";
 
-/// Hides the [`HARMLESS_EVENTS`].
-pub(crate) struct HarmlessEventFilter;
+/// Hides the [`HIDDEN_EVENTS`].
+pub(crate) struct HiddenEventFilter;
 
-impl<S: Subscriber> Layer<S> for HarmlessEventFilter {
+impl<S: Subscriber> Layer<S> for HiddenEventFilter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let target = event.metadata().target();
-        let Some((_, text)) = HARMLESS_EVENTS.iter().find(|(known, _)| *known == target) else {
+        let Some((_, text)) = HIDDEN_EVENTS.iter().find(|(known, _)| *known == target) else {
             return true;
         };
-        let mut is_harmless = false;
+        let mut is_hidden = false;
         event.record(&mut |_: &Field, value: &dyn Debug| {
-            is_harmless |= format!("{value:?}").contains(text);
+            is_hidden |= format!("{value:?}").contains(text);
         });
-        !is_harmless
+        !is_hidden
     }
 }
 

@@ -345,3 +345,28 @@ fn mesh_logs_name_an_endpoint_that_does_not_answer() {
         .await;
     });
 }
+
+/// The port is in use, so the router ends after it has logged its start.
+#[test]
+fn log_warns_of_an_unencrypted_mesh_and_has_no_secret() {
+    const SECRET: &str = "0123456789abcdef-secret-of-the-mesh";
+    /// How each key or certificate begins in Zenoh's settings.
+    const PEM_IN_BASE64: &str = "LS0tLS1CRUdJTi";
+    run(async {
+        let folder = tempfile::tempdir().unwrap();
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = taken.local_addr().unwrap().port();
+        for (protocol, warns) in [("tcp", true), ("tls", false)] {
+            let listen = format!("{protocol}/0.0.0.0:{port}");
+            let args = ["router", "--log", "trace", "--mesh-listen", &listen];
+            let env = [("OPRC_MESH_SECRET", SECRET)];
+            let log = Cli::run(&args, folder.path(), &env, None).await.fails(1);
+            assert!(log.contains("DEBUG zenoh"), "{log}");
+            assert!(
+                !log.contains(SECRET) && !log.contains(PEM_IN_BASE64),
+                "{log}"
+            );
+            assert_eq!(log.contains("the mesh is not encrypted"), warns, "{log}");
+        }
+    });
+}

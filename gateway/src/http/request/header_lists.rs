@@ -12,7 +12,7 @@ const LIST_HEADERS: [&str; 5] = [
     "prefer",
     "sec-websocket-protocol",
 ];
-/// Items in all headers of one name, including empty ones.
+/// Items in all headers of one name, including empty ones. Each parameter after `;` counts as an item.
 const ITEMS_MAX: usize = 128;
 
 /// Checks the lists of a request.
@@ -22,7 +22,7 @@ const ITEMS_MAX: usize = 128;
 pub(crate) fn check(headers: &HeaderMap) -> Result<(), ApiError> {
     for name in LIST_HEADERS {
         let lists = headers.get_all(name).iter();
-        let mut items = lists.flat_map(|list| list.as_bytes().split(|&byte| byte == b','));
+        let mut items = lists.flat_map(|list| list.as_bytes().split(|byte| b",;".contains(byte)));
         if items.nth(ITEMS_MAX).is_some() {
             let detail = format!("the header {name} has more than {ITEMS_MAX} items");
             return Err(
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn items_of_all_headers_with_one_name_count_together() {
-        let full = ",".repeat(ITEMS_MAX - 1);
+        let full = ";".repeat(ITEMS_MAX - 2) + ",";
         for name in LIST_HEADERS {
             assert!(check(&headers(&[(name, &full)])).is_ok(), "{name}");
             assert!(

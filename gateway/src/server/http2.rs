@@ -204,20 +204,30 @@ mod tests {
 
     use super::*;
 
+    /// Sends a request with this many headers, and returns how many the server gets.
+    async fn received_headers(count: usize) -> Result<usize, h2::Error> {
+        let (client, server) = tokio::io::duplex(HEAD_BYTES_MAX);
+        let (mut sender, connection) = h2::client::handshake(client).await?;
+        let mut request = Request::get("http://gateway/").body(()).unwrap();
+        for _ in 0..count {
+            request.headers_mut().append("a", "".parse().unwrap());
+        }
+        let _response = sender.send_request(request, true)?;
+        tokio::spawn(connection);
+        let mut server = builder().handshake::<_, Bytes>(server).await?;
+        let accepted = timeout(Duration::from_mins(1), server.accept()).await;
+        Ok(accepted.unwrap().unwrap()?.0.headers().len())
+    }
+
     /// Names with the same hash make each further header slow.
     #[tokio::test]
     async fn decoder_keeps_only_one_header_beyond_the_limit() {
-        let (client, server) = tokio::io::duplex(HEAD_BYTES_MAX);
-        let (mut sender, connection) = h2::client::handshake(client).await.unwrap();
-        tokio::spawn(connection);
-        let request = (0..1_000).fold(Request::get("http://gateway/"), |request, number| {
-            request.header(format!("a{number}"), "")
-        });
-        let _response = sender
-            .send_request(request.body(()).unwrap(), true)
-            .unwrap();
-        let mut server = builder().handshake::<_, Bytes>(server).await.unwrap();
-        let (request, _) = server.accept().await.unwrap().unwrap();
-        assert_eq!(request.headers().len(), HEADERS_MAX + 1);
+        assert_eq!(received_headers(1_000).await.unwrap(), HEADERS_MAX + 1);
+    }
+
+    #[tokio::test]
+    async fn frame_with_more_fields_than_a_valid_head_ends_the_connection() {
+        let error = received_headers(HEAD_BYTES_MAX / 32).await.unwrap_err();
+        assert!(error.is_go_away(), "{error}");
     }
 }

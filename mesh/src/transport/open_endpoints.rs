@@ -1,11 +1,10 @@
 //! Finds endpoints without credentials or without encryption, for the checks at the start.
 
 use oprc_types::loopback::is_loopback;
-use serde_json::Value;
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::transport::zenoh_config;
+use crate::transport::zenoh_config::{self, endpoints, texts, value};
 
 /// An endpoint that requires no credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,34 +63,12 @@ impl MeshConfig {
     }
 }
 
-/// The endpoints to listen on, and those to connect to.
-pub(super) fn endpoints(settings: &zenoh::Config) -> Vec<String> {
-    let lists = ["listen/endpoints", "connect/endpoints"];
-    lists.map(|key| texts(&value(settings, key))).concat()
-}
-
 fn requires_password(settings: &zenoh::Config) -> bool {
     !value(settings, "transport/auth/usrpwd/dictionary_file").is_null()
 }
 
 fn has_mutual_tls(settings: &zenoh::Config) -> bool {
     value(settings, "transport/link/tls/enable_mtls") == true
-}
-
-/// A setting as JSON; null if it is not set.
-fn value(settings: &zenoh::Config, key: &str) -> Value {
-    let text = settings.get_json(key).unwrap_or_default();
-    serde_json::from_str(&text).unwrap_or_default()
-}
-
-/// The texts in a JSON value: a list, or lists by Zenoh mode.
-fn texts(value: &Value) -> Vec<String> {
-    match value {
-        Value::String(text) => vec![text.clone()],
-        Value::Array(items) => items.iter().flat_map(texts).collect(),
-        Value::Object(modes) => modes.values().flat_map(texts).collect(),
-        _ => Vec::new(),
-    }
 }
 
 /// Whether only this machine can reach an endpoint such as `tcp/127.0.0.1:7447?metadata#settings`.

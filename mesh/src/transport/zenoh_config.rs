@@ -5,13 +5,14 @@
 //! [`crate::routing`]. Hosts and gateways are not Zenoh *routers*, which would forward messages themselves:
 //! in 1.10, routers that reconnect quickly may keep a link that transmits nothing.
 
+use serde_json::Value;
 use zenoh::Session;
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
 
 use crate::mesh_secret::{CredentialsPipe, MeshSecret, USER_NAME};
-use crate::transport::{derived_certificates, open_endpoints};
+use crate::transport::derived_certificates;
 
 /// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so that no member can
 /// connect while there are too many. Zenoh's default is 100, for 10 s each.
@@ -128,7 +129,7 @@ fn derive_certificates(secret: &MeshSecret, settings: &mut zenoh::Config) -> Res
     };
     let tls = derived_certificates::tls_settings(secret).map_err(|source| error(source.into()))?;
     let tls = tls.map(|(key, value)| (format!("{TLS}/{key}"), value.to_string()));
-    let endpoints = open_endpoints::endpoints(settings);
+    let endpoints = endpoints(settings);
     // without `_base64`, a setting names a file
     let is_set = |key: &str| {
         !is_default(settings, key) || !is_default(settings, key.trim_end_matches("_base64"))
@@ -156,6 +157,28 @@ fn derive_certificates(secret: &MeshSecret, settings: &mut zenoh::Config) -> Res
 /// Whether `key` has Zenoh's default value.
 fn is_default(settings: &zenoh::Config, key: &str) -> bool {
     settings.get_json(key).ok() == zenoh::Config::default().get_json(key).ok()
+}
+
+/// The endpoints to listen on, and those to connect to.
+pub(super) fn endpoints(settings: &zenoh::Config) -> Vec<String> {
+    let lists = ["listen/endpoints", "connect/endpoints"];
+    lists.map(|key| texts(&value(settings, key))).concat()
+}
+
+/// A setting as JSON; null if it is not set.
+pub(super) fn value(settings: &zenoh::Config, key: &str) -> Value {
+    let text = settings.get_json(key).unwrap_or_default();
+    serde_json::from_str(&text).unwrap_or_default()
+}
+
+/// The texts in a JSON value: a list, or lists by Zenoh mode.
+pub(super) fn texts(value: &Value) -> Vec<String> {
+    match value {
+        Value::String(text) => vec![text.clone()],
+        Value::Array(items) => items.iter().flat_map(texts).collect(),
+        Value::Object(modes) => modes.values().flat_map(texts).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Our defaults that differ from Zenoh's. `can_be_called` says whether others can connect to this process.

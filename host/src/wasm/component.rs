@@ -29,6 +29,7 @@ use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::kept_pages::sole_memory_bytes;
+use super::large_turns::move_if_large;
 use super::overload::no_memory;
 use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
@@ -321,6 +322,7 @@ impl LoadedComponent {
         instance: &mut Option<Instance>,
         call: &CallContext,
     ) -> wasmtime::Result<CallOutput> {
+        move_if_large(store.data_mut()).await?;
         let plan = self
             .plan(call)
             .map_err(|problem| problem.with_execution(Execution::NotRun))?;

@@ -122,6 +122,7 @@ mod tests {
 
     use super::*;
     use crate::wasm::long_steps::tests::{spin, steps_without_refill};
+    use crate::wasm::spare_threads;
 
     const BUDGET: Duration = Duration::from_millis(50);
 
@@ -145,6 +146,23 @@ mod tests {
         assert!(!(0..1_000).all(|_| runs_at_once()));
         // within the step of a guest, which is measured itself
         assert!(work.steps.run_at_once(&red, runs_at_once));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn permit_of_the_host_does_not_keep_a_large_guest_on_a_runtime_thread() {
+        let work = work_without_refill();
+        let red = ClassSettings::of_team("Red*").team();
+        let holder = Shareholder::Team(red.unwrap());
+        let guest = pin!(async {
+            spare_threads::move_turn().await;
+            // the host's gate has not seen the request, and takes permits from now on
+            work.budgets.charge(&holder, Instant::now(), 2 * BUDGET);
+            tokio::task::yield_now().await;
+            spare_threads::is_current()
+        });
+        let turn = pin!(work.steps.run(guest, holder.clone()));
+        let is_spare = timeout(Duration::from_mins(1), work.run(red, turn)).await;
+        assert!(is_spare.unwrap());
     }
 
     #[tokio::test]

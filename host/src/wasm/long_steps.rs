@@ -1,8 +1,8 @@
 //! Keeps the long steps of guests away from the threads that serve other calls, Raft and the network.
 //!
 //! A step is one poll of a turn. An interrupt ends most steps within a tick, but not a large `memory.copy`, or the engine's copy
-//! of a large value. These take up to a second, and the host does not know that before. So after a long step, all turns of the
-//! class or its team run on spare threads for [`PENALTY_FACTOR`] times as long. The operating system can preempt those.
+//! of a large value. So after a long step, all turns of the class or its team run on spare threads for [`PENALTY_FACTOR`] times as
+//! long. The operating system can preempt those. [Large turns](super::large_turns) move there before their first long step.
 //!
 //! A turn is busy after its first 2 ms. Each further step on a runtime thread then needs one of the [`StepPermits`]. So do the
 //! earlier steps, while the class or its team exceeds its budget in [`StepBudgets`].
@@ -19,12 +19,11 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
-use tokio::task::block_in_place;
 
 use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
+use super::spare_threads;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{
     FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
@@ -61,7 +60,7 @@ enum StepKind {
 #[derive(Debug)]
 pub(super) struct LongSteps {
     /// One class can have one for each runtime thread.
-    spare_threads: FairPool,
+    pub(super) spare_threads: FairPool,
     /// One for each runtime thread.
     pub(super) permits: Arc<StepPermits>,
     budgets: StepBudgets,
@@ -107,8 +106,7 @@ impl LongSteps {
             return false;
         }
         let end = self.penalty_ends.lock().get(holder).copied();
-        end.is_some_and(|end| now < end)
-            && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
+        end.is_some_and(|end| now < end) && spare_threads::are_available()
     }
 
     fn add_penalty(&self, holder: Shareholder, step: Duration) {
@@ -162,6 +160,8 @@ pub(super) struct StepGate<'s> {
     thread_request: Option<BoxFuture<'s, Share>>,
     permit_request: Option<oneshot::Receiver<StepPermit>>,
     used: Duration,
+    /// The future has asked for spare threads.
+    is_large: bool,
 }
 
 impl<'s> StepGate<'s> {
@@ -172,6 +172,7 @@ impl<'s> StepGate<'s> {
             thread_request: None,
             permit_request: None,
             used: Duration::ZERO,
+            is_large: false,
         }
     }
 
@@ -187,20 +188,40 @@ impl<'s> StepGate<'s> {
         is_busy: bool,
         step: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
+        let (output, is_requested) =
+            spare_threads::take_request(|| self.poll_step(cx, is_busy, step));
+        self.is_large |= is_requested;
+        if self.is_large && IS_IN_QUEUED_STEP.get() {
+            spare_threads::request(); // the outer gate chooses the thread
+        }
+        output
+    }
+
+    fn poll_step<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_busy: bool,
+        step: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
         let Self {
             steps,
             holder,
             thread_request,
             permit_request,
             used,
+            is_large,
         } = self;
         let now = Instant::now();
         if IS_IN_QUEUED_STEP.get() {
             // An outer gate has waited. A second permit would expire during its next wait.
             (*thread_request, *permit_request) = (None, None);
+            if *is_large && !spare_threads::is_current() {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             return steps.measure(holder, StepKind::Queued, now, used, || step(cx));
         }
-        if thread_request.is_none() && !steps.needs_spare_thread(holder, now) {
+        if !*is_large && thread_request.is_none() && !steps.needs_spare_thread(holder, now) {
             let owned = || holder.clone();
             let is_busy = is_busy || *used >= FIRST_SLICE || steps.budgets.is_exceeded(now, owned);
             let permit = ready!(
@@ -221,8 +242,7 @@ impl<'s> StepGate<'s> {
             .get_or_insert_with(|| Box::pin(steps.spare_threads.wait_in_task(holder.clone())));
         let _thread = ready!(wait.as_mut().poll(cx));
         *thread_request = None;
-        // this thread becomes the spare one, and another one takes over its tasks
-        block_in_place(|| {
+        spare_threads::run(|| {
             steps.measure(holder, StepKind::Queued, Instant::now(), used, || step(cx))
         })
     }

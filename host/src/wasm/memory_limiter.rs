@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use oprc_types::limits::{KIB, MIB};
-use wasmtime::ResourceLimiter;
 
 use super::kernel_resources::KernelResources;
 use super::overload::no_memory;
@@ -131,10 +130,9 @@ impl MemoryLimiter {
             None => Ok(()),
         }
     }
-}
 
-impl ResourceLimiter for MemoryLimiter {
-    fn memory_growing(
+    /// Counts the creation or growth of a linear memory, in bytes. Returns whether the turn may have it.
+    pub(super) fn memory_growing(
         &mut self,
         current: usize,
         desired: usize,
@@ -160,13 +158,8 @@ impl ResourceLimiter for MemoryLimiter {
         Ok(true)
     }
 
-    /// Called if the growth was granted, but exceeds the memory's own maximum or fails in the system.
-    fn memory_grow_failed(&mut self, _: wasmtime::Error) -> wasmtime::Result<()> {
-        self.denied = true;
-        Ok(())
-    }
-
-    fn table_growing(
+    /// Counts the creation or growth of a table, in elements. Returns whether the turn may have it.
+    pub(super) fn table_growing(
         &mut self,
         current: usize,
         desired: usize,

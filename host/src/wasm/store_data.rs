@@ -102,7 +102,7 @@ pub(super) fn arguments_bytes_max(limits: &ClassLimits) -> usize {
 /// Creates the store of a fresh instance, with every limit set.
 pub(super) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     let mut store = Store::new(engine, data);
-    store.limiter(|data| &mut data.memory);
+    store.limiter_async(|data| data);
     store.set_max_component_handles(HANDLES_MAX);
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
@@ -361,7 +361,7 @@ impl StoreData {
     ///
     /// # Errors
     /// `cpu-limit` if the turn has used its processor time, and those of [`ResultMemory::count_copy`].
-    fn prepare_yield(&mut self) -> Result<(), Problem> {
+    pub(super) fn prepare_yield(&mut self) -> Result<(), Problem> {
         self.missed_ticks = 0;
         self.execution_time.check(self.call.limits.cpu_ms)?;
         self.result.count_copy()

@@ -13,6 +13,7 @@ mod instance_reuse;
 mod kept_pages;
 #[cfg(target_os = "linux")]
 mod kernel_resources;
+mod large_turns;
 mod limits;
 mod loaded_code;
 mod logs;

@@ -78,7 +78,9 @@ impl OpenBodies {
 
 impl Drop for OpenBodies {
     fn drop(&mut self) {
-        self.receive();
+        if !may_be_poisoned() {
+            self.receive();
+        }
         for receiver in self.0.iter().filter_map(Weak::upgrade) {
             receiver.lock().finish(Err(Reason::CANCEL));
         }
@@ -121,7 +123,7 @@ impl Receiver {
 
     /// Lets the client send `bytes` more.
     fn release(&mut self, bytes: usize) {
-        if bytes > 0 {
+        if bytes > 0 && !may_be_poisoned() {
             // fails only if h2 has already taken the window back
             let _ = self.stream.flow_control().release_capacity(bytes);
         }
@@ -172,6 +174,11 @@ impl Drop for Http2Body {
         let unread = receiver.chunks.take().unwrap_or_default();
         receiver.release(unread.iter().map(Vec::len).sum());
     }
+}
+
+/// After a panic of h2, each use of its connection panics too. During the unwinding, that would abort the process.
+fn may_be_poisoned() -> bool {
+    std::thread::panicking()
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ struct Exchange {
     server: server::Connection<DuplexStream, Bytes>,
     writer: SendStream<Bytes>,
     bodies: OpenBodies,
-    _response: server::SendResponse<Bytes>,
+    response: server::SendResponse<Bytes>,
     _guard: ReceiveGuard,
 }
 
@@ -44,7 +44,7 @@ impl Exchange {
             server,
             writer,
             bodies,
-            _response: response,
+            response,
             _guard: guard,
         };
         (exchange, body)
@@ -147,4 +147,34 @@ async fn full_discarder_gives_up_a_body_of_the_largest_source() {
     }
     exchanges[0].send(0, true).await;
     assert_eq!(tasks.len(), 1, "the oldest body was read to its end");
+}
+
+#[tokio::test]
+async fn panic_of_h2_ends_only_its_task() {
+    struct Panic;
+
+    impl std::task::Wake for Panic {
+        fn wake(self: Arc<Self>) {
+            panic!("h2 wakes a stream while it has its lock");
+        }
+    }
+
+    let task = tokio::spawn(async {
+        let (mut exchange, _unread_body) = Exchange::start().await;
+        exchange.send(1, false).await;
+        let waker = Waker::from(Arc::new(Panic));
+        let reset = exchange
+            .response
+            .poll_reset(&mut Context::from_waker(&waker));
+        assert!(reset.is_pending());
+        exchange.writer.send_reset(Reason::CANCEL);
+        exchange.transfer().await;
+    });
+    let panic = task.await.unwrap_err().into_panic();
+    assert!(
+        panic
+            .downcast_ref::<&str>()
+            .unwrap()
+            .starts_with("h2 wakes")
+    );
 }

@@ -9,7 +9,7 @@ const REFRESH_MS = 2000;
 const STATES = {
   ready: ['good', 'Queries can use it.'],
   building: ['warning', 'Queries fail until all partitions have built it.'],
-  unknown: ['bad', 'Some partitions do not respond.'],
+  unknown: ['bad', 'Some partitions do not respond, or your key cannot read the class.'],
 };
 
 export async function indexes({ name, signal }) {

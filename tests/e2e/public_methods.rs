@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
 use crate::outgoing_http::request;
+use crate::queries::{built, index};
 use crate::tenant_isolation::team_key;
 
 const PUBLIC: &str =
@@ -50,6 +51,18 @@ async fn manifest_limits_clients_with_only_the_scope_call(kind: Kind) {
     assert_eq!(description["public_functions"], json!(["generation"]));
     let misspelled = class.redeploy(guests::prober(), "allow.methods = ['vlaue']");
     misspelled.await.problem(Code::InvalidComponent);
+}
+
+async fn description_causes_no_queries_with_only_the_scope_call(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let class = Class::deploy(&root, "Task", guests::prober(), &index("by-due", &["due"])).await;
+    built(&class).await;
+    for (scope, state) in [("call", "unknown"), ("read", "ready")] {
+        let (_, client) = key(&root, &[scope.into()]).await;
+        let description = client.get(class.path()).send().await.json();
+        assert_eq!(description["indexes"][0]["state"], state);
+    }
 }
 
 async fn manifest_limits_the_code_of_other_teams(kind: Kind) {
@@ -184,6 +197,7 @@ both_kinds!(
     failure_of_an_asynchronous_call_leaves_no_dead_letter,
     client_cannot_run_half_of_a_method_as_a_function,
     manifest_limits_clients_with_only_the_scope_call,
+    description_causes_no_queries_with_only_the_scope_call,
     manifest_limits_the_code_of_other_teams,
     waiting_call_does_not_reach_a_method_that_is_no_longer_public,
     waiting_message_does_not_reach_a_method_that_is_no_longer_public,

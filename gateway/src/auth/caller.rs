@@ -129,6 +129,12 @@ impl Caller {
         self.scopes.allow_any_action(class)
     }
 
+    /// Returns whether the caller can read the objects of `class`, or replace its code.
+    pub(crate) fn can_inspect(&self, class: &ClassName) -> bool {
+        let allows = |action| self.scopes.allow(action, Some(class));
+        allows(Action::Read) || allows(Action::Deploy)
+    }
+
     /// Returns whether the caller is bound by the rules in the code of `class`: it can neither write its objects nor replace it.
     pub(crate) fn is_outside_caller(&self, class: &ClassName) -> bool {
         let allows = |action| self.scopes.allow(action, Some(class));

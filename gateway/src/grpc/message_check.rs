@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use oprc_types::error::{Code, Execution};
-use oprc_types::limits::WRITE_KEYS;
+use oprc_types::limits::{KIB, WRITE_KEYS};
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -22,6 +22,8 @@ use crate::http::api_error::ApiError;
 const FIELDS_MAX: usize = WRITE_KEYS.cap as usize + 16;
 /// Fields of a request with those of its nested messages. Each element of a write has a key and a value.
 const TOTAL_FIELDS_MAX: usize = 3 * FIELDS_MAX;
+/// A string other than JSON arguments. Its parser also serves REST, where the head of a request is limited.
+const TEXT_BYTES_MAX: usize = 64 * KIB;
 /// Each message follows a byte for its compression and four for its length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
@@ -49,8 +51,8 @@ static REQUESTS: LazyLock<HashMap<String, Schema>> = LazyLock::new(|| {
 /// Checks the body of a request for the method at `path`.
 ///
 /// # Errors
-/// `payload-too-large` for too many fields; `invalid` for a damaged message, a second message, and a second value of a
-/// string, bytes or message field that is not a list.
+/// `payload-too-large` for too many fields; `invalid` for a damaged message, a long string, a second message, and a second
+/// value of a string, bytes or message field that is not a list.
 pub(super) fn check_request(path: &str, body: &[u8]) -> Result<(), ApiError> {
     // tonic decodes nothing for an unknown method
     let Some(schema) = REQUESTS.get(path) else {
@@ -83,6 +85,8 @@ struct Schema(Vec<FieldSchema>);
 struct FieldSchema {
     number: u32,
     is_list: bool,
+    /// The name, if the field is a string with [`TEXT_BYTES_MAX`].
+    text_name: Option<String>,
     message: Option<Schema>,
 }
 
@@ -93,6 +97,8 @@ impl Schema {
         let fields = fields.iter().map(|field| FieldSchema {
             number: field.number().cast_unsigned(),
             is_list: field.label() == Label::Repeated,
+            text_name: (field.r#type() == Type::String && field.name() != "json")
+                .then(|| field.name().to_owned()),
             message: (field.r#type() == Type::Message).then(|| Self::new(field.type_name(), types)),
         });
         Self(fields.collect())
@@ -122,6 +128,12 @@ impl Schema {
                 return Err(ApiError::invalid(detail));
             }
             seen |= 1 << index;
+            if content.len() > TEXT_BYTES_MAX
+                && let Some(name) = &self.0[index].text_name
+            {
+                let detail = format!("`{name}` has more than {TEXT_BYTES_MAX} bytes");
+                return Err(ApiError::invalid(detail));
+            }
             if let Some(nested) = &self.0[index].message {
                 nested.check(content, total_fields)?;
             }
@@ -189,6 +201,14 @@ mod tests {
         ] {
             assert_eq!(check_put(&message), Err(Code::PayloadTooLarge));
         }
+    }
+
+    #[test]
+    fn strings_are_limited_but_bytes_are_not() {
+        let [full, long] = [0, 1].map(|more| vec![b' '; TEXT_BYTES_MAX + more]);
+        assert_eq!(check_put(&field(3, &field(1, &full))), Ok(()));
+        assert_eq!(check_put(&field(3, &field(1, &long))), Err(Code::Invalid));
+        assert_eq!(check_put(&field(3, &field(2, &long))), Ok(()));
     }
 
     #[test]

@@ -46,6 +46,11 @@ pub(crate) async fn serve(
     path: &str,
     body: RequestBody,
 ) -> Result<ApiResponse, ApiError> {
+    if context.parts.method == Method::CONNECT {
+        // a success would tell a proxy that a tunnel is open
+        let usual = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
+        return Err(ApiError::method_not_allowed(&Method::CONNECT, usual.into()));
+    }
     let path = path_and_query(path, context.query())?;
     let deadline = context.deadline.at;
     let class_id = context.state.find_class(class, deadline).await?.1.id;
@@ -85,7 +90,7 @@ pub(crate) async fn serve(
     let StreamedResponse { head, body } =
         handled.map_err(|error| error.invocation(&id.invocation))?;
     let mut response = to_response(head, &context.parts.method)?;
-    if let Some(body) = body {
+    if let Some(body) = body.filter(|_| allows_body(response.status())) {
         *response.body_mut() = BodySource::Handler(body).into();
     }
     confine(context, class, class_id, id.add_headers(response, false)?)
@@ -222,8 +227,9 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<ApiResponse, A
     let status = u16::try_from(response.status)
         .ok()
         .and_then(|status| StatusCode::from_u16(status).ok());
-    let body = detached_body(response.body);
-    let mut forwarded = bytes(status.ok_or_else(malformed)?, OCTETS, body);
+    let status = status.ok_or_else(malformed)?;
+    let body = allows_body(status).then(|| detached_body(response.body));
+    let mut forwarded = bytes(status, OCTETS, body.unwrap_or_default());
     if *method == Method::HEAD {
         forwarded.extensions_mut().insert(UnknownLength); // a handler need not send the body that GET would have
     }
@@ -232,7 +238,7 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<ApiResponse, A
     for HttpHeader { name, value } in response.headers {
         let name = HeaderName::try_from(name).map_err(|_| malformed())?;
         // a copy: the value is a slice of the reply with the body, and the HPACK table of the connection may keep it
-        let value = HeaderValue::from_bytes(&value).map_err(|_| malformed())?;
+        let value = HeaderValue::from_bytes(value.trim_ascii()).map_err(|_| malformed())?;
         // proxies take a malformed or second length for a failure of the gateway
         let is_stated_length =
             *method == Method::HEAD && is_length(&value) && !headers.contains_key(CONTENT_LENGTH);
@@ -243,6 +249,11 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<ApiResponse, A
         }
     }
     Ok(forwarded)
+}
+
+/// In HTTP/2, a body makes the other responses malformed (RFC 9113, 8.1.1).
+fn allows_body(status: StatusCode) -> bool {
+    ![StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&status)
 }
 
 fn is_length(value: &HeaderValue) -> bool {
@@ -358,6 +369,25 @@ mod tests {
             )
             .is_err()
         );
+    }
+
+    #[test]
+    fn response_is_well_formed_for_http2() {
+        use hyper::body::Body as _;
+        for (status, body_bytes) in [(200, 1), (204, 0), (304, 0)] {
+            let from_handler = HttpResponse {
+                status,
+                headers: vec![HttpHeader {
+                    name: "x-a".into(),
+                    value: Bytes::from_static(b" a b\t"),
+                }],
+                body: Bytes::from_static(b"x"),
+                rest: None,
+            };
+            let response = to_response(from_handler, &Method::GET).unwrap();
+            assert_eq!(response.headers()["x-a"], "a b");
+            assert_eq!(response.body().size_hint().exact(), Some(body_bytes));
+        }
     }
 
     #[test]

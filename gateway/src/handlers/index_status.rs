@@ -42,11 +42,11 @@ enum IndexState {
     Ready,
     /// Some partitions still build it, so queries fail.
     Building,
-    /// Some partitions do not respond.
+    /// Some partitions do not respond, or the caller can neither read nor deploy the class.
     Unknown,
 }
 
-/// The indexes of a class. Queries each of them in all partitions.
+/// The indexes of a class. Queries each of them in all partitions, unless the caller can only call the class.
 pub(crate) async fn describe_indexes(
     context: &RequestContext<'_>,
     name: &ClassName,
@@ -57,17 +57,14 @@ pub(crate) async fn describe_indexes(
     drop(view);
     drop(class);
     let deadline = context.deadline.at.min(Instant::now() + TIMEOUT);
+    let caller = context.caller.name();
     let mut documents = Vec::with_capacity(indexes.len());
     for index in &indexes {
-        let state = read_state(
-            context.state,
-            context.caller.name(),
-            deadline,
-            name,
-            grid,
-            index,
-        )
-        .await;
+        let state = if context.caller.can_inspect(name) {
+            read_state(context.state, caller, deadline, name, grid, index).await
+        } else {
+            IndexState::Unknown
+        };
         documents.push(IndexDocument {
             name: index.name.clone(),
             fields: index.fields.clone(),

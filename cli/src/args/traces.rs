@@ -43,10 +43,18 @@ fn endpoint(text: &str) -> Result<Url, String> {
     let url = Url::parse(text)
         .ok()
         .filter(|url| url.scheme() == "http" && url.has_host());
-    url.ok_or_else(|| {
+    url.map(without_credentials).ok_or_else(|| {
         "expected a URL such as http://127.0.0.1:4317; for TLS, run a collector on this machine that forwards the spans"
             .into()
     })
+}
+
+/// The exporter sends no credentials from its URL, but logs would show them.
+fn without_credentials(mut url: Url) -> Url {
+    // these fail only for a URL without a host
+    let _ = url.set_username("");
+    let _ = url.set_password(None);
+    url
 }
 
 fn ratio(text: &str) -> Result<f64, String> {
@@ -76,6 +84,12 @@ mod tests {
         ] {
             assert!(endpoint(bad).unwrap_err().contains("http://"), "{bad}");
         }
+    }
+
+    #[test]
+    fn url_of_the_collector_keeps_no_credentials() {
+        let url = endpoint("http://user:secret@collector:4317").unwrap();
+        assert_eq!(url.as_str(), "http://collector:4317/");
     }
 
     #[test]

@@ -133,8 +133,11 @@ pub(super) async fn open(config: MeshConfig) -> Result<Mesh, Failure> {
 
 /// Warns if the secret suggests more protection than the endpoints give. Opening the mesh reports errors in the configuration.
 pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
+    if config.secret.is_none() {
+        return;
+    }
     let endpoints = config.unencrypted_endpoints().unwrap_or_default();
-    if config.secret.is_some() && !endpoints.is_empty() {
+    if !endpoints.is_empty() {
         tracing::warn!(
             endpoints = endpoints.join(", "),
             "the mesh is not encrypted, and a stranger at the address of a member can join it: replace tcp/ with tls/ in all processes"

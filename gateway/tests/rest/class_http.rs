@@ -80,3 +80,12 @@ async fn upload_to_an_old_host_is_rejected() {
     let detail = rejected["detail"].as_str().unwrap();
     assert!(detail.contains("too old for uploads"), "{rejected}");
 }
+
+#[tokio::test]
+async fn connect_does_not_reach_the_handler() {
+    let server = start().await;
+    let request = "CONNECT /api/v1/classes/Counter/http HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let answer = server.raw(request.as_bytes()).await;
+    assert!(answer.starts_with("HTTP/1.1 405"), "{answer}");
+    assert!(handled(&server).is_empty());
+}

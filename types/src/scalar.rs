@@ -163,6 +163,8 @@ mod tests {
             (b"null", Scalar::Null),
             (b"[1]", Scalar::Null),
             (b"{\"a\": 1}", Scalar::Null),
+            // serde_json 1.0.157 rejects this name, which would change the keys of indexes
+            (b"{\"$serde_json::private::RawValue\": 1}", Scalar::Null),
             (b"\"\\ud800\"", Scalar::Null),
             (b"\xff", Scalar::Null),
         ] {

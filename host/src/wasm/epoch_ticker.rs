@@ -1,4 +1,7 @@
 //! Interrupts running guests at regular intervals: a thread advances the epochs of the engines while turns run, and sleeps otherwise.
+//!
+//! The thread also keeps timers and sockets working during a long step. Only one idle thread of tokio watches them. If that one begins
+//! a step, the others sleep on until a task wakes one of them (tokio issue 4730).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -6,12 +9,15 @@ use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use wasmtime::Engine;
 
 /// The interval of interrupts. An interrupted guest yields to other tasks, and the host checks its processor time.
 pub(super) const TICK: Duration = Duration::from_millis(2);
 /// Ticks before the thread sleeps after the last turn. So steady traffic does not wake it for every turn.
 const IDLE_TICKS: u32 = 50;
+/// Ticks between two empty tasks that wake a thread of the runtime.
+const WAKE_TICKS: u32 = 10;
 
 /// The ticks of this process. The engine does not show its epoch.
 static TICKS: AtomicU64 = AtomicU64::new(0);
@@ -48,7 +54,10 @@ impl EpochTicker {
             .spawn({
                 let engine = engine.clone();
                 let shared = Arc::clone(&shared);
-                move || shared.tick(&engine)
+                let runtime = Handle::try_current().ok();
+                let runtime = runtime
+                    .filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+                move || shared.tick(&engine, runtime.as_ref())
             })?;
         let handle = thread.thread().clone();
         Ok(Self {
@@ -87,8 +96,9 @@ impl Drop for TickerGuard<'_> {
 }
 
 impl Shared {
-    fn tick(&self, engine: &Engine) {
+    fn tick(&self, engine: &Engine, runtime: Option<&Handle>) {
         let mut idle = 0;
+        let mut ticks_since_wake = 0;
         while !self.stop.load(Ordering::SeqCst) {
             if self.turns.load(Ordering::SeqCst) > 0 {
                 idle = 0;
@@ -102,6 +112,10 @@ impl Shared {
                     engine.increment_epoch();
                 }
                 TICKS.fetch_add(1, Ordering::Relaxed);
+                ticks_since_wake = (ticks_since_wake + 1) % WAKE_TICKS;
+                if let Some(runtime) = runtime.filter(|_| ticks_since_wake == 0) {
+                    runtime.spawn(async {});
+                }
                 continue;
             }
             self.asleep.store(true, Ordering::SeqCst);
@@ -138,6 +152,22 @@ mod tests {
             std::thread::sleep(Duration::from_millis(1));
         }
         panic!("timed out waiting until the thread is {condition}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn timers_fire_while_a_step_blocks_the_thread_that_watched_them() {
+        let ticker = EpochTicker::start(&Engine::default()).unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        tokio::spawn(async move {
+            tokio::time::sleep(100 * TICK).await;
+            sender.send(())
+        });
+        let turn = tokio::spawn(async move {
+            tokio::time::sleep(10 * TICK).await;
+            let _turn = ticker.begin_turn();
+            receiver.recv_timeout(Duration::from_mins(1))
+        });
+        turn.await.unwrap().unwrap();
     }
 
     #[test]

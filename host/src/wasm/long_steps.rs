@@ -4,6 +4,9 @@
 //! of a large value. So after a long step, all turns of the class or its team run on spare threads for [`PENALTY_FACTOR`] times as
 //! long. The operating system can preempt those. [Large turns](super::large_turns) move there before their first long step.
 //!
+//! The host cannot foresee every long step. So the steps of all teams together leave one runtime thread free, and a further step
+//! takes a spare thread.
+//!
 //! A turn is busy after its first 2 ms. Each further step on a runtime thread then needs one of the [`StepPermits`]. So do the
 //! earlier steps, while the class or its team exceeds its budget in [`StepBudgets`].
 
@@ -19,7 +22,8 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{Sleep, sleep};
 
 use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
@@ -63,6 +67,8 @@ pub(super) struct LongSteps {
     pub(super) spare_threads: FairPool,
     /// One for each runtime thread.
     pub(super) permits: Arc<StepPermits>,
+    /// The runtime threads that teams may occupy: all but one.
+    team_threads: Semaphore,
     budgets: StepBudgets,
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
@@ -77,6 +83,7 @@ impl LongSteps {
         Self {
             spare_threads: FairPool::new(2 * threads),
             permits: Arc::new(StepPermits::new(threads)),
+            team_threads: Semaphore::new(threads - 1),
             budgets: StepBudgets::new(threads),
             created: Instant::now(),
             penalty_ends: Mutex::default(),
@@ -107,6 +114,24 @@ impl LongSteps {
         }
         let end = self.penalty_ends.lock().get(holder).copied();
         end.is_some_and(|end| now < end) && spare_threads::are_available()
+    }
+
+    /// Runs `step` on this thread, which becomes a spare one if teams would otherwise occupy all runtime threads. Returns `None`
+    /// if the team cannot have a spare thread then.
+    fn run_beside_free_thread<T>(
+        &self,
+        holder: &Shareholder,
+        step: impl FnOnce() -> T,
+    ) -> Option<T> {
+        if !matches!(holder, Shareholder::Team(_)) || spare_threads::is_current() {
+            return Some(step());
+        }
+        let runtime_thread = self.team_threads.try_acquire();
+        if runtime_thread.is_ok() || !spare_threads::are_available() {
+            return Some(step());
+        }
+        let _spare_thread = self.spare_threads.take(holder).ok()?;
+        Some(spare_threads::run(step))
     }
 
     fn add_penalty(&self, holder: Shareholder, step: Duration) {
@@ -159,6 +184,8 @@ pub(super) struct StepGate<'s> {
     holder: Shareholder,
     thread_request: Option<BoxFuture<'s, Share>>,
     permit_request: Option<oneshot::Receiver<StepPermit>>,
+    /// The last step has found no thread. Either kind can become free, so it tries again instead of queueing for one.
+    retry_delay: Option<Pin<Box<Sleep>>>,
     used: Duration,
     /// The future has asked for spare threads.
     is_large: bool,
@@ -171,6 +198,7 @@ impl<'s> StepGate<'s> {
             holder,
             thread_request: None,
             permit_request: None,
+            retry_delay: None,
             used: Duration::ZERO,
             is_large: false,
         }
@@ -208,6 +236,7 @@ impl<'s> StepGate<'s> {
             holder,
             thread_request,
             permit_request,
+            retry_delay,
             used,
             is_large,
         } = self;
@@ -222,6 +251,10 @@ impl<'s> StepGate<'s> {
             return steps.measure(holder, StepKind::Queued, now, used, || step(cx));
         }
         if !*is_large && thread_request.is_none() && !steps.needs_spare_thread(holder, now) {
+            if let Some(delay) = retry_delay {
+                ready!(delay.as_mut().poll(cx));
+                *retry_delay = None;
+            }
             let owned = || holder.clone();
             let is_busy = is_busy || *used >= FIRST_SLICE || steps.budgets.is_exceeded(now, owned);
             let permit = ready!(
@@ -234,7 +267,14 @@ impl<'s> StepGate<'s> {
             } else {
                 StepKind::Immediate
             };
-            return steps.measure(holder, kind, now, used, || step(cx));
+            let measured = || steps.measure(holder, kind, now, used, || step(cx));
+            return steps
+                .run_beside_free_thread(holder, measured)
+                .unwrap_or_else(|| {
+                    *retry_delay = Some(Box::pin(sleep(TICK)));
+                    cx.waker().wake_by_ref();
+                    Poll::Pending
+                });
         }
         *permit_request = None;
         // a paused HTTP handler is not polled

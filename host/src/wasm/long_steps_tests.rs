@@ -166,3 +166,24 @@ async fn other_tasks_run_during_a_step_on_a_spare_thread() {
     };
     tokio::spawn(turn).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn teams_leave_one_runtime_thread_free() {
+    let steps = LongSteps::new();
+    let red = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
+    let is_spare = async |holder: &Shareholder| {
+        let step = pin!(async { spare_threads::is_current() });
+        steps.run(step, holder.clone()).await
+    };
+    let _first = steps.team_threads.try_acquire().unwrap();
+    assert!(!is_spare(&red).await);
+    let second = steps.team_threads.try_acquire().unwrap();
+    assert!(is_spare(&red).await);
+    assert!(!is_spare(&Shareholder::class("A")).await);
+
+    let _spare: Vec<_> = std::iter::from_fn(|| steps.spare_threads.take(&red).ok()).collect();
+    let mut waiting = pin!(is_spare(&red));
+    assert!(timeout(5 * TICK, &mut waiting).await.is_err());
+    drop(second);
+    assert!(!timeout(Duration::from_mins(1), waiting).await.unwrap());
+}

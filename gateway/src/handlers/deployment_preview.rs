@@ -31,7 +31,7 @@ pub(crate) struct DeploymentPreview {
 /// A difference between two versions of a class.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
 struct SettingChange {
-    /// `component`, `method NAME`, or a key of the manifest.
+    /// `component`, `method NAME`, a key of the manifest, or a limit from the deploying key, such as `key calls`.
     name: String,
     /// Null if only the new version has it.
     before: Option<String>,
@@ -127,6 +127,7 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
     let patterns =
         |patterns: Option<&ClassPatterns>| patterns.map(|classes| allowed(&classes.patterns));
     let access = settings.access.as_ref();
+    let reach = access.and_then(|access| access.reach.as_ref());
     let public_methods = settings.public_methods.as_ref();
     let lines = |lines: Vec<String>| Some(lines.join(", ")).filter(|text| !text.is_empty());
     let is_prefix = settings.colocate() == Colocation::Prefix;
@@ -159,6 +160,12 @@ fn settings(class: &Class) -> BTreeMap<String, String> {
             public_methods.map(|methods| allowed(&methods.names)),
         ),
         ("allow.functions", lines(settings.public_functions.clone())),
+        ("key calls", patterns(reach.map(|reach| &reach.callable))),
+        ("key reads", patterns(reach.map(|reach| &reach.readable))),
+        (
+            "key deploys",
+            patterns(reach.and_then(|reach| reach.deployable.as_ref())),
+        ),
         ("colocate", is_prefix.then(|| "prefix".to_owned())),
         ("on_stuck", is_held.then(|| "hold".to_owned())),
         ("instances", is_reused.then(|| "reused".to_owned())),
@@ -245,6 +252,15 @@ mod tests {
             settings,
             ..Class::default()
         }
+    }
+
+    #[test]
+    fn loss_of_the_limits_of_a_team_is_listed() {
+        let of_team = settings(&class(&[], ClassSettings::of_team("Shop*")));
+        let listed = changes(of_team, settings(&class(&[], ClassSettings::default())));
+        let lost = listed.iter().filter(|change| change.after.is_none());
+        let names: Vec<_> = lost.map(|change| change.name.as_str()).collect();
+        assert_eq!(names, ["key calls", "key deploys", "key reads"]);
     }
 
     #[test]

@@ -291,7 +291,7 @@ impl LoadedComponent {
         instance: &mut Option<Instance>,
         call: &Arc<CallContext>,
     ) -> Option<wasmtime::Result<CallOutput>> {
-        let work = pin!(self.execute(&mut run.store, instance, call));
+        let work = pin!(Some(self.execute(&mut run.store, instance, call)));
         let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
         cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
     }

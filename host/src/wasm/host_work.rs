@@ -153,13 +153,13 @@ mod tests {
         let work = work_without_refill();
         let red = ClassSettings::of_team("Red*").team();
         let holder = Shareholder::Team(red.unwrap());
-        let guest = pin!(async {
+        let guest = pin!(Some(async {
             spare_threads::move_turn().await;
             // the host's gate has not seen the request, and takes permits from now on
             work.budgets.charge(&holder, Instant::now(), 2 * BUDGET);
             tokio::task::yield_now().await;
             spare_threads::is_current()
-        });
+        }));
         let turn = pin!(work.steps.run(guest, holder.clone()));
         let is_spare = timeout(Duration::from_mins(1), work.run(red, turn)).await;
         assert!(is_spare.unwrap());
@@ -172,7 +172,7 @@ mod tests {
         let holder = Shareholder::Team(red.unwrap());
         let with_guest = async |time| {
             work.steps
-                .run(pin!(async { spin(time) }), holder.clone())
+                .run(pin!(Some(async { spin(time) })), holder.clone())
                 .await;
         };
         let runs_at_once = |team| work.run(team, pin!(async {})).now_or_never().is_some();

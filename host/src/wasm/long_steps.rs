@@ -12,7 +12,6 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -92,13 +91,13 @@ impl LongSteps {
     }
 
     /// Runs the `work` of a turn. It has a permit or a spare thread only during a step, and never while it waits.
-    pub(super) fn run<F: Future>(
-        &self,
-        mut work: Pin<&mut F>,
+    pub(super) fn run<'s, 'w, F: Future>(
+        &'s self,
+        work: Pin<&'w mut Option<F>>,
         holder: Shareholder,
-    ) -> impl Future<Output = F::Output> {
-        let mut gate = StepGate::new(self, holder);
-        poll_fn(move |cx| gate.poll(cx, false, |cx| work.as_mut().poll(cx)))
+    ) -> Steps<'s, 'w, F> {
+        let gate = StepGate::new(self, holder);
+        Steps { gate, work }
     }
 
     /// Runs `work` of a turn that cannot wait. It counts like a step without a permit.
@@ -175,6 +174,38 @@ impl LongSteps {
             self.add_penalty(holder.clone(), used);
         }
         output
+    }
+}
+
+/// The future of [`LongSteps::run`]. It drops unfinished work on a spare thread, because freeing arguments or a result can take a second.
+pub(super) struct Steps<'s, 'w, F> {
+    gate: StepGate<'s>,
+    /// `None` after its end.
+    work: Pin<&'w mut Option<F>>,
+}
+
+impl<F: Future> Future for Steps<'_, '_, F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { gate, work } = self.get_mut();
+        gate.poll(cx, false, |cx| {
+            let Some(unfinished) = work.as_mut().as_pin_mut() else {
+                return Poll::Pending;
+            };
+            let output = ready!(unfinished.poll(cx));
+            work.set(None);
+            Poll::Ready(output)
+        })
+    }
+}
+
+impl<F> Drop for Steps<'_, '_, F> {
+    fn drop(&mut self) {
+        if self.work.is_some() {
+            let StepGate { steps, holder, .. } = &self.gate;
+            spare_threads::run(|| steps.run_at_once(holder, || self.work.set(None)));
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of where and when steps run.
 
 #![allow(clippy::unwrap_used)]
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::mpsc;
 
@@ -49,14 +50,14 @@ async fn many_short_turns_need_permits_from_their_first_step() {
     let [busy, other] = ["A", "B"].map(Shareholder::class);
     let taken = steps.permits.request(&other).await.unwrap();
     let runs_at_once = |holder: &Shareholder| {
-        let work = pin!(async { spin(FIRST_SLICE / 2) });
+        let work = pin!(Some(async { spin(FIRST_SLICE / 2) }));
         steps.run(work, holder.clone()).now_or_never().is_some()
     };
     assert!(runs_at_once(&busy));
     assert!((0..1_000).any(|_| !runs_at_once(&busy)));
     assert!(runs_at_once(&other));
     drop(taken);
-    let work = pin!(async {});
+    let work = pin!(Some(async {}));
     let queued = timeout(Duration::from_mins(1), steps.run(work, busy.clone())).await;
     queued.expect("the turn gets the permit");
 }
@@ -93,17 +94,17 @@ async fn busy_turn_needs_a_permit_only_for_its_steps() {
     let taken = permit().await.unwrap();
     assert!(
         steps
-            .run(pin!(async {}), holder.clone())
+            .run(pin!(Some(async {})), holder.clone())
             .now_or_never()
             .is_some()
     );
 
     let done = Cell::new(0);
-    let work = pin!(poll_fn(|_| {
+    let work = pin!(Some(poll_fn(|_| {
         done.set(done.get() + 1);
         std::thread::sleep(FIRST_SLICE);
         Poll::<()>::Pending
-    }));
+    })));
     let mut run = pin!(steps.run(work, holder.clone()));
     for _ in 0..3 {
         assert!(run.as_mut().now_or_never().is_none());
@@ -130,12 +131,12 @@ async fn paused_turn_keeps_no_spare_thread_from_its_class() {
     let holder = Shareholder::class("A");
     steps.add_penalty(holder.clone(), Duration::from_hours(1));
     let taken = steps.spare_threads.take(&holder).unwrap();
-    let work = pin!(async {});
+    let work = pin!(Some(async {}));
     let mut paused = pin!(steps.run(work, holder.clone()));
     assert!(paused.as_mut().now_or_never().is_none());
     drop(taken);
     let patience = Duration::from_mins(1);
-    let other = timeout(patience, steps.run(pin!(async {}), holder.clone())).await;
+    let other = timeout(patience, steps.run(pin!(Some(async {})), holder.clone())).await;
     other.expect("another turn gets the thread");
     let resumed = timeout(patience, paused).await;
     resumed.expect("the paused turn goes on");
@@ -152,11 +153,11 @@ async fn other_tasks_run_during_a_step_on_a_spare_thread() {
         let holder = Shareholder::class("A");
         steps.add_penalty(holder.clone(), Duration::from_hours(1));
         // blocks the only worker until another task has run
-        let work = pin!(async {
+        let work = pin!(Some(async {
             let (sender, receiver) = mpsc::channel();
             tokio::spawn(async move { sender.send(()) });
             receiver.recv_timeout(Duration::from_mins(1))
-        });
+        }));
         let taken = threads.take(&holder).unwrap();
         let mut run = pin!(steps.run(work, holder.clone()));
         assert!(run.as_mut().now_or_never().is_none(), "it needs a thread");
@@ -172,7 +173,7 @@ async fn teams_leave_one_runtime_thread_free() {
     let steps = LongSteps::new();
     let red = Shareholder::Team(ClassSettings::of_team("Red*").team().unwrap());
     let is_spare = async |holder: &Shareholder| {
-        let step = pin!(async { spare_threads::is_current() });
+        let step = pin!(Some(async { spare_threads::is_current() }));
         steps.run(step, holder.clone()).await
     };
     let _first = steps.team_threads.try_acquire().unwrap();
@@ -186,4 +187,31 @@ async fn teams_leave_one_runtime_thread_free() {
     assert!(timeout(5 * TICK, &mut waiting).await.is_err());
     drop(second);
     assert!(!timeout(Duration::from_mins(1), waiting).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn unfinished_work_is_dropped_on_a_spare_thread() {
+    struct Arguments(mpsc::Sender<bool>);
+
+    impl Drop for Arguments {
+        fn drop(&mut self) {
+            self.0.send(spare_threads::is_current()).unwrap();
+        }
+    }
+
+    let (sender, dropped) = mpsc::channel();
+    let (begun, has_begun) = oneshot::channel();
+    let turn = tokio::spawn(async move {
+        let steps = LongSteps::new();
+        let work = pin!(Some(async {
+            let _arguments = Arguments(sender);
+            begun.send(()).unwrap();
+            std::future::pending::<()>().await;
+        }));
+        steps.run(work, Shareholder::class("A")).await;
+    });
+    has_begun.await.unwrap();
+    turn.abort();
+    turn.await.unwrap_err();
+    assert!(dropped.recv().unwrap());
 }

@@ -36,7 +36,8 @@ pub(super) fn take_request<T>(step: impl FnOnce() -> T) -> (T, bool) {
 
 /// Whether the runtime can give the tasks of this thread to another one.
 pub(super) fn are_available() -> bool {
-    Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
+    Handle::try_current()
+        .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 /// Whether this thread is a spare one.
@@ -44,7 +45,7 @@ pub(super) fn is_current() -> bool {
     IS_SPARE.get()
 }
 
-/// Makes this thread a spare one during `step`. Another thread takes over its tasks.
+/// Makes this thread a spare one during `step`. Another thread takes over its tasks, if the runtime has any.
 pub(super) fn run<T>(step: impl FnOnce() -> T) -> T {
     struct Restore(bool);
 
@@ -54,6 +55,9 @@ pub(super) fn run<T>(step: impl FnOnce() -> T) -> T {
         }
     }
 
+    if !are_available() {
+        return step();
+    }
     let _restore = Restore(IS_SPARE.replace(true));
     block_in_place(step)
 }

@@ -173,7 +173,12 @@ impl LoadedComponent {
         };
         let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
         let response = {
-            let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
+            let work = pin!(Some(self.handle(
+                &mut run.store,
+                handler,
+                request,
+                bytes_max
+            )));
             let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
             cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
         };

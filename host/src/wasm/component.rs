@@ -312,6 +312,7 @@ impl LoadedComponent {
         if let Some(fuel) = self.untyped_import_fuel {
             store.data_mut().result.import_bytes_max = fuel;
         }
+        move_if_large(store.data_mut()).await?;
         self.limits.kept_pages.count_instance(&self.engine);
         self.pre.instantiate_async(store).await
     }

@@ -37,7 +37,7 @@ pub(super) async fn move_if_large(data: &mut StoreData) -> wasmtime::Result<()> 
     Ok(())
 }
 
-/// The engine also calls this for the initial size of a memory, before it copies data and runs start functions.
+/// The engine also calls this for the initial size of each memory, before it copies data and runs start functions.
 #[async_trait]
 impl ResourceLimiterAsync for StoreData {
     async fn memory_growing(
@@ -46,8 +46,10 @@ impl ResourceLimiterAsync for StoreData {
         desired: usize,
         maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
+        let before = self.memory.bytes();
         let is_granted = self.memory.memory_growing(current, desired, maximum)?;
-        if is_granted {
+        // the creation of a reserved memory adds nothing, and must neither fail nor wait
+        if self.memory.bytes() > before {
             move_if_large(self).await?;
         }
         Ok(is_granted)

@@ -49,6 +49,7 @@ async fn no_instruction_runs_on_a_runtime_thread_with_large_memory() {
     let grow = "(drop (memory.grow (i32.const 1024))) unreachable";
     for text in [
         component(1_025, "unreachable", ""),
+        component(1, "unreachable", "").replace("(memory 1)", "(memory 512) (memory 513)"),
         component(1, grow, ""),
         component(1, "", grow),
     ] {

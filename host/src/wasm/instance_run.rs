@@ -16,11 +16,11 @@ use super::grid_access::{NoAccess, ObjectAccess};
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::kept_pages::KeptPages;
 use super::kernel_resources::KernelResources;
-use super::large_turns::is_large;
+use super::large_turns::is_large_memory;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
+use super::stdio;
 use super::store_data::{StoreData, new_store};
-use super::{spare_threads, stdio};
 use crate::fairness::{FairPool, Share};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
@@ -169,22 +169,16 @@ impl<'p> InstanceRun<'p> {
             )),
         };
         // the time to free an instance grows with the memory that its guest has used
-        let is_large = is_large(&self.call, data.memory.bytes());
-        let holder = self.call.shareholder();
-        let free_instance = || {
-            self.long_steps
-                .run_at_once(&holder, || self.store.into_data())
-        };
+        let is_large = is_large_memory(data.memory.bytes());
+        let free_instance = || self.store.into_data();
         let StoreData {
             mut access,
             memory,
             mut buffers,
             ..
-        } = if is_large {
-            spare_threads::run(free_instance)
-        } else {
-            free_instance()
-        };
+        } = self
+            .long_steps
+            .free(&self.call.shareholder(), is_large, free_instance);
         // like a result, the error of a method can wait for the triggers of its turn
         let result =
             result.or_else(|problem| buffers.reserve(problem.error.len()).and(Err(problem)));

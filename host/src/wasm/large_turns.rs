@@ -4,7 +4,7 @@
 //! such a step comes too late: a few turns with 1 GiB would block all runtime threads for longer than Raft's election timeout.
 
 use async_trait::async_trait;
-use oprc_types::limits::MIB;
+use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiterAsync;
 
 use super::call_context::CallContext;
@@ -12,16 +12,24 @@ use super::spare_threads;
 use super::store_data::StoreData;
 
 /// The most memory of a turn on a runtime thread. It is the default of `memory_mib`.
-const SMALL_MEMORY_BYTES: usize = 64 * MIB;
+const SMALL_MEMORY_MIB: u32 = 64;
 /// The highest `payload_kib` of a team's turn on a runtime thread.
 const SMALL_PAYLOAD_KIB: u64 = 4_096;
+/// The longest request on a runtime thread, if its arguments may be large. Three bytes of JSON can stand for a record of 50 KB.
+const SMALL_REQUEST_BYTES: usize = 4 * KIB;
 
 /// Whether a turn with this much memory needs spare threads.
+pub(super) const fn is_large_memory(bytes: usize) -> bool {
+    bytes > SMALL_MEMORY_MIB as usize * MIB
+}
+
+/// Whether a call needs spare threads from its beginning.
 ///
-/// A short request can have large arguments or a large result, so the limit of the class decides. That slows down small calls
-/// too, which classes without a team are spared.
-pub(super) fn is_large(call: &CallContext, memory_bytes: usize) -> bool {
-    memory_bytes > SMALL_MEMORY_BYTES
+/// A short request can have a large result, so the limit of the class decides. That slows down small calls too, which classes
+/// without a team are spared.
+fn is_large_call(call: &CallContext) -> bool {
+    let may_have_large_arguments = call.limits.memory_mib > u64::from(SMALL_MEMORY_MIB);
+    (may_have_large_arguments && call.payload.len() > SMALL_REQUEST_BYTES)
         || (call.team.is_some() && call.limits.payload_kib > SMALL_PAYLOAD_KIB)
 }
 
@@ -30,7 +38,7 @@ pub(super) fn is_large(call: &CallContext, memory_bytes: usize) -> bool {
 /// # Errors
 /// Those of [`StoreData::prepare_yield`].
 pub(super) async fn move_if_large(data: &mut StoreData) -> wasmtime::Result<()> {
-    if is_large(&data.call, data.memory.bytes()) {
+    if is_large_memory(data.memory.bytes()) || is_large_call(&data.call) {
         data.prepare_yield()?;
         spare_threads::move_turn().await;
     }
@@ -80,15 +88,30 @@ mod tests {
     use crate::wasm::bench::call;
 
     #[test]
-    fn turn_is_large_beyond_the_default_memory_or_with_large_payloads_of_a_team() {
+    fn memory_is_large_beyond_the_default() {
+        assert_eq!(call("Bench", "run").unwrap().limits.memory_mib, 64);
+        assert!(!is_large_memory(64 * MIB) && is_large_memory(64 * MIB + 1));
+    }
+
+    #[test]
+    fn only_calls_of_a_team_are_large_by_the_limit_on_payloads() {
         let mut call = call("Bench", "run").unwrap();
-        assert_eq!(call.limits.memory_mib, 64);
-        assert!(!is_large(&call, 64 * MIB) && is_large(&call, 64 * MIB + 1));
         call.limits.payload_kib = SMALL_PAYLOAD_KIB + 1;
-        assert!(!is_large(&call, 0));
+        assert!(!is_large_call(&call));
         call.team = ClassSettings::of_team("Bench*").team();
-        assert!(is_large(&call, 0));
+        assert!(is_large_call(&call));
         call.limits.payload_kib = SMALL_PAYLOAD_KIB;
-        assert!(!is_large(&call, 0));
+        assert!(!is_large_call(&call));
+    }
+
+    #[test]
+    fn long_request_is_large_if_the_class_allows_much_memory() {
+        let mut call = call("Bench", "run").unwrap();
+        call.payload = vec![0; SMALL_REQUEST_BYTES + 1].into();
+        assert!(!is_large_call(&call));
+        call.limits.memory_mib += 1;
+        assert!(is_large_call(&call));
+        call.payload.truncate(SMALL_REQUEST_BYTES);
+        assert!(!is_large_call(&call));
     }
 }

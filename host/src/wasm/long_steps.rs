@@ -27,7 +27,7 @@ use tokio::time::{Sleep, sleep};
 use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::spare_threads;
-use super::step_budgets::{SHORT_STEP, StepBudgets};
+use super::step_budgets::{SHORT_STEP, StepBudgets, bucket_index};
 use crate::fairness::{
     FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
 };
@@ -38,6 +38,10 @@ const FIRST_SLICE: Duration = Duration::from_millis(2);
 const LONG_STEP: Duration = TICK.saturating_mul(3);
 /// Long steps of a class take about one part in this many of the time of a runtime thread.
 const PENALTY_FACTOR: u32 = 20;
+/// Classes and teams with the same lock wait for each other in [`LongSteps::free`].
+const FREE_LOCKS: usize = 256;
+/// The longest wait of a step that has found no thread. A thousand turns can wait at once.
+const RETRY_DELAY_MAX: Duration = TICK.saturating_mul(16);
 
 thread_local! {
     /// When this thread last read its processor time, and the result.
@@ -69,6 +73,7 @@ pub(super) struct LongSteps {
     /// The runtime threads that teams may occupy: all but one.
     team_threads: Semaphore,
     budgets: StepBudgets,
+    free_locks: [Mutex<()>; FREE_LOCKS],
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
@@ -84,6 +89,7 @@ impl LongSteps {
             permits: Arc::new(StepPermits::new(threads)),
             team_threads: Semaphore::new(threads - 1),
             budgets: StepBudgets::new(threads),
+            free_locks: [const { Mutex::new(()) }; FREE_LOCKS],
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
@@ -104,6 +110,25 @@ impl LongSteps {
     pub(super) fn run_at_once<T>(&self, holder: &Shareholder, work: impl FnOnce() -> T) -> T {
         let mut used = Duration::ZERO;
         self.measure(holder, StepKind::Immediate, Instant::now(), &mut used, work)
+    }
+
+    /// Runs `work` that frees the memory of a turn, on a spare thread if it `can_be_long`.
+    ///
+    /// A destructor cannot wait for the pool of these threads, and all turns of a team can end at once. So each gets a thread,
+    /// but only one of a class or team uses a processor.
+    pub(super) fn free<T>(
+        &self,
+        holder: &Shareholder,
+        can_be_long: bool,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        if !can_be_long || spare_threads::is_current() || !spare_threads::are_available() {
+            return self.run_at_once(holder, work);
+        }
+        spare_threads::run(|| {
+            let _only_one = self.free_locks[bucket_index(holder) % FREE_LOCKS].lock();
+            self.run_at_once(holder, work)
+        })
     }
 
     fn needs_spare_thread(&self, holder: &Shareholder, now: Instant) -> bool {
@@ -177,7 +202,7 @@ impl LongSteps {
     }
 }
 
-/// The future of [`LongSteps::run`]. It drops unfinished work on a spare thread, because freeing arguments or a result can take a second.
+/// The future of [`LongSteps::run`]. It also frees unfinished work, whose arguments or result can be large.
 pub(super) struct Steps<'s, 'w, F> {
     gate: StepGate<'s>,
     /// `None` after its end.
@@ -203,8 +228,14 @@ impl<F: Future> Future for Steps<'_, '_, F> {
 impl<F> Drop for Steps<'_, '_, F> {
     fn drop(&mut self) {
         if self.work.is_some() {
-            let StepGate { steps, holder, .. } = &self.gate;
-            spare_threads::run(|| steps.run_at_once(holder, || self.work.set(None)));
+            let StepGate {
+                steps,
+                holder,
+                used,
+                ..
+            } = &self.gate;
+            // freeing values takes less time than creating them
+            steps.free(holder, *used >= FIRST_SLICE, || self.work.set(None));
         }
     }
 }
@@ -215,8 +246,8 @@ pub(super) struct StepGate<'s> {
     holder: Shareholder,
     thread_request: Option<BoxFuture<'s, Share>>,
     permit_request: Option<oneshot::Receiver<StepPermit>>,
-    /// The last step has found no thread. Either kind can become free, so it tries again instead of queueing for one.
-    retry_delay: Option<Pin<Box<Sleep>>>,
+    /// The last step has found no thread. Either kind can become free, so it tries again after this delay instead of queueing.
+    retry: Option<(Pin<Box<Sleep>>, Duration)>,
     used: Duration,
     /// The future has asked for spare threads.
     is_large: bool,
@@ -229,7 +260,7 @@ impl<'s> StepGate<'s> {
             holder,
             thread_request: None,
             permit_request: None,
-            retry_delay: None,
+            retry: None,
             used: Duration::ZERO,
             is_large: false,
         }
@@ -267,7 +298,7 @@ impl<'s> StepGate<'s> {
             holder,
             thread_request,
             permit_request,
-            retry_delay,
+            retry,
             used,
             is_large,
         } = self;
@@ -282,9 +313,8 @@ impl<'s> StepGate<'s> {
             return steps.measure(holder, StepKind::Queued, now, used, || step(cx));
         }
         if !*is_large && thread_request.is_none() && !steps.needs_spare_thread(holder, now) {
-            if let Some(delay) = retry_delay {
-                ready!(delay.as_mut().poll(cx));
-                *retry_delay = None;
+            if let Some((timer, _)) = retry {
+                ready!(timer.as_mut().poll(cx));
             }
             let owned = || holder.clone();
             let is_busy = is_busy || *used >= FIRST_SLICE || steps.budgets.is_exceeded(now, owned);
@@ -299,10 +329,12 @@ impl<'s> StepGate<'s> {
                 StepKind::Immediate
             };
             let measured = || steps.measure(holder, kind, now, used, || step(cx));
+            let last_retry = retry.take();
             return steps
                 .run_beside_free_thread(holder, measured)
                 .unwrap_or_else(|| {
-                    *retry_delay = Some(Box::pin(sleep(TICK)));
+                    let delay = last_retry.map_or(TICK, |(_, last)| RETRY_DELAY_MAX.min(2 * last));
+                    *retry = Some((Box::pin(sleep(delay)), delay));
                     cx.waker().wake_by_ref();
                     Poll::Pending
                 });

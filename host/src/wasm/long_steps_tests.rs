@@ -205,6 +205,7 @@ async fn unfinished_work_is_dropped_on_a_spare_thread() {
         let steps = LongSteps::new();
         let work = pin!(Some(async {
             let _arguments = Arguments(sender);
+            spin(FIRST_SLICE);
             begun.send(()).unwrap();
             std::future::pending::<()>().await;
         }));

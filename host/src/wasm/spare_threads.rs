@@ -45,7 +45,7 @@ pub(super) fn is_current() -> bool {
     IS_SPARE.get()
 }
 
-/// Makes this thread a spare one during `step`. Another thread takes over its tasks, if the runtime has any.
+/// Makes this thread a spare one during `step`. Another thread takes over its tasks.
 pub(super) fn run<T>(step: impl FnOnce() -> T) -> T {
     struct Restore(bool);
 
@@ -55,9 +55,6 @@ pub(super) fn run<T>(step: impl FnOnce() -> T) -> T {
         }
     }
 
-    if !are_available() {
-        return step();
-    }
     let _restore = Restore(IS_SPARE.replace(true));
     block_in_place(step)
 }

@@ -16,11 +16,11 @@ use super::grid_access::{NoAccess, ObjectAccess};
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::kept_pages::KeptPages;
 use super::kernel_resources::KernelResources;
-use super::large_turns::is_large_memory;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
 use super::stdio;
 use super::store_data::{StoreData, new_store};
+use super::turn_store::TurnStore;
 use crate::fairness::{FairPool, Share};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
@@ -72,8 +72,7 @@ impl RuntimeLimits {
 /// One run. The caller polls its work with [`super::cpu_time_and_deadline::run`] until `deadline`, and then calls [`Self::end`].
 pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
-    long_steps: &'p LongSteps,
-    pub(super) store: Store<StoreData>,
+    pub(super) store: TurnStore<'p>,
     /// Dropped after the store, so that the pool has room for the next turn that gets the place.
     place: Share,
     pub(super) execution_time: Arc<ExecutionTime>,
@@ -142,8 +141,7 @@ impl<'p> InstanceRun<'p> {
         );
         Self {
             _ticker_guard: ticker_guard,
-            long_steps: &limits.long_steps,
-            store: store(data),
+            store: TurnStore::new(store(data), &limits.long_steps),
             place,
             execution_time,
             deadline,
@@ -154,6 +152,7 @@ impl<'p> InstanceRun<'p> {
 
     /// Ends the run. `output` is what the guest returned, or `None` if the deadline passed first.
     pub(super) fn end<T>(mut self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
+        let is_finished = output.is_some();
         let data = self.store.data_mut();
         let result = match (data.take_http_misuse(), output) {
             (Some(misuse), _) => Err(misuse),
@@ -168,17 +167,12 @@ impl<'p> InstanceRun<'p> {
                 data.pending_callee.as_deref(),
             )),
         };
-        // the time to free an instance grows with the memory that its guest has used
-        let is_large = is_large_memory(data.memory.bytes());
-        let free_instance = || self.store.into_data();
         let StoreData {
             mut access,
             memory,
             mut buffers,
             ..
-        } = self
-            .long_steps
-            .free(&self.call.shareholder(), is_large, free_instance);
+        } = self.store.free(is_finished);
         // like a result, the error of a method can wait for the triggers of its turn
         let result =
             result.or_else(|problem| buffers.reserve(problem.error.len()).and(Err(problem)));
@@ -214,7 +208,10 @@ impl<'p> InstanceRun<'p> {
         } = self.store.data_mut().replace_turn(idle);
         access.keep_buffers(buffers);
         access.record_memory(&self.call.class, self.store.data().memory.bytes());
-        (IdleInstance::new(self.store, instance, self.place), access)
+        (
+            IdleInstance::new(self.store.keep(), instance, self.place),
+            access,
+        )
     }
 }
 

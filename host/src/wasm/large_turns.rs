@@ -15,8 +15,8 @@ use super::store_data::StoreData;
 const SMALL_MEMORY_MIB: u32 = 64;
 /// The highest `payload_kib` of a team's turn on a runtime thread.
 const SMALL_PAYLOAD_KIB: u64 = 4_096;
-/// The longest request on a runtime thread, if its arguments may be large. Three bytes of JSON can stand for a record of 50 KB.
-const SMALL_REQUEST_BYTES: usize = 4 * KIB;
+/// The longest request on a runtime thread, if its arguments may be large. Three bytes of JSON can stand for a record of 300 KB.
+const SMALL_REQUEST_BYTES: usize = KIB;
 
 /// Whether a turn with this much memory needs spare threads.
 pub(super) const fn is_large_memory(bytes: usize) -> bool {

@@ -73,7 +73,7 @@ pub(super) struct LongSteps {
     /// The runtime threads that teams may occupy: all but one.
     team_threads: Semaphore,
     budgets: StepBudgets,
-    free_locks: [Mutex<()>; FREE_LOCKS],
+    pub(super) free_locks: [Mutex<()>; FREE_LOCKS],
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,

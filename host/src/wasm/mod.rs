@@ -70,6 +70,7 @@ mod store_data;
 #[cfg(test)]
 pub(crate) mod tests;
 mod total_memory;
+mod turn_store;
 
 pub(crate) use buffer_memory::BufferMemory;
 pub(crate) use call_context::{CallContext, ClassRevision};

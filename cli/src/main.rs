@@ -59,8 +59,6 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// execute a guest for milliseconds, and rejections of an overloaded gateway must not wait for dozens of
 /// them.
 const TASKS_PER_IO_POLL: u32 = 8;
-/// Tokio's default of 512, and one for each place of a host: a turn that ends can wait on a thread to free its memory.
-const BLOCKING_THREADS_MAX: usize = 512 + 2_048;
 
 fn main() -> ExitCode {
     if let Some(value) = zenoh_threads::default_value() {
@@ -95,7 +93,6 @@ fn main() -> ExitCode {
 fn runtime() -> Result<Runtime, Failure> {
     Builder::new_multi_thread()
         .enable_all()
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
         .event_interval(TASKS_PER_IO_POLL)
         .build()
         .map_err(|error| Failure::operation("starting threads", error))

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::borrow::Cow;
+use std::mem::take;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use oprc_types::wire::PayloadForm;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
+use super::abandoned_values::TurnValues;
 use super::async_call;
 use super::bindings::exports::oprc::odgm::handler::Error as HandlerError;
 use super::buffer_memory::BufferMemory;
@@ -23,7 +25,7 @@ use super::component_interface::{
 };
 use super::cpu_time_and_deadline;
 use super::engine_config::{STACK_BYTES, places_of};
-use super::error::{export_is_a_type, invalid};
+use super::error::invalid;
 use super::error_mapping;
 use super::exported_functions::ExportedFunction;
 use super::grid_access::ObjectAccess;
@@ -36,9 +38,9 @@ use super::result_memory::ResultKind;
 use super::spin_imports::{untyped_import_fuel, with_spin_imports};
 use super::store_data;
 use super::store_data::StoreData;
+use super::sync_call::call_with_values;
 use crate::value::{
-    ArgumentMemory, CallOutput, allocations, bytes_output, handler_error, is_json, list_bytes,
-    too_large,
+    ArgumentMemory, CallOutput, bytes_output, handler_error, is_json, list_bytes, too_large,
 };
 
 /// The types of a method take up to about this many bytes for each byte of their text.
@@ -70,7 +72,10 @@ enum CallPlan<'a> {
     /// A function from bytes to bytes.
     Bytes(&'a ExportedFunction, Bytes, Option<BufferMemory>),
     /// Any other function.
-    Values(&'a ExportedFunction, Vec<Val>, ArgumentMemory),
+    Values(
+        &'a ExportedFunction,
+        TurnValues<(Vec<Val>, Option<ArgumentMemory>)>,
+    ),
 }
 
 impl LoadedComponent {
@@ -259,7 +264,10 @@ impl LoadedComponent {
                 let bytes = list_bytes(items).unwrap_or_default();
                 Ok(CallPlan::Bytes(export, bytes.into(), Some(memory)))
             }
-            _ => Ok(CallPlan::Values(export, arguments, memory)),
+            _ => Ok(CallPlan::Values(
+                export,
+                TurnValues((arguments, Some(memory))),
+            )),
         }
     }
 
@@ -364,9 +372,7 @@ impl LoadedComponent {
                 let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
                 bytes_output(result, call.accept)
             }
-            CallPlan::Values(method, arguments, _memory)
-                if let Some(constructor) = &method.constructor =>
-            {
+            CallPlan::Values(method, mut values) if let Some(constructor) = &method.constructor => {
                 let resource_call = ResourceCall {
                     store,
                     instance,
@@ -374,14 +380,16 @@ impl LoadedComponent {
                     constructor,
                 };
                 // boxed, so that the futures of other calls stay small
-                Box::pin(resource_call.run(arguments, call)).await?
+                Box::pin(resource_call.run(take(&mut values.0.0), call)).await?
             }
-            CallPlan::Values(export, arguments, _memory) => {
+            CallPlan::Values(export, mut values) => {
+                let (arguments, _) = &mut values.0;
                 let result = if export.is_async {
-                    let result = async_call::call_with_values(store, instance, export, arguments);
+                    let result =
+                        async_call::call_with_values(store, instance, export, take(arguments));
                     Box::pin(result).await?
                 } else {
-                    call_with_values(store, instance, export, &arguments).await?
+                    call_with_values(store, instance, export, arguments).await?
                 };
                 let bytes_max = payload_bytes_max(call);
                 export
@@ -395,43 +403,6 @@ impl LoadedComponent {
         store.data_mut().count_buffers(output_bytes)?;
         Ok(output)
     }
-}
-
-/// Calls a function of any type, and returns its result if it has one.
-async fn call_with_values(
-    store: &mut Store<StoreData>,
-    instance: Instance,
-    export: &ExportedFunction,
-    arguments: &[Val],
-) -> wasmtime::Result<Option<Val>> {
-    let func = instance
-        .get_func(&mut *store, export.index)
-        .ok_or_else(export_is_a_type)?;
-    let signature = &export.signature;
-    // no type has this value
-    let no_result = || Val::Tuple(Vec::new());
-    let mut result = signature.result.as_ref().map(|ty| {
-        let allocations = allocations(arguments, signature.params.iter().map(|(_, ty)| ty));
-        store
-            .data_mut()
-            .result
-            .expect(ResultKind::of(ty), allocations);
-        no_result()
-    });
-    let called = func
-        .call_async(&mut *store, arguments, result.as_mut_slice())
-        .await;
-    let Err(error) = called else {
-        return Ok(result);
-    };
-    // If the class has no memory to wait for `post-return`, the result is still valid. The instance needs no cleanup.
-    let code = error.downcast_ref::<Problem>().map(Problem::kind);
-    if code == Some(Code::Overloaded) && result.as_ref().is_some_and(|value| *value != no_result())
-    {
-        store.data_mut().is_stopped = true;
-        return Ok(result);
-    }
-    Err(error)
 }
 
 /// Returns the result of a generic handler unchanged. Its form is JSON if the caller accepts JSON and the bytes are JSON.

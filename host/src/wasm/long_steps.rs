@@ -24,10 +24,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Sleep, sleep};
 
+use super::abandoned_values::abandon;
 use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::spare_threads;
-use super::step_budgets::{SHORT_STEP, StepBudgets, bucket_index};
+use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{
     FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
 };
@@ -38,8 +39,6 @@ const FIRST_SLICE: Duration = Duration::from_millis(2);
 const LONG_STEP: Duration = TICK.saturating_mul(3);
 /// Long steps of a class take about one part in this many of the time of a runtime thread.
 const PENALTY_FACTOR: u32 = 20;
-/// Classes and teams with the same lock wait for each other in [`LongSteps::free`].
-const FREE_LOCKS: usize = 256;
 /// The longest wait of a step that has found no thread. A thousand turns can wait at once.
 const RETRY_DELAY_MAX: Duration = TICK.saturating_mul(16);
 
@@ -73,7 +72,6 @@ pub(super) struct LongSteps {
     /// The runtime threads that teams may occupy: all but one.
     team_threads: Semaphore,
     budgets: StepBudgets,
-    pub(super) free_locks: [Mutex<()>; FREE_LOCKS],
     created: Instant,
     /// Until when the steps of a class or team run on spare threads, in nanoseconds since `created`.
     penalty_ends: Mutex<HashMap<Shareholder, u64>>,
@@ -89,7 +87,6 @@ impl LongSteps {
             permits: Arc::new(StepPermits::new(threads)),
             team_threads: Semaphore::new(threads - 1),
             budgets: StepBudgets::new(threads),
-            free_locks: [const { Mutex::new(()) }; FREE_LOCKS],
             created: Instant::now(),
             penalty_ends: Mutex::default(),
             last_penalty_end: AtomicU64::new(0),
@@ -112,23 +109,16 @@ impl LongSteps {
         self.measure(holder, StepKind::Immediate, Instant::now(), &mut used, work)
     }
 
-    /// Runs `work` that frees the memory of a turn, on a spare thread if it `can_be_long`.
-    ///
-    /// A destructor cannot wait for the pool of these threads, and all turns of a team can end at once. So each gets a thread,
-    /// but only one of a class or team uses a processor.
-    pub(super) fn free<T>(
-        &self,
-        holder: &Shareholder,
-        can_be_long: bool,
-        work: impl FnOnce() -> T,
-    ) -> T {
-        if !can_be_long || spare_threads::is_current() || !spare_threads::are_available() {
-            return self.run_at_once(holder, work);
+    /// Like [`Self::run_at_once`], but on a spare thread if the class or team can have one now.
+    pub(super) fn run_long_at_once<T>(&self, holder: &Shareholder, work: impl FnOnce() -> T) -> T {
+        let measured = || self.run_at_once(holder, work);
+        if spare_threads::is_current() || !spare_threads::are_available() {
+            return measured();
         }
-        spare_threads::run(|| {
-            let _only_one = self.free_locks[bucket_index(holder) % FREE_LOCKS].lock();
-            self.run_at_once(holder, work)
-        })
+        match self.spare_threads.take(holder) {
+            Ok(_thread) => spare_threads::run(measured),
+            Err(_) => measured(),
+        }
     }
 
     fn needs_spare_thread(&self, holder: &Shareholder, now: Instant) -> bool {
@@ -202,7 +192,7 @@ impl LongSteps {
     }
 }
 
-/// The future of [`LongSteps::run`]. It also frees unfinished work, whose arguments or result can be large.
+/// The future of [`LongSteps::run`]. Dropping it [abandons](super::abandoned_values) unfinished work.
 pub(super) struct Steps<'s, 'w, F> {
     gate: StepGate<'s>,
     /// `None` after its end.
@@ -227,15 +217,9 @@ impl<F: Future> Future for Steps<'_, '_, F> {
 
 impl<F> Drop for Steps<'_, '_, F> {
     fn drop(&mut self) {
-        if self.work.is_some() {
-            let StepGate {
-                steps,
-                holder,
-                used,
-                ..
-            } = &self.gate;
-            // freeing values takes less time than creating them
-            steps.free(holder, *used >= FIRST_SLICE, || self.work.set(None));
+        // freeing values takes less time than creating them
+        if self.work.is_some() && self.gate.used >= FIRST_SLICE && spare_threads::are_available() {
+            abandon(|| self.work.set(None));
         }
     }
 }

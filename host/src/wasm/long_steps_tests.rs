@@ -10,6 +10,7 @@ use oprc_types::catalog::ClassSettings;
 use tokio::time::timeout;
 
 use super::*;
+use crate::wasm::abandoned_values::TurnValues;
 
 const BUDGET: Duration = Duration::from_millis(10);
 
@@ -190,12 +191,13 @@ async fn teams_leave_one_runtime_thread_free() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn unfinished_work_is_dropped_on_a_spare_thread() {
-    struct Arguments(mpsc::Sender<bool>);
+async fn values_of_unfinished_work_are_freed_on_another_thread() {
+    struct Arguments(mpsc::Sender<Option<String>>);
 
     impl Drop for Arguments {
         fn drop(&mut self) {
-            self.0.send(spare_threads::is_current()).unwrap();
+            let thread = std::thread::current().name().map(str::to_owned);
+            self.0.send(thread).unwrap();
         }
     }
 
@@ -204,7 +206,7 @@ async fn unfinished_work_is_dropped_on_a_spare_thread() {
     let turn = tokio::spawn(async move {
         let steps = LongSteps::new();
         let work = pin!(Some(async {
-            let _arguments = Arguments(sender);
+            let _arguments = TurnValues(Some(Arguments(sender)));
             spin(FIRST_SLICE);
             begun.send(()).unwrap();
             std::future::pending::<()>().await;
@@ -214,5 +216,5 @@ async fn unfinished_work_is_dropped_on_a_spare_thread() {
     has_begun.await.unwrap();
     turn.abort();
     turn.await.unwrap_err();
-    assert!(dropped.recv().unwrap());
+    assert_eq!(dropped.recv().unwrap().unwrap(), "oprc-free");
 }

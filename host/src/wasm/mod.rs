@@ -8,6 +8,7 @@
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
 
+mod abandoned_values;
 mod async_call;
 mod async_imports;
 mod backtrace;
@@ -67,6 +68,7 @@ mod spin_imports;
 mod stdio;
 mod step_budgets;
 mod store_data;
+mod sync_call;
 #[cfg(test)]
 pub(crate) mod tests;
 mod total_memory;

@@ -3,6 +3,7 @@
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Instance, ResourceAny, Val};
 
+use super::abandoned_values::TurnValues;
 use super::call_context::CallContext;
 use super::error::export_is_a_type;
 use super::exported_functions::{Constructor, ExportedFunction};
@@ -35,21 +36,22 @@ impl ResourceCall<'_> {
         };
         let types = || signature.params.iter().map(|(_, ty)| ty);
         let count = self.constructor.params;
-        let mut method_arguments = arguments.split_off(count);
+        let mut method_arguments = TurnValues(arguments.split_off(count));
+        let arguments = TurnValues(arguments);
 
-        let reallocs = allocations(&arguments, types().take(count));
-        let created = self.call(self.constructor.index, &arguments, reallocs);
+        let reallocs = allocations(&arguments.0, types().take(count));
+        let created = self.call(self.constructor.index, &arguments.0, reallocs);
         let created = created.await?;
         let Some(handle) = created.as_ref().and_then(handle_of) else {
             return Ok(encode(created)?);
         };
         self.store.data_mut().result.replace_copy(0)?;
 
-        method_arguments.insert(0, Val::Resource(handle));
+        method_arguments.0.insert(0, Val::Resource(handle));
         // a handle is passed like a `u32`
         let method_types = [&WitType::U32].into_iter().chain(types().skip(count));
-        let reallocs = allocations(&method_arguments, method_types);
-        let result = self.call(self.method.index, &method_arguments, reallocs);
+        let reallocs = allocations(&method_arguments.0, method_types);
+        let result = self.call(self.method.index, &method_arguments.0, reallocs);
         let mut result = result.await?;
         if self.constructor.wraps_result {
             result = Some(Val::Result(Ok(result.map(Box::new))));
@@ -72,16 +74,17 @@ impl ResourceCall<'_> {
     ) -> wasmtime::Result<Option<Val>> {
         let store = &mut *self.store;
         let func = (self.instance.get_func(&mut *store, index)).ok_or_else(export_is_a_type)?;
-        let mut result = func.ty(&*store).results().next().map(|_| Val::Bool(false));
+        let result = func.ty(&*store).results().next().map(|_| Val::Bool(false));
         if result.is_some() {
             // this type contains the result of the method and the error of the constructor
             let ty = self.method.signature.result.as_ref();
             let kind = ty.map_or(ResultKind::Values, ResultKind::of);
             store.data_mut().result.expect(kind, reallocs);
         }
-        func.call_async(store, arguments, result.as_mut_slice())
+        let mut result = TurnValues(result);
+        func.call_async(store, arguments, result.0.as_mut_slice())
             .await?;
-        Ok(result)
+        Ok(result.into_inner())
     }
 }
 

@@ -214,6 +214,14 @@ impl ResultMemory {
         self.count_copy()
     }
 
+    /// Returns the share that counts the copy, unless it is empty.
+    pub(super) fn take_share(&mut self) -> Option<Share> {
+        (self.share.units() > 0).then(|| {
+            let empty = self.share.another();
+            std::mem::replace(&mut self.share, empty)
+        })
+    }
+
     /// Counts the whole copy, if there is one. Called before the turn lets others run.
     ///
     /// # Errors

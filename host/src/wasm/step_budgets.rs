@@ -80,13 +80,9 @@ impl StepBudgets {
     }
 
     fn bucket(&self, holder: &Shareholder) -> &AtomicU64 {
-        &self.full_at[bucket_index(holder)]
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(holder);
+        &self.full_at[hash as usize % BUCKETS]
     }
-}
-
-/// A number below [`BUCKETS`], which few shareholders have in common.
-pub(super) fn bucket_index(holder: &Shareholder) -> usize {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(holder) as usize % BUCKETS
 }
 
 #[cfg(test)]

@@ -2,15 +2,13 @@
 
 use std::ops::{Deref, DerefMut};
 
-use oprc_types::limits::MIB;
 use wasmtime::Store;
 
+use super::abandoned_values::free_later;
 use super::large_turns::is_large_memory;
 use super::long_steps::LongSteps;
+use super::spare_threads;
 use super::store_data::StoreData;
-
-/// An unfinished turn with more memory is freed on a spare thread. One deadline or disconnect can end a thousand turns at once.
-const UNFINISHED_BYTES_MAX: usize = MIB;
 
 /// The store of a turn. Dropping it frees an unfinished turn.
 pub(super) struct TurnStore<'s> {
@@ -37,11 +35,20 @@ impl<'s> TurnStore<'s> {
     }
 }
 
-fn free(store: Store<StoreData>, steps: &LongSteps, is_finished: bool) -> StoreData {
-    let bytes = store.data().memory.bytes();
-    let can_be_long = is_large_memory(bytes) || (!is_finished && bytes > UNFINISHED_BYTES_MAX);
-    let holder = store.data().call.shareholder();
-    steps.free(&holder, can_be_long, || store.into_data())
+fn free(mut store: Store<StoreData>, steps: &LongSteps, is_finished: bool) -> StoreData {
+    let data = store.data_mut();
+    if !is_finished
+        && spare_threads::are_available()
+        && let Some(share) = data.result.take_share()
+    {
+        free_later(share);
+    }
+    let holder = data.call.shareholder();
+    if is_large_memory(data.memory.bytes()) {
+        steps.run_long_at_once(&holder, || store.into_data())
+    } else {
+        steps.run_at_once(&holder, || store.into_data())
+    }
 }
 
 #[expect(clippy::expect_used, reason = "only consuming methods take the store")]

@@ -1,16 +1,12 @@
-//! A turn with much memory runs and is freed only on spare threads. Without one, it ends at its time limit.
+//! A turn with much memory runs only on spare threads. Without one, it ends at its time limit.
 
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 
 use oprc_types::error::Code;
-use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use super::hostile::unlimited;
 use super::{CallContext, Fixture, LoadedComponent, call_error};
 use crate::wasm::bench::MapObject;
-use crate::wasm::instance_run::InstanceRun;
 use crate::wasm::{ClassRevision, InstanceReuse};
 
 /// Has a memory of `pages`, and runs `start` when it is instantiated. Its method runs `body`.
@@ -84,35 +80,4 @@ async fn reused_instance_with_large_memory_needs_a_spare_thread() {
     result.unwrap();
     first.lease.unwrap().release();
     assert_needs_spare_thread(&component, reusing(), object()).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn store_of_a_cancelled_turn_is_freed_beside_the_runtime() {
-    let fixture = Fixture::new();
-    let component = fixture.load_text(&component(17, "", "")).await.unwrap();
-    let limits = component.limits.clone();
-    let (instantiated, has_instance) = oneshot::channel();
-    let turn = tokio::spawn(async move {
-        let (limits, call) = (&component.limits, Arc::new(large_call()));
-        let place = limits.take_places(&call, 1).unwrap();
-        let access = Box::new(MapObject::default());
-        let mut run = InstanceRun::begin(limits, place, &component.engine, &call, access);
-        component.instantiate(&mut run.store).await.unwrap();
-        instantiated.send(()).unwrap();
-        std::future::pending::<()>().await;
-        drop(run);
-    });
-    has_instance.await.unwrap();
-    {
-        let locks = limits.long_steps.free_locks.iter();
-        let _taken: Vec<_> = locks.map(Mutex::lock).collect();
-        turn.abort();
-        std::thread::sleep(Duration::from_millis(100));
-        let (sender, other_task) = mpsc::channel();
-        tokio::spawn(async move { sender.send(()) });
-        other_task.recv_timeout(Duration::from_mins(1)).unwrap();
-        assert!(limits.memory.usage().in_use > 0, "it waits for its lock");
-    }
-    turn.await.unwrap_err();
-    assert_eq!(limits.memory.usage().in_use, 0);
 }

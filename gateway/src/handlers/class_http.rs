@@ -46,11 +46,6 @@ pub(crate) async fn serve(
     path: &str,
     body: RequestBody,
 ) -> Result<ApiResponse, ApiError> {
-    if context.parts.method == Method::CONNECT {
-        // a success would tell a proxy that a tunnel is open
-        let usual = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
-        return Err(ApiError::method_not_allowed(&Method::CONNECT, usual.into()));
-    }
     let path = path_and_query(path, context.query())?;
     let deadline = context.deadline.at;
     let class_id = context.state.find_class(class, deadline).await?.1.id;

@@ -58,9 +58,10 @@ pub(crate) async fn describe_indexes(
     drop(class);
     let deadline = context.deadline.at.min(Instant::now() + TIMEOUT);
     let caller = context.caller.name();
+    let can_inspect = context.caller.can_inspect(name);
     let mut documents = Vec::with_capacity(indexes.len());
     for index in &indexes {
-        let state = if context.caller.can_inspect(name) {
+        let state = if can_inspect {
             read_state(context.state, caller, deadline, name, grid, index).await
         } else {
             IndexState::Unknown

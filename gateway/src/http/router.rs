@@ -369,6 +369,8 @@ impl Resource {
     /// 405 with `Allow` if the resource does not support the method.
     pub(crate) fn operation(&self, method: &Method) -> Result<(Verb, &'static str), ApiError> {
         let verb = match self {
+            // a success would tell a proxy that a tunnel is open
+            Self::Http(..) if method == Method::CONNECT => None,
             // the class decides about unknown methods too
             Self::Http(..) => Verb::from_method(method).or(Some(Verb::Post)),
             _ => Verb::from_method(method),

@@ -213,7 +213,7 @@ pub(crate) async fn read_to_end(
         });
     }
     let mut reserved = UNCOUNTED_BYTES;
-    let mut bytes = BytesMut::with_capacity(first.len());
+    let mut bytes = BytesMut::new();
     let mut next = Some(first);
     while let Some(chunk) = next {
         let len = bytes.len() + chunk.len();
@@ -225,6 +225,8 @@ pub(crate) async fn read_to_end(
             memory.push(admission.reserve_body_memory(caller, reserved)?);
             reserved *= 2;
         }
+        // a client that chooses among many capacities can fragment the heap
+        bytes.reserve(len.next_power_of_two() - bytes.len());
         bytes.extend_from_slice(&chunk);
         next = body.next_chunk(deadline).await?;
     }

@@ -94,13 +94,13 @@ impl CompletedRun {
         if let (Some(_), Err(problem)) = (hold_id, &result)
             && (needs_operator || run_result::is_unfinished(problem) || (is_slow && !is_final))
         {
-            let reply = result.map(|output| TurnReply::Invoked(guest_run::reply(class, output)));
             return Self {
+                // The host finishes a held turn even if its first effect has not begun. So its caller must not be told that it has not run.
+                has_effects: has_effects || problem.kind() != Code::Yield,
                 snapshot,
-                reply,
+                reply: result.map(|output| TurnReply::Invoked(guest_run::reply(class, output))),
                 write_set: None,
                 is_slow,
-                has_effects,
                 hold,
                 scope,
                 lease,

@@ -55,3 +55,8 @@ pub(in crate::turn) fn too_many_holds(class: &str) -> Problem {
         .with_execution(Execution::NotRun)
         .retry_after_ms(1_000)
 }
+
+/// The problem of a hold whose commit takes too long.
+pub(super) fn late() -> Problem {
+    Problem::new(Code::CallTimeout, "the object could not be held in time")
+}

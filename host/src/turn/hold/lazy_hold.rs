@@ -96,8 +96,9 @@ impl TurnDurability {
         self.hold.get_or_init(begin).clone()
     }
 
+    /// Ends the run.
     pub(crate) fn into_hold(self) -> Option<Arc<TurnHold>> {
-        self.hold.into_inner()
+        self.hold.into_inner().inspect(|hold| hold.run_end.set())
     }
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod lazy_hold;
 pub(crate) mod operator_actions;
 pub(crate) mod recovery;
 pub(crate) mod reservation;
+mod run_end;
 mod run_places;
 pub(crate) mod turn_hold;
 pub(crate) mod unfinished_turns;

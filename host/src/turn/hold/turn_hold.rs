@@ -18,7 +18,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
-use super::hold_context::{HoldContext, new_hold_id, too_many_holds};
+use super::hold_context::{HoldContext, late, new_hold_id, too_many_holds};
+use super::run_end::RunEnd;
 use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
@@ -72,6 +73,7 @@ pub(crate) struct TurnHold {
     effects: AtomicU64,
     /// The turn has ended, or the hold never began.
     has_ended: AtomicBool,
+    pub(in crate::turn) run_end: RunEnd,
     /// Why the object could not be held. Then no effect has left, and the turn must run again.
     rejection: Mutex<Option<Rejection>>,
     /// One change of the hold at a time.
@@ -179,6 +181,7 @@ impl TurnHold {
             id: AtomicU64::new(0),
             effects: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
+            run_end: RunEnd::default(),
             rejection: Mutex::new(None),
             changes: tokio::sync::Mutex::default(),
         }
@@ -306,12 +309,12 @@ impl TurnHold {
         }
         let _one_at_a_time = self.changes.lock().await;
         self.journal.before_effect(until).await?;
-        let change = match self.id() {
-            Some(id) => self
-                .journal
-                .take_new()
-                .map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs })),
-            None => Some(HoldChange::Begin(self.begin(self.journal.take_first()))),
+        let change = if let Some(id) = self.id() {
+            let inputs = self.journal.take_new();
+            inputs.map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs }))
+        } else {
+            let begin = || self.begin(self.journal.take_first());
+            Some(HoldChange::Begin(self.run_end.before(begin)?))
         };
         // Before the entry is written: calls that must not wait for this turn free their own objects meanwhile.
         self.calling(can_yield);
@@ -486,8 +489,4 @@ impl Drop for TurnHold {
                 .keep_effects(self.journal.effects().clone());
         }
     }
-}
-
-fn late() -> Problem {
-    Problem::new(Code::CallTimeout, "the object could not be held in time")
 }

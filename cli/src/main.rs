@@ -48,12 +48,12 @@ use std::process::ExitCode;
 
 use args::{Cli, Command};
 use failure::Failure;
-use mimalloc::MiMalloc;
+use oprc_allocator::Allocator;
 use tokio::runtime::{Builder, Runtime};
 
 /// A durable turn takes a sixth less processor time with mimalloc than with the C library's allocator.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 /// Tasks that a runtime thread runs before it polls the network. Tokio's default is 61, but a task can
 /// execute a guest for milliseconds, and rejections of an overloaded gateway must not wait for dozens of
@@ -80,6 +80,7 @@ fn main() -> ExitCode {
     };
     let json = cli.command.wants_json();
     let result = logging::init(&cli).and_then(|logging| {
+        limit_fragmentation();
         let result = runtime().and_then(|runtime| runtime.block_on(run_with_context(cli)));
         drop(logging); // writes the queued log lines before the error below
         result
@@ -87,6 +88,14 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(json),
+    }
+}
+
+fn limit_fragmentation() {
+    if let Some(bytes) = oprc_host::machine_bytes()
+        && let Err(error) = oprc_allocator::limit_fragmentation(bytes)
+    {
+        tracing::warn!(%error, "cannot reserve addresses to limit the fragmentation of the heap");
     }
 }
 

@@ -13,6 +13,7 @@ use crate::source_files::{is_in_workspace, with_extension};
 
 /// Each crate of the workspace with the crates of the workspace that it may use.
 const LAYERS: &[(&str, &[&str])] = &[
+    ("oprc-allocator", &[]),
     ("oprc-types", &[]),
     ("oprc-tls", &[]),
     ("oprc-telemetry", &["oprc-types"]),
@@ -21,6 +22,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "oprc-host",
         &[
+            "oprc-allocator",
             "oprc-types",
             "oprc-tls",
             "oprc-telemetry",
@@ -35,6 +37,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "oprc",
         &[
+            "oprc-allocator",
             "oprc-types",
             "oprc-tls",
             "oprc-telemetry",

@@ -47,15 +47,19 @@ fn no_unfinished_work_is_marked() {
     assert_none(&found);
 }
 
-/// The program sets an environment variable before it has threads, and the host loads code that it compiled itself.
+/// Besides the allocator, the program sets an environment variable before it has threads, and the host loads code that it compiled itself.
 #[test]
-fn only_two_files_may_use_unsafe() {
+fn only_three_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
     let allowed: Vec<_> = with_extension("rs")
         .into_iter()
         .filter(|path| is_in_workspace(path) && fs::read_to_string(path).unwrap().contains(&lint))
         .collect();
-    let expected = ["cli/src/main.rs", "host/src/wasm/compiled_cache.rs"];
+    let expected = [
+        "allocator/src/lib.rs",
+        "cli/src/main.rs",
+        "host/src/wasm/compiled_cache.rs",
+    ];
     assert_eq!(allowed, expected.map(|path| root().join(path)));
 }
 

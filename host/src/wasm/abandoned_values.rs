@@ -1,7 +1,7 @@
-//! Frees the arguments and results of unfinished turns on one thread of its own.
+//! Frees the arguments, results and instances of unfinished turns on one thread of its own.
 //!
 //! Freeing them can take seconds, and one deadline or disconnect can end all turns of a team at once. A destructor cannot wait for
-//! a spare thread. A new thread for each turn is no solution either: the allocator keeps tens of MB for each thread.
+//! a spare thread. A new thread for each turn is no solution either: a team could start hundreds.
 //!
 //! The thread works in order. So a share of memory that is sent after its values counts them until they are freed.
 
@@ -9,6 +9,8 @@ use std::cell::Cell;
 use std::mem;
 use std::sync::LazyLock;
 use std::sync::mpsc::{Sender, channel};
+
+use super::thread_flag::FlagGuard;
 
 thread_local! {
     /// The thread is in [`abandon`].
@@ -18,7 +20,11 @@ thread_local! {
 static QUEUE: LazyLock<Sender<Box<dyn Send>>> = LazyLock::new(|| {
     let (sender, values) = channel();
     let thread = std::thread::Builder::new().name("oprc-free".into());
-    if let Err(error) = thread.spawn(move || values.into_iter().for_each(drop)) {
+    let free = move || {
+        oprc_allocator::register_thread();
+        values.into_iter().for_each(drop);
+    };
+    if let Err(error) = thread.spawn(free) {
         tracing::warn!(%error, "cannot start the thread that frees the values of unfinished turns");
     }
     sender
@@ -43,9 +49,8 @@ impl<T: Default + Send + 'static> Drop for TurnValues<T> {
 
 /// Runs `drop_turn`, which drops the future of an unfinished turn.
 pub(super) fn abandon(drop_turn: impl FnOnce()) {
-    let outer = IS_ABANDONING.replace(true);
+    let _abandoning = FlagGuard::set(&IS_ABANDONING);
     drop_turn();
-    IS_ABANDONING.set(outer);
 }
 
 /// Drops `value` after all earlier ones. Without the thread, that is at once.

@@ -15,7 +15,10 @@ use std::time::{Duration, Instant};
 use futures::future::Either;
 use oprc_types::access::Team;
 
-use super::long_steps::{LongSteps, StepGate, StepScope, recent_thread_nanos, thread_step_time};
+use super::long_steps::{
+    LongSteps, StepGate, is_measured, measured_scope, queued_scope, recent_thread_nanos,
+    thread_step_time,
+};
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use crate::fairness::{Shareholder, runtime_threads, thread_nanos};
 
@@ -73,7 +76,7 @@ impl HostWork {
     ) -> impl Future<Output = F::Output> {
         let mut gate = StepGate::new(&self.steps, holder.clone());
         poll_fn(move |cx| {
-            if !gate.is_waiting() && StepScope::is_measured() {
+            if !gate.is_waiting() && is_measured() {
                 return work.as_mut().poll(cx); // it counts for the request or guest that polls it
             }
             let mut poll =
@@ -82,7 +85,7 @@ impl HostWork {
                 return poll(cx);
             }
             gate.poll(cx, true, |cx| {
-                let _scope = StepScope::queued();
+                let _scope = queued_scope();
                 poll(cx)
             })
         })
@@ -93,7 +96,7 @@ impl HostWork {
         let start = Instant::now();
         let (read_at, before) = recent_thread_nanos(start);
         let steps_before = thread_step_time();
-        let _scope = StepScope::measured();
+        let _scope = measured_scope();
         let output = work();
         let steps = thread_step_time().saturating_sub(steps_before);
         let mut used = start.elapsed().saturating_sub(steps);

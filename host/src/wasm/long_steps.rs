@@ -16,7 +16,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
-use std::thread::LocalKey;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -29,6 +28,7 @@ use super::cpu_time_and_deadline::nanos;
 use super::epoch_ticker::TICK;
 use super::spare_threads;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
+use super::thread_flag::FlagGuard;
 use crate::fairness::{
     FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
 };
@@ -45,9 +45,9 @@ const RETRY_DELAY_MAX: Duration = TICK.saturating_mul(16);
 thread_local! {
     /// When this thread last read its processor time, and the result.
     static LAST_READING: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
-    /// See [`StepScope::queued`].
+    /// See [`queued_scope`].
     static IS_IN_QUEUED_STEP: Cell<bool> = const { Cell::new(false) };
-    /// See [`StepScope::measured`].
+    /// See [`measured_scope`].
     static IS_MEASURED: Cell<bool> = const { Cell::new(false) };
     /// See [`thread_step_time`].
     static STEP_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -137,7 +137,7 @@ impl LongSteps {
         holder: &Shareholder,
         step: impl FnOnce() -> T,
     ) -> Option<T> {
-        if !matches!(holder, Shareholder::Team(_)) || spare_threads::is_current() {
+        if holder.team().is_none() || spare_threads::is_current() {
             return Some(step());
         }
         let runtime_thread = self.team_threads.try_acquire();
@@ -168,7 +168,7 @@ impl LongSteps {
         step: impl FnOnce() -> T,
     ) -> T {
         let (read_at, before) = recent_thread_nanos(start);
-        let _scope = StepScope::measured();
+        let _scope = measured_scope();
         let output = step();
         let duration = start.elapsed();
         *total += duration;
@@ -335,37 +335,19 @@ impl<'s> StepGate<'s> {
     }
 }
 
-/// Sets a flag of this thread until it is dropped.
-pub(super) struct StepScope {
-    flag: &'static LocalKey<Cell<bool>>,
-    was_set: bool,
+/// Lets the gates of this thread run all steps. The thread must have a permit, or be a spare one.
+pub(super) fn queued_scope() -> FlagGuard {
+    FlagGuard::set(&IS_IN_QUEUED_STEP)
 }
 
-impl StepScope {
-    /// The gates of this thread let all steps run. The thread must have a permit, or be a spare one.
-    pub(super) fn queued() -> Self {
-        Self::set(&IS_IN_QUEUED_STEP)
-    }
-
-    /// The time of this thread counts for a class or team.
-    pub(super) fn measured() -> Self {
-        Self::set(&IS_MEASURED)
-    }
-
-    pub(super) fn is_measured() -> bool {
-        IS_MEASURED.get()
-    }
-
-    fn set(flag: &'static LocalKey<Cell<bool>>) -> Self {
-        let was_set = flag.replace(true);
-        Self { flag, was_set }
-    }
+/// Notes that the time of this thread counts for a class or team.
+pub(super) fn measured_scope() -> FlagGuard {
+    FlagGuard::set(&IS_MEASURED)
 }
 
-impl Drop for StepScope {
-    fn drop(&mut self) {
-        self.flag.set(self.was_set);
-    }
+/// Whether this thread is in a [`measured_scope`].
+pub(super) fn is_measured() -> bool {
+    IS_MEASURED.get()
 }
 
 /// The processor time of all measured steps of this thread.

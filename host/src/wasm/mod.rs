@@ -71,6 +71,7 @@ mod store_data;
 mod sync_call;
 #[cfg(test)]
 pub(crate) mod tests;
+mod thread_flag;
 mod total_memory;
 mod turn_store;
 
@@ -89,5 +90,6 @@ pub(crate) use grid_access::{
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub(crate) use runtime::Runtime;
 pub(crate) use runtime_config::RuntimeConfig;
+pub use total_memory::machine_bytes;
 
 pub(crate) use crate::value::CallOutput;

@@ -78,8 +78,8 @@ fn reserve_of(threads: usize) -> usize {
     RESERVE_BYTES + threads * THREAD_RESERVE_BYTES
 }
 
-/// The memory of this machine, or the lowest limit of the control groups of this process.
-fn machine_bytes() -> Option<usize> {
+/// The memory of this machine, or the lowest limit of the control groups of this process. `None` without `/proc`.
+pub fn machine_bytes() -> Option<usize> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = limit_files(&groups).into_iter().filter_map(|file| {
         // without a limit the file contains `max`

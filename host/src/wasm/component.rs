@@ -72,10 +72,14 @@ enum CallPlan<'a> {
     /// A function from bytes to bytes.
     Bytes(&'a ExportedFunction, Bytes, Option<BufferMemory>),
     /// Any other function.
-    Values(
-        &'a ExportedFunction,
-        TurnValues<(Vec<Val>, Option<ArgumentMemory>)>,
-    ),
+    Values(&'a ExportedFunction, TurnValues<Arguments>),
+}
+
+#[derive(Default)]
+struct Arguments {
+    values: Vec<Val>,
+    /// Dropped after the values that it counts.
+    _memory: Option<ArgumentMemory>,
 }
 
 impl LoadedComponent {
@@ -266,7 +270,10 @@ impl LoadedComponent {
             }
             _ => Ok(CallPlan::Values(
                 export,
-                TurnValues((arguments, Some(memory))),
+                TurnValues(Arguments {
+                    values: arguments,
+                    _memory: Some(memory),
+                }),
             )),
         }
     }
@@ -372,7 +379,9 @@ impl LoadedComponent {
                 let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
                 bytes_output(result, call.accept)
             }
-            CallPlan::Values(method, mut values) if let Some(constructor) = &method.constructor => {
+            CallPlan::Values(method, mut arguments)
+                if let Some(constructor) = &method.constructor =>
+            {
                 let resource_call = ResourceCall {
                     store,
                     instance,
@@ -380,10 +389,10 @@ impl LoadedComponent {
                     constructor,
                 };
                 // boxed, so that the futures of other calls stay small
-                Box::pin(resource_call.run(take(&mut values.0.0), call)).await?
+                Box::pin(resource_call.run(take(&mut arguments.0.values), call)).await?
             }
-            CallPlan::Values(export, mut values) => {
-                let (arguments, _) = &mut values.0;
+            CallPlan::Values(export, mut arguments) => {
+                let arguments = &mut arguments.0.values;
                 let result = if export.is_async {
                     let result =
                         async_call::call_with_values(store, instance, export, take(arguments));

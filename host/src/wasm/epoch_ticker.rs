@@ -9,8 +9,10 @@ use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 use wasmtime::Engine;
+
+use super::spare_threads;
 
 /// The interval of interrupts. An interrupted guest yields to other tasks, and the host checks its processor time.
 pub(super) const TICK: Duration = Duration::from_millis(2);
@@ -54,9 +56,7 @@ impl EpochTicker {
             .spawn({
                 let engine = engine.clone();
                 let shared = Arc::clone(&shared);
-                let runtime = Handle::try_current().ok();
-                let runtime = runtime
-                    .filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+                let runtime = spare_threads::are_available().then(Handle::current);
                 move || shared.tick(&engine, runtime.as_ref())
             })?;
         let handle = thread.thread().clone();

@@ -64,7 +64,7 @@ impl LoadedComponent {
                 if !data.is_reusable() {
                     return ControlFlow::Break(run.end(Some(Ok(output))));
                 }
-                let (idle, mut access) = run.suspend(limits, instance);
+                let (idle, mut access) = run.suspend(instance);
                 access.keep_instance(limits.idle.put(key, idle));
                 ControlFlow::Break((Ok(output), access))
             }

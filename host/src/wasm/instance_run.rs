@@ -1,6 +1,6 @@
 //! The run of one turn in an instance: its place, its store, and its result.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::error::{Code, Problem};
@@ -12,7 +12,7 @@ use super::call_context::CallContext;
 use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
-use super::grid_access::{NoAccess, ObjectAccess};
+use super::grid_access::ObjectAccess;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::kept_pages::KeptPages;
 use super::kernel_resources::KernelResources;
@@ -24,11 +24,6 @@ use super::turn_store::TurnStore;
 use crate::fairness::{FairPool, Share};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
-
-/// Replaces the call of the last turn in an idle instance, which so keeps neither its payload nor its caller.
-#[expect(clippy::expect_used, reason = "the names are constants")]
-static IDLE_CALL: LazyLock<Arc<CallContext>> =
-    LazyLock::new(|| Arc::new(CallContext::blank("Idle", "idle").expect("the names are valid")));
 
 /// Limits and services that the turns of all components share.
 #[derive(Clone)]
@@ -73,8 +68,6 @@ impl RuntimeLimits {
 pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(super) store: TurnStore<'p>,
-    /// Dropped after the store, so that the pool has room for the next turn that gets the place.
-    place: Share,
     pub(super) execution_time: Arc<ExecutionTime>,
     /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
     pub(super) deadline: Instant,
@@ -141,8 +134,7 @@ impl<'p> InstanceRun<'p> {
         );
         Self {
             _ticker_guard: ticker_guard,
-            store: TurnStore::new(store(data), &limits.long_steps),
-            place,
+            store: TurnStore::new(store(data), place, &limits.long_steps),
             execution_time,
             deadline,
             wall_deadline,
@@ -167,9 +159,9 @@ impl<'p> InstanceRun<'p> {
                 data.pending_callee.as_deref(),
             )),
         };
+        let memory_bytes = data.memory.bytes();
         let StoreData {
             mut access,
-            memory,
             mut buffers,
             ..
         } = self.store.free(is_finished);
@@ -181,26 +173,15 @@ impl<'p> InstanceRun<'p> {
             stdio::log_interruption(problem, &self.call, &*access);
         }
         // a call with wrong arguments has no instance
-        if memory.bytes() > 0 {
-            access.record_memory(&self.call.class, memory.bytes());
+        if memory_bytes > 0 {
+            access.record_memory(&self.call.class, memory_bytes);
         }
         (result, access)
     }
 
     /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
-    pub(super) fn suspend(
-        mut self,
-        limits: &RuntimeLimits,
-        instance: Instance,
-    ) -> (IdleInstance, Box<dyn ObjectAccess>) {
-        let idle = StoreData::new(
-            &limits.http_client,
-            Arc::clone(&IDLE_CALL),
-            Box::new(NoAccess),
-            self.deadline,
-            &self.execution_time,
-            limits.memory_share(&self.call),
-        );
+    pub(super) fn suspend(mut self, instance: Instance) -> (IdleInstance, Box<dyn ObjectAccess>) {
+        let idle = self.store.data().without_turn();
         let StoreData {
             mut access,
             buffers,
@@ -208,10 +189,8 @@ impl<'p> InstanceRun<'p> {
         } = self.store.data_mut().replace_turn(idle);
         access.keep_buffers(buffers);
         access.record_memory(&self.call.class, self.store.data().memory.bytes());
-        (
-            IdleInstance::new(self.store.keep(), instance, self.place),
-            access,
-        )
+        let (store, place) = self.store.keep();
+        (IdleInstance::new(store, instance, place), access)
     }
 }
 

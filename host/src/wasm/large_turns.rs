@@ -4,15 +4,15 @@
 //! such a step comes too late: a few turns with 1 GiB would block all runtime threads for longer than Raft's election timeout.
 
 use async_trait::async_trait;
-use oprc_types::limits::{KIB, MIB};
+use oprc_types::limits::{KIB, MEMORY_MIB, MIB_U64};
 use wasmtime::ResourceLimiterAsync;
 
 use super::call_context::CallContext;
 use super::spare_threads;
 use super::store_data::StoreData;
 
-/// The most memory of a turn on a runtime thread. It is the default of `memory_mib`.
-const SMALL_MEMORY_MIB: u32 = 64;
+/// The most memory of a turn on a runtime thread.
+const SMALL_MEMORY_MIB: u64 = MEMORY_MIB.default;
 /// The highest `payload_kib` of a team's turn on a runtime thread.
 const SMALL_PAYLOAD_KIB: u64 = 4_096;
 /// The longest request on a runtime thread, if its arguments may be large. Three bytes of JSON can stand for a record of 300 KB.
@@ -20,7 +20,7 @@ const SMALL_REQUEST_BYTES: usize = KIB;
 
 /// Whether a turn with this much memory needs spare threads.
 pub(super) const fn is_large_memory(bytes: usize) -> bool {
-    bytes > SMALL_MEMORY_MIB as usize * MIB
+    bytes as u64 > SMALL_MEMORY_MIB * MIB_U64
 }
 
 /// Whether a call needs spare threads from its beginning.
@@ -28,7 +28,7 @@ pub(super) const fn is_large_memory(bytes: usize) -> bool {
 /// A short request can have a large result, so the limit of the class decides. That slows down small calls too, which classes
 /// without a team are spared.
 fn is_large_call(call: &CallContext) -> bool {
-    let may_have_large_arguments = call.limits.memory_mib > u64::from(SMALL_MEMORY_MIB);
+    let may_have_large_arguments = call.limits.memory_mib > SMALL_MEMORY_MIB;
     (may_have_large_arguments && call.payload.len() > SMALL_REQUEST_BYTES)
         || (call.team.is_some() && call.limits.payload_kib > SMALL_PAYLOAD_KIB)
 }
@@ -83,6 +83,7 @@ impl ResourceLimiterAsync for StoreData {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use oprc_types::catalog::ClassSettings;
+    use oprc_types::limits::MIB;
 
     use super::*;
     use crate::wasm::bench::call;

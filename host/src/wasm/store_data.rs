@@ -2,7 +2,7 @@
 
 use std::future::{poll_fn, ready};
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 
 use chacha20::ChaCha20Rng;
@@ -26,7 +26,7 @@ use super::call_context::CallContext;
 use super::cpu_time_and_deadline::ExecutionTime;
 use super::epoch_ticker::current_tick;
 use super::event_order::EventOrder;
-use super::grid_access::ObjectAccess;
+use super::grid_access::{NoAccess, ObjectAccess};
 use super::http::HttpState;
 use super::loop_budget::LoopBudget;
 use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
@@ -45,6 +45,11 @@ const KEPT_RESOURCES_MAX: usize = 6;
 const RANDOM_BYTES_MAX: u64 = 64 * 1024;
 /// The hook interrupts a guest at this many ticks without an interrupt. At the first one, the engine usually does.
 const MISSED_TICKS_MAX: u32 = 2;
+
+/// Replaces the call of the last turn in an instance, which so keeps neither its payload nor its caller.
+#[expect(clippy::expect_used, reason = "the names are constants")]
+static IDLE_CALL: LazyLock<Arc<CallContext>> =
+    LazyLock::new(|| Arc::new(CallContext::blank("Idle", "idle").expect("the names are valid")));
 
 /// Ends a run in a reused instance before its first effect; see [`super::InstanceReuse::UntilEffect`].
 #[derive(Debug, thiserror::Error)]
@@ -264,6 +269,18 @@ impl StoreData {
             http_client: http_client.clone(),
             table,
         }
+    }
+
+    /// Creates empty data for the instance after its turn.
+    pub(super) fn without_turn(&self) -> Self {
+        Self::new(
+            &self.http_client,
+            Arc::clone(&IDLE_CALL),
+            Box::new(NoAccess),
+            self.deadline,
+            &self.execution_time,
+            self.memory.share().another(),
+        )
     }
 
     /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only what belongs to the instance

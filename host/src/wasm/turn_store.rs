@@ -1,7 +1,9 @@
 //! Owns the store of a running turn, and frees it. The time for that grows with the memory that the guest has used.
 
+use std::mem;
 use std::ops::{Deref, DerefMut};
 
+use oprc_types::limits::MIB;
 use wasmtime::Store;
 
 use super::abandoned_values::free_later;
@@ -9,22 +11,29 @@ use super::large_turns::is_large_memory;
 use super::long_steps::LongSteps;
 use super::spare_threads;
 use super::store_data::StoreData;
+use crate::fairness::Share;
+
+/// The most memory of a team's unfinished turn that is freed at once. A team can end all its turns at the same moment.
+const FREED_AT_ONCE_BYTES: usize = 2 * MIB;
+
+/// A store and the place of its instance. The place is dropped last, so that the pool has room for the next turn that gets it.
+type PlacedStore = (Store<StoreData>, Share);
 
 /// The store of a turn. Dropping it frees an unfinished turn.
 pub(super) struct TurnStore<'s> {
     /// `None` only while `self` is consumed.
-    store: Option<Store<StoreData>>,
+    store: Option<PlacedStore>,
     steps: &'s LongSteps,
 }
 
 impl<'s> TurnStore<'s> {
-    pub(super) const fn new(store: Store<StoreData>, steps: &'s LongSteps) -> Self {
-        let store = Some(store);
+    pub(super) const fn new(store: Store<StoreData>, place: Share, steps: &'s LongSteps) -> Self {
+        let store = Some((store, place));
         Self { store, steps }
     }
 
-    /// Returns the store with its instance.
-    pub(super) fn keep(mut self) -> Store<StoreData> {
+    /// Returns the store with its instance, and the place.
+    pub(super) fn keep(mut self) -> PlacedStore {
         present(self.store.take())
     }
 
@@ -35,15 +44,23 @@ impl<'s> TurnStore<'s> {
     }
 }
 
-fn free(mut store: Store<StoreData>, steps: &LongSteps, is_finished: bool) -> StoreData {
+fn free((mut store, place): PlacedStore, steps: &LongSteps, is_finished: bool) -> StoreData {
+    // the tasks of the async engine have HTTP requests, which must end with their turn
+    let has_tasks = store.engine().get_concurrency_support();
     let data = store.data_mut();
-    if !is_finished
-        && spare_threads::are_available()
-        && let Some(share) = data.result.take_share()
-    {
-        free_later(share);
-    }
     let holder = data.call.shareholder();
+    if !is_finished && spare_threads::are_available() {
+        if let Some(share) = data.result.take_share() {
+            free_later(share);
+        }
+        if holder.team().is_some() && data.memory.bytes() > FREED_AT_ONCE_BYTES && !has_tasks {
+            let idle = data.without_turn();
+            let mut turn = mem::replace(data, idle);
+            mem::swap(&mut data.memory, &mut turn.memory);
+            free_later((store, place));
+            return turn;
+        }
+    }
     if is_large_memory(data.memory.bytes()) {
         steps.run_long_at_once(&holder, || store.into_data())
     } else {
@@ -60,13 +77,13 @@ impl Deref for TurnStore<'_> {
     type Target = Store<StoreData>;
 
     fn deref(&self) -> &Self::Target {
-        present(self.store.as_ref())
+        &present(self.store.as_ref()).0
     }
 }
 
 impl DerefMut for TurnStore<'_> {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        present(self.store.as_mut())
+        &mut present(self.store.as_mut()).0
     }
 }
 

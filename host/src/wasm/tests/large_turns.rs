@@ -1,11 +1,14 @@
 //! A turn with much memory runs only on spare threads. Without one, it ends at its time limit.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
+use futures::FutureExt as _;
+use oprc_types::catalog::ClassSettings;
 use oprc_types::error::Code;
 
 use super::hostile::unlimited;
-use super::{CallContext, Fixture, LoadedComponent, call_error};
+use super::{CallContext, Fixture, LoadedComponent, call_error, run};
+use crate::wasm::abandoned_values::free_later;
 use crate::wasm::bench::MapObject;
 use crate::wasm::{ClassRevision, InstanceReuse};
 
@@ -80,4 +83,39 @@ async fn reused_instance_with_large_memory_needs_a_spare_thread() {
     result.unwrap();
     first.lease.unwrap().release();
     assert_needs_spare_thread(&component, reusing(), object()).await;
+}
+
+/// Runs its function when it is dropped.
+struct OnDrop<F: Fn()>(F);
+
+impl<F: Fn()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        self.0();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_turn_of_a_team_keeps_its_shares_until_another_thread_has_freed_it() {
+    let fixture = Fixture::new();
+    let text = component(33, "", "(loop $forever (br $forever))");
+    let component = fixture.load_text(&text).await.unwrap();
+    let mut call = unlimited("");
+    call.team = ClassSettings::of_team("Shop*").team();
+    let mut turn = Box::pin(run(&component, call));
+    while fixture.runtime.usage().memory_bytes == 0 {
+        assert!((&mut turn).now_or_never().is_none());
+        tokio::task::yield_now().await;
+    }
+    let (resume, paused) = mpsc::channel::<()>();
+    free_later(OnDrop(move || paused.iter().for_each(drop)));
+    drop(turn);
+    let usage = fixture.runtime.usage();
+    assert!(usage.instances == 1 && usage.memory_bytes > 33 << 16);
+
+    let (freed, is_freed) = mpsc::channel();
+    free_later(OnDrop(move || freed.send(()).unwrap()));
+    drop(resume);
+    is_freed.recv().unwrap();
+    let usage = fixture.runtime.usage();
+    assert_eq!((usage.instances, usage.memory_bytes), (0, 0));
 }

@@ -7,6 +7,8 @@
 //! come from the [`overflow_heap`], which is slower, but uses free memory for blocks of any size.
 #![allow(unsafe_code, reason = "an allocator hands out raw memory")]
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod c_library;
 mod free_runs;
 mod overflow_heap;
 mod size_classes;
@@ -27,10 +29,13 @@ const PEAKS_DIVISOR: usize = 16;
 pub struct Allocator;
 
 /// Starts the limit for a process that may use `memory_bytes`. Only the first call has an effect.
+/// It also limits the arenas of glibc, so call it before the process starts threads.
 ///
 /// # Errors
-/// If the system does not grant that much address space. There is no limit then.
+/// If the system does not grant that much address space. mimalloc has no limit then.
 pub fn limit_fragmentation(memory_bytes: usize) -> io::Result<()> {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    c_library::limit_arenas();
     if overflow_heap::reserve(memory_bytes)? {
         size_classes::set_limit(memory_bytes / PEAKS_DIVISOR);
     }

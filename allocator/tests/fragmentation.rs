@@ -1,27 +1,19 @@
-//! Measures the memory of a process that uses the allocator. So all runs in one test.
+//! Allocates as the `oprc` binary does.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used)]
+
+mod common;
 
 use std::hint::black_box;
 use std::sync::{Barrier, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use common::{MIB, resident_bytes};
 use oprc_allocator::{Allocator, limit_fragmentation, release_thread_pages};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
-
-const MIB: usize = 1 << 20;
-
-fn resident_bytes() -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"));
-    let kib = line.unwrap().trim().trim_end_matches(" kB");
-    kib.parse::<usize>().unwrap() * 1024
-}
 
 /// mimalloc returns free pages a second later, when it frees others.
 fn wait_for_at_most(bytes: usize) {

@@ -79,8 +79,11 @@ fn main() -> ExitCode {
         Err(error) => return error.report(),
     };
     let json = cli.command.wants_json();
+    let heap_limit = oprc_host::machine_bytes().map(oprc_allocator::limit_fragmentation);
     let result = logging::init(&cli).and_then(|logging| {
-        limit_fragmentation();
+        if let Some(Err(error)) = heap_limit {
+            tracing::warn!(%error, "cannot reserve addresses to limit the fragmentation of the heap");
+        }
         let result = runtime().and_then(|runtime| runtime.block_on(run_with_context(cli)));
         drop(logging); // writes the queued log lines before the error below
         result
@@ -88,14 +91,6 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(json),
-    }
-}
-
-fn limit_fragmentation() {
-    if let Some(bytes) = oprc_host::machine_bytes()
-        && let Err(error) = oprc_allocator::limit_fragmentation(bytes)
-    {
-        tracing::warn!(%error, "cannot reserve addresses to limit the fragmentation of the heap");
     }
 }
 

@@ -98,7 +98,7 @@ impl TurnDurability {
 
     /// Ends the run.
     pub(crate) fn into_hold(self) -> Option<Arc<TurnHold>> {
-        self.hold.into_inner().inspect(|hold| hold.run_end.set())
+        self.hold.into_inner().inspect(|hold| hold.fence.close())
     }
 }
 

@@ -14,6 +14,7 @@
 pub(super) mod busy_object;
 pub(super) mod dead_letter;
 pub(super) mod deadlock_prevention;
+mod effect_fence;
 mod given_up_turn;
 pub(super) mod held_call;
 pub(super) mod held_effects;
@@ -22,7 +23,7 @@ pub(crate) mod lazy_hold;
 pub(crate) mod operator_actions;
 pub(crate) mod recovery;
 pub(crate) mod reservation;
-mod run_end;
 mod run_places;
+mod stuck_turn;
 pub(crate) mod turn_hold;
 pub(crate) mod unfinished_turns;

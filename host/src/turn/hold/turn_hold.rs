@@ -1,5 +1,6 @@
 //! The hold of one running turn: begins before its first effect, and stores its inputs before each further one.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -16,10 +17,10 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
+use super::effect_fence::EffectFence;
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
 use super::hold_context::{HoldContext, late, new_hold_id, too_many_holds};
-use super::run_end::RunEnd;
 use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
@@ -34,8 +35,14 @@ use crate::wasm::CallContext;
 /// The version of log entries that has holds: see `oprc_types::catalog::CatalogView::log_version`.
 const LOG_VERSION: u32 = 1;
 
-/// Runs of a held turn that may each use all of the class's `wall_ms`. After them, the turn has failed.
-const SLOW_RUNS_MAX: u32 = 3;
+/// The changes of a hold that are not known to be committed. A guest that gives up a request cancels their commit at any point.
+#[derive(Default)]
+struct PendingChanges {
+    /// The oldest first. Their inputs have left the journal.
+    unsent: VecDeque<HoldChange>,
+    /// A change is in the log, and nobody has seen its result. The success of a later one confirms it.
+    is_unconfirmed: bool,
+}
 
 /// A turn that may hold its object.
 pub(crate) struct TurnHold {
@@ -64,7 +71,7 @@ pub(crate) struct TurnHold {
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
     /// Earlier runs of the turn on this host that used all of their time by themselves.
-    slow_runs: u32,
+    pub(super) slow_runs: u32,
     /// The waits of earlier runs on this host for other owners.
     pub(in crate::turn) foreign_wait: ForeignWaitClock,
     /// The id of the hold; 0 if there is none.
@@ -73,11 +80,11 @@ pub(crate) struct TurnHold {
     effects: AtomicU64,
     /// The turn has ended, or the hold never began.
     has_ended: AtomicBool,
-    pub(in crate::turn) run_end: RunEnd,
+    pub(in crate::turn) fence: EffectFence,
     /// Why the object could not be held. Then no effect has left, and the turn must run again.
     rejection: Mutex<Option<Rejection>>,
     /// One change of the hold at a time.
-    changes: tokio::sync::Mutex<()>,
+    changes: tokio::sync::Mutex<PendingChanges>,
 }
 
 impl TurnHold {
@@ -181,7 +188,7 @@ impl TurnHold {
             id: AtomicU64::new(0),
             effects: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
-            run_end: RunEnd::default(),
+            fence: EffectFence::default(),
             rejection: Mutex::new(None),
             changes: tokio::sync::Mutex::default(),
         }
@@ -223,46 +230,6 @@ impl TurnHold {
     /// Whether something that the turn did outside its object may stand if it fails.
     pub(in crate::turn) fn has_effects(&self) -> bool {
         self.is_resumed || self.effects.load(Ordering::Acquire) > 0
-    }
-
-    /// Checks that a run which succeeded got every answer that an earlier run got. Otherwise it is not the same turn.
-    ///
-    /// # Errors
-    /// `nondeterministic-rerun`, and the failure of the run itself.
-    pub(in crate::turn) fn check_repeated<T>(
-        &self,
-        result: Result<T, Problem>,
-    ) -> Result<T, Problem> {
-        let value = result?;
-        if self.journal.is_repeated() {
-            return Ok(value);
-        }
-        let detail = "an earlier run of this turn asked others something that this run did not ask";
-        Err(Problem::new(Code::NondeterministicRerun, detail))
-    }
-
-    /// Whether a run that ended with this result is the last one of the turn: it took too long by itself, again and again.
-    pub(in crate::turn) fn is_last_run<T>(&self, result: &Result<T, Problem>) -> bool {
-        let took_too_long = result
-            .as_ref()
-            .is_err_and(|problem| problem.kind() == Code::WallLimit);
-        took_too_long && self.slow_runs + 1 >= SLOW_RUNS_MAX
-    }
-
-    /// Whether a run that ended with this result shows that each further run would end alike.
-    pub(in crate::turn) fn is_stuck<T>(&self, result: &Result<T, Problem>) -> bool {
-        let is_other_turn = result
-            .as_ref()
-            .is_err_and(|problem| problem.kind() == Code::NondeterministicRerun);
-        self.id().is_some() && (is_other_turn || self.is_last_run(result))
-    }
-
-    /// Whether the host has ended the turn with this result: it is stuck, or has waited too long for another owner's class.
-    pub(in crate::turn) fn is_given_up<T>(&self, result: &Result<T, Problem>) -> bool {
-        self.is_stuck(result)
-            || result
-                .as_ref()
-                .is_err_and(|problem| problem.kind() == Code::Conflict)
     }
 
     /// Counts an effect. To be called before it leaves.
@@ -307,23 +274,25 @@ impl TurnHold {
         if self.is_unsupported() {
             return self.gate.clone().pass(until).await;
         }
-        let _one_at_a_time = self.changes.lock().await;
+        let mut changes = self.changes.lock().await;
         self.journal.before_effect(until).await?;
         let change = if let Some(id) = self.id() {
-            let inputs = self.journal.take_new();
+            let confirmation = changes.is_unconfirmed.then(Bytes::new);
+            let inputs = self.journal.take_new().or(confirmation);
             inputs.map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs }))
         } else {
             let begin = || self.begin(self.journal.take_first());
-            Some(HoldChange::Begin(self.run_end.before(begin)?))
+            Some(HoldChange::Begin(self.fence.pass(begin)?))
         };
+        changes.unsent.extend(change);
         // Before the entry is written: calls that must not wait for this turn free their own objects meanwhile.
         self.calling(can_yield);
-        let stored = match change {
+        let stored = if changes.unsent.is_empty() {
             // Only the leadership can have changed since the last entry.
-            None => self.gate.clone().pass(until).await,
-            Some(change) => timeout_at(until, self.commit(change))
-                .await
-                .unwrap_or_else(|_| Err(late())),
+            self.gate.clone().pass(until).await
+        } else {
+            let committed = timeout_at(until, self.commit_all(&mut changes)).await;
+            committed.unwrap_or_else(|_| Err(late()))
         };
         // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a later run would not
         // repeat what it does.
@@ -342,7 +311,7 @@ impl TurnHold {
     /// The object may still be held. Then the turn is finished from its inputs.
     pub(in crate::turn) async fn give_up(&self) -> Result<(), Problem> {
         if let Some(id) = self.id() {
-            self.commit(HoldChange::End(id)).await?;
+            self.commit(HoldChange::End(id), || {}).await?;
             self.context.metrics.holds_given_up.increment();
         }
         self.end();
@@ -369,7 +338,20 @@ impl TurnHold {
         }
     }
 
-    async fn commit(&self, change: HoldChange) -> Result<(), Problem> {
+    async fn commit_all(&self, changes: &mut PendingChanges) -> Result<(), Problem> {
+        while let Some(change) = changes.unsent.front().cloned() {
+            let on_submit = || {
+                changes.unsent.pop_front();
+                changes.is_unconfirmed = true;
+            };
+            self.commit(change, on_submit).await?;
+            changes.is_unconfirmed = false;
+        }
+        Ok(())
+    }
+
+    /// Calls `on_submit` when cancelling can no longer keep the change from the log.
+    async fn commit(&self, change: HoldChange, on_submit: impl FnOnce()) -> Result<(), Problem> {
         let begins = matches!(change, HoldChange::Begin(_));
         if begins && self.gate.is_aborted() {
             self.forget();
@@ -402,6 +384,7 @@ impl TurnHold {
         let reply = match self.partition.submit(commit).await {
             Ok(pending) => {
                 // no await in between: the run may be dropped at any of them
+                on_submit();
                 let guard = self
                     .context
                     .mailboxes
@@ -490,3 +473,7 @@ impl Drop for TurnHold {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "turn_hold_tests.rs"]
+mod tests;

@@ -276,7 +276,7 @@ impl ExternalAccess {
                     RequestEffect::Reads => hold.before_read(until).await,
                     RequestEffect::Changes => {
                         hold.before_effect(false, until).await?;
-                        hold.run_end.before(|| hold.add_effect())
+                        hold.fence.pass(|| hold.add_effect())
                     }
                 }
             };

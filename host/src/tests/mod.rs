@@ -17,5 +17,5 @@ mod output_gate;
 mod purged_classes;
 mod reads;
 mod refused_calls;
-mod test_host;
+pub(crate) mod test_host;
 mod waiting_answers;

@@ -32,12 +32,12 @@ pub(super) const COMPONENT: &str = r#"(component
     (func (export "value") (result u32) (canon lift (core func $i "f")))
     (func (export "other") (result u32) (canon lift (core func $i "f"))))"#;
 
-pub(super) struct TestHost {
-    pub(super) odgm: Arc<Odgm>,
+pub(crate) struct TestHost {
+    pub(crate) odgm: Arc<Odgm>,
     pub(super) mesh: Mesh,
     pub(super) runtime: Runtime,
     pub(super) classes: Arc<ClassRegistry>,
-    pub(super) turns: Arc<TurnExecutor>,
+    pub(crate) turns: Arc<TurnExecutor>,
     /// The revision of class `C`.
     pub(super) revision: u64,
     _stop: DropGuard,
@@ -45,7 +45,7 @@ pub(super) struct TestHost {
 }
 
 impl TestHost {
-    pub(super) async fn new() -> Self {
+    pub(crate) async fn new() -> Self {
         Self::with(&wat::parse_str(COMPONENT).unwrap(), 1_000).await
     }
 
@@ -170,6 +170,6 @@ pub(super) async fn deploy_revision(odgm: &Odgm, revision: NewRevision) -> u64 {
 }
 
 /// A deadline that no test reaches.
-pub(super) fn soon() -> Instant {
+pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(30)
 }

@@ -1,1 +1,85 @@
-//! Tests.
+//! Tests of a hold whose requests are cancelled or late.
+
+#![allow(clippy::unwrap_used)]
+
+use futures::FutureExt as _;
+use oprc_types::id::ClassName;
+use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
+
+use super::*;
+use crate::journal::Clock;
+use crate::tests::test_host::{TestHost, soon};
+
+/// The operations that tokio lets a task make in one poll.
+const TASK_BUDGET: usize = 128;
+
+fn new_hold(host: &TestHost, object: &str) -> TurnHold {
+    let class = ClassName::parse("C").unwrap();
+    let object = ObjectId::parse(object).unwrap();
+    let location = host.turns.locator.locate(&class, &object).unwrap();
+    let term = location.partition.leader_term().unwrap();
+    let snapshot = TurnSnapshot::for_turn(&class, &object, location, term, None).unwrap();
+    let journal = Arc::new(Journal::new([0; 32]));
+    let age = TurnAge::default();
+    TurnHold::with(
+        &host.turns.holds,
+        &snapshot,
+        age,
+        "k".into(),
+        None,
+        Bytes::new(),
+        journal,
+    )
+}
+
+/// The journal that a rerun would get.
+fn stored_journal(hold: &TurnHold) -> Journal {
+    let HeldObjectKey { class, object, .. } = &hold.key;
+    let held = hold.partition.held_turn(*class, object).unwrap().unwrap();
+    let inputs = hold.partition.turn_inputs(*class, object, &held).unwrap();
+    Journal::replay([0; 32], &inputs).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_effect_stores_the_inputs_of_cancelled_ones() {
+    let host = TestHost::new().await;
+    let (mut was_unsent, mut was_unconfirmed) = (false, false);
+    // With each budget, the effects are cancelled at another await.
+    for budget in 0..8 {
+        let hold = new_hold(&host, &format!("o{budget}"));
+        let mut readings = Vec::new();
+        for second in 1..=2 {
+            readings.push(
+                hold.journal
+                    .read_clock(Clock::Wall, || second * 1_000_000_000),
+            );
+            yield_now().await;
+            for _ in budget..TASK_BUDGET {
+                consume_budget().await;
+            }
+            drop(hold.before_effect(false, soon()).now_or_never());
+            let changes = hold.changes.lock().await;
+            was_unsent |= !changes.unsent.is_empty();
+            was_unconfirmed |= changes.is_unconfirmed;
+        }
+        hold.before_effect(false, soon()).await.unwrap();
+        let rerun = stored_journal(&hold);
+        for reading in readings {
+            assert_eq!(rerun.read_clock(Clock::Wall, || 0), reading, "{budget}");
+        }
+        hold.give_up().await.unwrap();
+    }
+    assert!(was_unsent && was_unconfirmed);
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_hold_begins_after_the_end_of_its_run() {
+    let host = TestHost::new().await;
+    let hold = new_hold(&host, "o");
+    hold.fence.close();
+    assert!(hold.before_effect(false, soon()).await.is_err());
+    assert_eq!(hold.id(), None);
+    host.odgm.shutdown().await;
+}

@@ -36,8 +36,8 @@ fn new_hold(host: &TestHost, object: &str) -> TurnHold {
 /// The journal that a rerun would get.
 fn stored_journal(hold: &TurnHold) -> Journal {
     let HeldObjectKey { class, object, .. } = &hold.key;
-    let held = hold.partition.held_turn(*class, object).unwrap().unwrap();
-    let inputs = hold.partition.turn_inputs(*class, object, &held).unwrap();
+    let turn = hold.partition.held_turn(*class, object).unwrap().unwrap();
+    let inputs = hold.partition.turn_inputs(*class, object, &turn).unwrap();
     Journal::replay([0; 32], &inputs).unwrap()
 }
 

@@ -40,7 +40,8 @@ const LOG_VERSION: u32 = 1;
 struct PendingChanges {
     /// The oldest first. Their inputs have left the journal.
     unsent: VecDeque<HoldChange>,
-    /// A change is in the log, and nobody has seen its result. The success of a later one confirms it.
+    /// A change was submitted, but its request was cancelled before the reply. The next effect then commits a further entry,
+    /// which Raft orders after it. This does not detect a change that the leader dropped while it had no quorum.
     is_unconfirmed: bool,
 }
 

@@ -2,6 +2,7 @@
 //!
 //! By default, threads use up to eight arenas for each processor of the machine, and no arena uses the free memory of another. So
 //! reads on one thread after another can leave the size of the block cache in each.
+#![allow(unsafe_code, reason = "it calls the C library")]
 
 /// Allocations of up to 1 KiB mostly take no lock, and RocksDB makes few others.
 const ARENAS: libc::c_int = 2;

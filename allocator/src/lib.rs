@@ -5,8 +5,8 @@
 //!
 //! The pages of a class never exceed its peak of live bytes by much. So [`size_classes`] limits the sum of these peaks. Further blocks
 //! come from the [`overflow_heap`], which is slower, but uses free memory for blocks of any size.
-#![allow(unsafe_code, reason = "an allocator hands out raw memory")]
 
+mod blocking;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod c_library;
 mod free_runs;
@@ -17,6 +17,7 @@ mod thread_pages;
 use std::alloc::{GlobalAlloc, Layout};
 use std::{io, ptr};
 
+pub use blocking::{block_in_place, spawn_blocking};
 use mimalloc::MiMalloc;
 use size_classes::SizeClass;
 pub use thread_pages::{register_thread, release_thread_pages};
@@ -61,6 +62,7 @@ fn allocate(layout: Layout, is_zeroed: bool, from_mimalloc: impl FnOnce() -> *mu
 }
 
 // SAFETY: each block comes from one of two allocators, and its address says which one gets it back. Nothing here allocates or unwinds.
+#[allow(unsafe_code, reason = "an allocator hands out raw memory")]
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         allocate(layout, false, || unsafe { MiMalloc.alloc(layout) })

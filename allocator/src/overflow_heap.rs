@@ -3,6 +3,7 @@
 //! A block can only keep a further page if no hole below it fits. With this policy, the worst fragmentation grows with the logarithm
 //! of the range of sizes, and with best fit linearly (Robson, The Computer Journal 20, 1977). All threads share the heap under one
 //! lock, because several heaps could each be fragmented in turn.
+#![allow(unsafe_code, reason = "an allocator hands out raw memory")]
 
 use std::alloc::Layout;
 use std::io;

@@ -204,6 +204,7 @@ mod tests {
         for bytes in 1..=BLOCK_BYTES_MAX {
             let class = SizeClass::of(bytes).unwrap();
             // SAFETY: the function has no preconditions.
+            #[allow(unsafe_code, reason = "it calls mimalloc")]
             let size = unsafe { libmimalloc_sys::mi_good_size(bytes) };
             assert_eq!(*sizes[class.index].get_or_insert(size), size, "{bytes}");
             assert!((class.block_bytes..=class.block_bytes + 8).contains(&size));

@@ -1,6 +1,7 @@
 //! The pages of mimalloc that belong to one thread.
 //!
 //! A block that another thread frees stays in its page until the owner allocates again. So an idle thread can keep hundreds of MB.
+#![allow(unsafe_code, reason = "it calls mimalloc")]
 
 use libmimalloc_sys::{mi_thread_done, mi_thread_init};
 

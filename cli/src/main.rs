@@ -79,7 +79,12 @@ fn main() -> ExitCode {
         Err(error) => return error.report(),
     };
     let json = cli.command.wants_json();
-    let heap_limit = oprc_host::machine_bytes().map(oprc_allocator::limit_fragmentation);
+    let memory = cli
+        .command
+        .is_server()
+        .then(oprc_host::machine_bytes)
+        .flatten();
+    let heap_limit = memory.map(oprc_allocator::limit_fragmentation);
     let result = logging::init(&cli).and_then(|logging| {
         if let Some(Err(error)) = heap_limit {
             tracing::warn!(%error, "cannot reserve addresses to limit the fragmentation of the heap");

@@ -16,9 +16,20 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-allocator", &[]),
     ("oprc-types", &[]),
     ("oprc-tls", &[]),
-    ("oprc-telemetry", &["oprc-types"]),
-    ("oprc-mesh", &["oprc-types", "oprc-telemetry"]),
-    ("oprc-odgm", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
+    ("oprc-telemetry", &["oprc-allocator", "oprc-types"]),
+    (
+        "oprc-mesh",
+        &["oprc-allocator", "oprc-types", "oprc-telemetry"],
+    ),
+    (
+        "oprc-odgm",
+        &[
+            "oprc-allocator",
+            "oprc-types",
+            "oprc-telemetry",
+            "oprc-mesh",
+        ],
+    ),
     (
         "oprc-host",
         &[
@@ -32,7 +43,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "oprc-gateway",
-        &["oprc-types", "oprc-tls", "oprc-telemetry", "oprc-mesh"],
+        &[
+            "oprc-allocator",
+            "oprc-types",
+            "oprc-tls",
+            "oprc-telemetry",
+            "oprc-mesh",
+        ],
     ),
     (
         "oprc",
@@ -47,7 +64,15 @@ const LAYERS: &[(&str, &[&str])] = &[
             "oprc-gateway",
         ],
     ),
-    ("oprc-tests", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
+    (
+        "oprc-tests",
+        &[
+            "oprc-allocator",
+            "oprc-types",
+            "oprc-telemetry",
+            "oprc-mesh",
+        ],
+    ),
 ];
 
 /// Dependencies that only some crates may name.

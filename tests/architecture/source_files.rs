@@ -49,14 +49,18 @@ fn no_unfinished_work_is_marked() {
 
 /// Besides the allocator, the program sets an environment variable before it has threads, and the host loads code that it compiled itself.
 #[test]
-fn only_three_files_may_use_unsafe() {
+fn only_listed_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
     let allowed: Vec<_> = with_extension("rs")
         .into_iter()
         .filter(|path| is_in_workspace(path) && fs::read_to_string(path).unwrap().contains(&lint))
         .collect();
     let expected = [
+        "allocator/src/c_library.rs",
         "allocator/src/lib.rs",
+        "allocator/src/overflow_heap.rs",
+        "allocator/src/size_classes.rs",
+        "allocator/src/thread_pages.rs",
         "cli/src/main.rs",
         "host/src/wasm/compiled_cache.rs",
     ];

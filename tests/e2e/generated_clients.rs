@@ -40,7 +40,7 @@ fn python_client_calls_methods_with_every_type() {
         program
             .current_dir(server.scratch())
             .env("no_proxy", "127.0.0.1");
-        let done = tokio::task::spawn_blocking(move || program.output())
+        let done = oprc_allocator::spawn_blocking(move || program.output())
             .await
             .unwrap()
             .unwrap();

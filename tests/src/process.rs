@@ -241,7 +241,7 @@ impl Cli {
         }));
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = spawn(command).expect("oprc starts");
-        let waited = tokio::task::spawn_blocking(move || child.wait_with_output());
+        let waited = oprc_allocator::spawn_blocking(move || child.wait_with_output());
         let Output {
             status,
             stdout,

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use oprc_allocator::spawn_blocking;
 use oprc_types::error::{Code, Execution};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 use super::keyed_semaphores::KeyedSemaphores;
 use crate::http::api_error::ApiError;

@@ -409,7 +409,7 @@ fn manifest_is_parsed_on_a_blocking_thread() {
                 .header(CONTENT_TYPE, "multipart/form-data; boundary=B"),
         ] {
             let (release, released) = std::sync::mpsc::channel::<()>();
-            let _busy = tokio::task::spawn_blocking(move || released.recv());
+            let _busy = oprc_allocator::spawn_blocking(move || released.recv());
             let mut response = Box::pin(request.send());
             let early = tokio::time::timeout(Duration::from_millis(200), &mut response).await;
             assert!(early.is_err(), "{early:?}");

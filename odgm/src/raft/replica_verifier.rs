@@ -165,8 +165,8 @@ impl ReplicaVerifier {
                 "the state of this replica differs from that of most others: it serves no requests until it is rebuilt"
             );
             let db = self.state.db().clone();
-            self.tasks
-                .spawn_blocking(move || db.flush_through(db.sequence()));
+            let flush = oprc_allocator::spawn_blocking(move || db.flush_through(db.sequence()));
+            self.tasks.spawn(flush);
         }
     }
 

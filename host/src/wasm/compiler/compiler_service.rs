@@ -187,7 +187,8 @@ impl Compiler {
     pub(in crate::wasm) async fn forget_refusal(&self, digest: Digest) {
         let shared = self.0.clone();
         // a panic leaves the refusal
-        let _ = tokio::task::spawn_blocking(move || shared.refusals.lock().forget(&digest)).await;
+        let _ =
+            oprc_allocator::spawn_blocking(move || shared.refusals.lock().forget(&digest)).await;
     }
 
     /// Ends all compilations, and starts no more.
@@ -360,7 +361,7 @@ fn checked_footprint(code: &NewCode, component_bytes: u64) -> Result<Footprint, 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = oprc_allocator::spawn_blocking(work).await;
     result.map_err(|error| {
         Problem::new(
             Code::Internal,

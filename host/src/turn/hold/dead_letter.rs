@@ -2,7 +2,7 @@
 //! hold, and lists the turn's effects.
 
 use bytes::Bytes;
-use oprc_odgm::{Message, MessageEffects, ReleasedCall, shortened_problem};
+use oprc_odgm::{Message, MessageEffects, ReleasedCall, SettleAction, shortened_problem};
 use oprc_types::error::Problem;
 use oprc_types::limits::RELEASED_ARGUMENTS_BYTES_MAX;
 use oprc_types::wire::{TurnEffects, WaitingCaller};
@@ -10,8 +10,8 @@ use oprc_types::wire::{TurnEffects, WaitingCaller};
 use crate::turn::request::MethodCall;
 use crate::turn::snapshot::TurnSnapshot;
 
-/// Adds the dead letter to the commit of a turn whose call fails with `problem`. If the turn runs for a message, `messages`
-/// must make a dead letter of that already.
+/// Adds the dead letter to the commit of a turn whose call fails with `problem`. If `messages` makes a dead letter of the turn's
+/// message already, that one lists the effects.
 pub(in crate::turn) fn add_dead_letter(
     messages: &mut MessageEffects,
     snapshot: &TurnSnapshot,
@@ -19,7 +19,9 @@ pub(in crate::turn) fn add_dead_letter(
     problem: &Problem,
     effects: TurnEffects,
 ) {
-    if let Some(settle) = &mut messages.settle {
+    if let Some(settle) = &mut messages.settle
+        && settle.action() == SettleAction::Dead
+    {
         settle.effects = Some(effects);
         return;
     }

@@ -1,4 +1,4 @@
-//! A team that refuses messages or reads cannot make a turn of another team drop its writes after an effect.
+//! A team cannot make a turn of another team drop its writes after an effect: not by refusing messages or reads, and not by calling it.
 
 use oprc_tests::{Class, Http, Kind, Object, Server, both_kinds, eventually, guests};
 use oprc_types::error::Code;
@@ -123,7 +123,26 @@ async fn turn_with_effects_waits_for_a_class_that_cannot_be_read(kind: Kind) {
     assert_eq!(own.object("called").fields().await, json!({ "n": 2 }));
 }
 
+async fn turn_with_effects_commits_with_a_large_result_for_another_team(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let blue = team_key(&root, "Blue", &[]).await;
+    let red = team_key(&root, "Red", &["call:Blue*"]).await;
+    let large = "[class.limits]\npayload_kib = 2048\ncpu_ms = 10000\nwall_ms = 60000";
+    let victim = Class::deploy(&blue, "Blue", guests::caller(), large).await;
+    let source = Class::deploy(&blue, "Blue", guests::prober(), "").await;
+    let letters = json!([source.name, ["x", "y"], "letters", "[600000]"]).to_string();
+    for (http, team, is_outside) in [(&red, "Red", true), (&blue, "Blue", false)] {
+        let caller = Class::deploy(http, team, guests::caller(), large).await;
+        let call = json!([victim.name, team, "ask-many", letters]);
+        let answer = caller.object("o").invoke("ask", call).await;
+        assert_eq!(answer.expect(200).json(), "payload-too-large");
+        assert_eq!(victim.object(team).get().await.status == 200, is_outside);
+    }
+}
+
 both_kinds!(
+    turn_with_effects_commits_with_a_large_result_for_another_team,
     turn_with_effects_commits_without_refused_messages,
     turn_with_effects_waits_for_a_class_that_cannot_be_read
 );

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
+use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{Class, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
@@ -25,7 +26,6 @@ use super::receiver_check::ReceiverCheck;
 use super::request::{FieldExpiry, MethodCall};
 use super::run_result;
 use super::snapshot::TurnSnapshot;
-use super::transaction::external_effects::ExternalEffects;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
@@ -78,15 +78,14 @@ impl CompletedRun {
         } = transaction.end();
         let hold_id = hold.as_ref().and_then(|hold| hold.id());
         let has_effects = hold.as_ref().is_some_and(|hold| hold.has_effects());
-        let result = match &hold {
-            Some(hold) => result_of_held(hold, unreadable_class.as_ref(), result),
-            None => result,
-        };
+        let result = result_of_held(hold.as_deref(), unreadable_class.as_ref(), result);
         let is_final = hold.as_ref().is_some_and(|hold| hold.is_last_run(&result));
         let needs_operator = class.class.settings.on_stuck() == StuckTurnPolicy::Hold
             && hold.as_ref().is_some_and(|hold| hold.is_stuck(&result));
-        let is_slow = result.as_ref().is_err_and(took_too_long);
-        let mut result = if is_final {
+        let is_slow = result.as_ref().is_err_and(run_result::took_too_long);
+        // Otherwise another team could get the effects of a method without its writes, by the limit on nested results.
+        let must_commit = has_effects && result.is_ok() && is_for_other_team(class, call);
+        let mut result = if is_final || must_commit {
             result
         } else {
             run_result::checked(call.invoke, effects, result)
@@ -98,7 +97,7 @@ impl CompletedRun {
                 // The host finishes a held turn even if its first effect has not begun. So its caller must not be told that it has not run.
                 has_effects: has_effects || problem.kind() != Code::Yield,
                 snapshot,
-                reply: result.map(|output| TurnReply::Invoked(guest_run::reply(class, output))),
+                reply: reply_of(class, call, result),
                 write_set: None,
                 is_slow,
                 hold,
@@ -127,7 +126,7 @@ impl CompletedRun {
             result = Err(problem);
             failed
         });
-        let reply = result.map(|output| TurnReply::Invoked(guest_run::reply(class, output)));
+        let reply = reply_of(class, call, result);
         if let (Some(hold), Some(id)) = (&hold, hold_id) {
             let failure = reply.as_ref().err().filter(|_| has_effects);
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
@@ -136,9 +135,9 @@ impl CompletedRun {
             add_dead_letters(write_set, hold, &snapshot, call, given_up, receivers);
         }
         if let Some(key) = key {
-            let has_called = scope.as_ref().is_some_and(|scope| scope.has_branches())
-                && reply.as_ref().err().is_none_or(run_result::is_outcome);
-            if write_set.is_none() && (has_called || stores_outcome_alone(key, effects, &reply)) {
+            let has_called =
+                effects.any() || scope.as_ref().is_some_and(|scope| scope.has_branches());
+            if write_set.is_none() && stores_outcome_alone(key, has_called, &reply) {
                 write_set = Some(WriteSet::unchanged());
             }
             // The commit that consumes an asynchronous call must store its outcome, whatever that is.
@@ -273,6 +272,22 @@ pub(super) fn release_instance(lease: Option<InstanceLease>, outcome: TurnOutcom
     outcome
 }
 
+/// Whether the direct caller is the code of another team. Unlike `Invoke::is_from_outside`, a rerun knows this too.
+fn is_for_other_team(class: &LoadedClass, call: &MethodCall<'_>) -> bool {
+    let caller = call.invoke.chain.last();
+    let team = caller.and_then(|caller| Team::from_number(caller.team));
+    team.is_some() && team != class.team
+}
+
+fn reply_of(
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    result: Result<CallOutput, Problem>,
+) -> Result<TurnReply, Problem> {
+    let output = run_result::deliverable(call.invoke, result?)?;
+    Ok(TurnReply::Invoked(guest_run::reply(class, output)))
+}
+
 fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
     match reply {
         Ok(TurnReply::Invoked(invoked)) => invoked.payload.as_ref().map_or(0, Bytes::len),
@@ -283,10 +298,11 @@ fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
 
 /// The result of a run that may hold its object. A failed read in `unreadable_class` has ended the run.
 fn result_of_held(
-    hold: &TurnHold,
+    hold: Option<&TurnHold>,
     unreadable_class: Option<&ClassName>,
     result: Result<CallOutput, Problem>,
 ) -> Result<CallOutput, Problem> {
+    let Some(hold) = hold else { return result };
     let result = match unreadable_class.filter(|_| hold.has_effects() && hold.id().is_some()) {
         Some(class) => result.map_err(|problem| read_failed(problem, class)),
         None => result,
@@ -320,11 +336,6 @@ fn limit_foreign_wait(hold: &TurnHold, problem: Problem) -> Problem {
         Some(class) if clock.is_over() && !clock.is_progress(&problem) => waited_too_long(class),
         _ => problem,
     }
-}
-
-/// Whether a run took too long by itself. The next one may be faster.
-fn took_too_long(problem: &Problem) -> bool {
-    problem.kind() == Code::WallLimit
 }
 
 fn write_set_of(
@@ -371,11 +382,11 @@ fn write_set_of_expiry(
 /// answer, and one that made calls must not make others.
 fn stores_outcome_alone(
     key: &IdempotencyKey<'_>,
-    effects: ExternalEffects,
+    has_called: bool,
     reply: &Result<TurnReply, Problem>,
 ) -> bool {
     let is_outcome = reply.as_ref().err().is_none_or(run_result::is_outcome);
-    (key.stores_every_outcome() || effects.any()) && is_outcome
+    (key.stores_every_outcome() || has_called) && is_outcome
 }
 
 fn stored(reply: &Result<TurnReply, Problem>) -> StoredResult {

@@ -34,6 +34,11 @@ pub(super) fn is_unfinished(problem: &Problem) -> bool {
     )
 }
 
+/// Whether a run took too long. A rerun fails in this way only if it did so by itself, without its waits for the host.
+pub(super) fn took_too_long(problem: &Problem) -> bool {
+    problem.kind() == Code::WallLimit
+}
+
 /// Whether a failure is the outcome of its call: the guest ran, or was about to, and another run would fail alike.
 pub(super) fn is_outcome(problem: &Problem) -> bool {
     matches!(
@@ -70,11 +75,35 @@ pub(super) fn checked(
 ) -> Result<CallOutput, Problem> {
     let result = result.map_err(|problem| undecided_if_late(effects, problem));
     let bytes = match &result {
-        Ok(output) => output.payload.as_ref().map_or(0, Bytes::len),
+        Ok(output) => result_bytes(output),
         Err(problem) => problem.error.len(),
     };
+    check_size(invoke, bytes).and(result)
+}
+
+/// The result of a method that commits although the result may be too large for its calling turn.
+///
+/// # Errors
+/// `payload-too-large`, which says so.
+pub(super) fn deliverable(invoke: &Invoke, output: CallOutput) -> Result<CallOutput, Problem> {
+    match check_size(invoke, result_bytes(&output)) {
+        Ok(()) => Ok(output),
+        Err(mut problem) => {
+            problem
+                .detail
+                .insert_str(0, "the call has taken effect, but ");
+            Err(problem)
+        }
+    }
+}
+
+fn result_bytes(output: &CallOutput) -> usize {
+    output.payload.as_ref().map_or(0, Bytes::len)
+}
+
+fn check_size(invoke: &Invoke, bytes: usize) -> Result<(), Problem> {
     if invoke.chain.is_empty() || bytes <= NESTED_RESULT_BYTES_MAX {
-        return result;
+        return Ok(());
     }
     let detail = format!(
         "the result has {bytes} bytes; a method that writes may return {NESTED_RESULT_BYTES_MAX} to a calling method"
@@ -88,7 +117,7 @@ fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
         Code::WallLimit | Code::Deadline if effects.any() => {
             let detail = format!("{}; it had called others, or sent requests", problem.detail);
             Problem {
-                counts_as_attempt: effects.calls == 0,
+                counts_as_attempt: problem.counts_as_attempt || effects.calls == 0,
                 busy: problem.busy,
                 ..Problem::new(Code::CallTimeout, detail)
             }

@@ -3,6 +3,7 @@
 use oprc_types::error::{Code, Problem};
 
 use super::turn_hold::TurnHold;
+use crate::turn::run_result::took_too_long;
 
 /// Runs of a held turn that may each use all of the class's `wall_ms`. After them, the turn has failed.
 const SLOW_RUNS_MAX: u32 = 3;
@@ -26,10 +27,7 @@ impl TurnHold {
 
     /// Whether a run that ended with this result is the last one of the turn: it took too long by itself, again and again.
     pub(in crate::turn) fn is_last_run<T>(&self, result: &Result<T, Problem>) -> bool {
-        let took_too_long = result
-            .as_ref()
-            .is_err_and(|problem| problem.kind() == Code::WallLimit);
-        took_too_long && self.slow_runs + 1 >= SLOW_RUNS_MAX
+        result.as_ref().is_err_and(took_too_long) && self.slow_runs + 1 >= SLOW_RUNS_MAX
     }
 
     /// Whether a run that ended with this result shows that each further run would end alike.

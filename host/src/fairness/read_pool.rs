@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use oprc_allocator::{block_in_place, spawn_blocking};
 use oprc_odgm::{OdgmError, bytes_read, read_within};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
@@ -13,10 +14,11 @@ use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
-use tokio::task::{block_in_place, spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::rerun::Rerun;
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 use super::step_permits::StepPermits;
@@ -136,15 +138,16 @@ impl ReadPool {
         let queue = self.scanners.of(&holder);
         let scans = self.scans.clone();
         // A task has the place in the queue, so that a caller that is not polled does not keep it.
-        let begun = AbortOnDropHandle::new(tokio::spawn(timeout_at(deadline, async move {
-            let first = queue.lock_owned().await;
+        let queued = timeout_at(deadline, async move {
+            let first = queue.lock().await;
             let place = (scans.acquire(&holder).await, first);
             // The thread keeps the place, because it goes on if the caller gives up.
             Some(spawn_blocking(move || {
                 let _place = place;
                 scan()
             }))
-        })));
+        });
+        let begun = AbortOnDropHandle::new(tokio::spawn(Rerun::inherit(queued)));
         let failed =
             |error| Problem::new(Code::Internal, format!("a scan of {class} failed: {error}"));
         let scanned = begun.await.map_err(failed)?.ok().flatten().ok_or_else(|| {

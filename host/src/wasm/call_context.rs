@@ -1,6 +1,7 @@
 //! The call that a turn executes: its arguments, its caller and its limits.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::Team;
@@ -15,6 +16,9 @@ use tokio::time::Instant;
 use crate::configuration::ClassConfig;
 use crate::fairness::Shareholder;
 use crate::logs::GuestLogContext;
+
+/// The least time that a rerun gets in addition to `wall_ms`.
+const RERUN_EXTRA_MIN: Duration = Duration::from_millis(250);
 
 /// One call of a method or function.
 #[derive(Debug, Clone)]
@@ -114,6 +118,16 @@ impl CallContext {
     /// Sets [`Self::is_rerun`].
     pub(crate) fn rerun_if(self, is_rerun: bool) -> Self {
         Self { is_rerun, ..self }
+    }
+
+    /// Returns how long the run may take. A rerun gets a quarter more than `wall_ms`, because only its [own time](super::own_time)
+    /// can show that the turn is too slow.
+    pub(super) fn wall_time(&self) -> Duration {
+        let wall = Duration::from_millis(self.limits.wall_ms);
+        if !self.is_rerun {
+            return wall;
+        }
+        wall + RERUN_EXTRA_MIN.max(wall / 4)
     }
 
     /// Returns the id that the ids of nested calls and the keys of HTTP requests are derived from.

@@ -66,6 +66,11 @@ impl ExecutionTime {
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))
     }
 
+    /// Returns the processor time of all polls that have ended as pending.
+    pub(super) fn of_finished_polls(&self) -> Duration {
+        Duration::from_nanos(self.completed.load(Ordering::Relaxed))
+    }
+
     /// Returns a number that changes after each poll that took time.
     pub(super) fn poll_number(&self) -> u64 {
         self.completed.load(Ordering::Relaxed)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::error::{Code, Problem};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
@@ -18,12 +18,16 @@ use super::kept_pages::KeptPages;
 use super::kernel_resources::KernelResources;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
+use super::own_time::OwnTime;
 use super::stdio;
 use super::store_data::{StoreData, new_store};
 use super::turn_store::TurnStore;
 use crate::fairness::{FairPool, Share};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
+
+/// The longest wait of a rerun for its places.
+const RERUN_PLACE_WAIT: Duration = Duration::from_secs(5);
 
 /// Limits and services that the turns of all components share.
 #[derive(Clone)]
@@ -53,6 +57,29 @@ impl RuntimeLimits {
         Ok(place)
     }
 
+    /// Like [`Self::take_places`], but an outermost rerun waits. Otherwise a flood of calls could take each free place first.
+    ///
+    /// # Errors
+    /// `overloaded` if the class keeps its fair share.
+    pub(super) async fn wait_for_places(
+        &self,
+        call: &CallContext,
+        places: u32,
+    ) -> Result<Share, Problem> {
+        match self.take_places(call, places) {
+            Err(problem) if call.is_rerun && call.chain.is_empty() => {
+                let holder = call.shareholder();
+                let wait = timeout(
+                    RERUN_PLACE_WAIT,
+                    self.places.wait_for(&holder, places as usize),
+                );
+                // boxed, so that the futures of other calls stay small
+                Box::pin(wait).await.or(Err(problem))
+            }
+            taken => taken,
+        }
+    }
+
     /// Returns whether new calls must not use the components in `engine`.
     pub(super) fn is_retired(&self, engine: &Engine) -> bool {
         self.kept_pages.is_retired(engine) || self.kernel_resources.is_retired(engine)
@@ -69,9 +96,11 @@ pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(super) store: TurnStore<'p>,
     pub(super) execution_time: Arc<ExecutionTime>,
+    /// `None` unless the run finishes a held turn.
+    pub(super) own_time: Option<Arc<OwnTime>>,
     /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
     pub(super) deadline: Instant,
-    /// The end of the class's `wall_ms`.
+    /// The end of [`CallContext::wall_time`].
     wall_deadline: Instant,
     call: Arc<CallContext>,
 }
@@ -119,7 +148,7 @@ impl<'p> InstanceRun<'p> {
         store: impl FnOnce(StoreData) -> Store<StoreData>,
     ) -> Self {
         let ticker_guard = limits.ticker.begin_turn();
-        let wall_deadline = Instant::now() + Duration::from_millis(call.limits.wall_ms);
+        let wall_deadline = Instant::now() + call.wall_time();
         let deadline = wall_deadline.min(call.deadline);
         let execution_time = Arc::new(ExecutionTime::new());
         let share = limits.memory_share(call);
@@ -136,6 +165,7 @@ impl<'p> InstanceRun<'p> {
             _ticker_guard: ticker_guard,
             store: TurnStore::new(store(data), place, &limits.long_steps),
             execution_time,
+            own_time: call.is_rerun.then(OwnTime::start).flatten(),
             deadline,
             wall_deadline,
             call,
@@ -145,6 +175,10 @@ impl<'p> InstanceRun<'p> {
     /// Ends the run. `output` is what the guest returned, or `None` if the deadline passed first.
     pub(super) fn end<T>(mut self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
         let is_finished = output.is_some();
+        let own_time = self
+            .own_time
+            .take()
+            .map(|own| own.end(&self.execution_time));
         let data = self.store.data_mut();
         let result = match (data.take_http_misuse(), output) {
             (Some(misuse), _) => Err(misuse),
@@ -157,6 +191,7 @@ impl<'p> InstanceRun<'p> {
                 &self.call,
                 self.wall_deadline,
                 data.pending_callee.as_deref(),
+                own_time,
             )),
         };
         let memory_bytes = data.memory.bytes();
@@ -235,10 +270,12 @@ fn limit_error_size(problem: Problem, call: &CallContext) -> Problem {
 }
 
 /// The problem of a run that reached its deadline. `pending_callee` is the nested call that it waited for.
+/// `own_time` is that of a rerun.
 fn timeout_problem(
     call: &CallContext,
     wall_deadline: Instant,
     pending_callee: Option<&str>,
+    own_time: Option<Duration>,
 ) -> Problem {
     if let Some(callee) = pending_callee {
         let limit = if wall_deadline <= call.deadline {
@@ -250,6 +287,14 @@ fn timeout_problem(
             Code::CallTimeout,
             format!("{callee} did not respond within {limit}"),
         );
+    }
+    if let Some(own) = own_time.filter(|own| *own <= Duration::from_millis(call.limits.wall_ms)) {
+        let detail = format!(
+            "the rerun has waited too long for a processor, the host or other objects; it took {} of {} ms by itself",
+            own.as_millis(),
+            call.limits.wall_ms
+        );
+        return Problem::new(Code::CallTimeout, detail);
     }
     if wall_deadline <= call.deadline {
         let detail = format!("the function took longer than {} ms", call.limits.wall_ms);

@@ -30,7 +30,7 @@ use super::spare_threads;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use super::thread_flag::FlagGuard;
 use crate::fairness::{
-    FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
+    FairPool, HostWait, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
 };
 
 /// The steps of a turn need permits once they have taken this long together.
@@ -230,11 +230,28 @@ pub(super) struct StepGate<'s> {
     holder: Shareholder,
     thread_request: Option<BoxFuture<'s, Share>>,
     permit_request: Option<oneshot::Receiver<StepPermit>>,
-    /// The last step has found no thread. Either kind can become free, so it tries again after this delay instead of queueing.
-    retry: Option<(Pin<Box<Sleep>>, Duration)>,
+    retry: Option<Retry>,
     used: Duration,
     /// The future has asked for spare threads.
     is_large: bool,
+}
+
+/// The last step has found no thread. Either kind can become free, so it tries again after a delay instead of queueing.
+struct Retry {
+    timer: Pin<Box<Sleep>>,
+    delay: Duration,
+    _wait: Option<HostWait>,
+}
+
+impl Retry {
+    fn after(last: Option<Self>) -> Self {
+        let delay = last.map_or(TICK, |last| RETRY_DELAY_MAX.min(2 * last.delay));
+        Self {
+            timer: Box::pin(sleep(delay)),
+            delay,
+            _wait: HostWait::begin(),
+        }
+    }
 }
 
 impl<'s> StepGate<'s> {
@@ -250,9 +267,9 @@ impl<'s> StepGate<'s> {
         }
     }
 
-    /// Whether the gate has a place in a queue, which only [`Self::poll`] frees.
+    /// Whether the gate has a place in a queue or waits for a retry, which only [`Self::poll`] ends.
     pub(super) fn is_waiting(&self) -> bool {
-        self.thread_request.is_some() || self.permit_request.is_some()
+        self.thread_request.is_some() || self.permit_request.is_some() || self.retry.is_some()
     }
 
     /// Runs `step` as soon as it may. With `is_busy`, it needs a permit or a spare thread in any case.
@@ -289,7 +306,7 @@ impl<'s> StepGate<'s> {
         let now = Instant::now();
         if IS_IN_QUEUED_STEP.get() {
             // An outer gate has waited. A second permit would expire during its next wait.
-            (*thread_request, *permit_request) = (None, None);
+            (*thread_request, *permit_request, *retry) = (None, None, None);
             if *is_large && !spare_threads::is_current() {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
@@ -297,7 +314,7 @@ impl<'s> StepGate<'s> {
             return steps.measure(holder, StepKind::Queued, now, used, || step(cx));
         }
         if !*is_large && thread_request.is_none() && !steps.needs_spare_thread(holder, now) {
-            if let Some((timer, _)) = retry {
+            if let Some(Retry { timer, .. }) = retry {
                 ready!(timer.as_mut().poll(cx));
             }
             let owned = || holder.clone();
@@ -317,13 +334,12 @@ impl<'s> StepGate<'s> {
             return steps
                 .run_beside_free_thread(holder, measured)
                 .unwrap_or_else(|| {
-                    let delay = last_retry.map_or(TICK, |(_, last)| RETRY_DELAY_MAX.min(2 * last));
-                    *retry = Some((Box::pin(sleep(delay)), delay));
+                    *retry = Some(Retry::after(last_retry));
                     cx.waker().wake_by_ref();
                     Poll::Pending
                 });
         }
-        *permit_request = None;
+        (*permit_request, *retry) = (None, None);
         // a paused HTTP handler is not polled
         let wait = thread_request
             .get_or_insert_with(|| Box::pin(steps.spare_threads.wait_in_task(holder.clone())));

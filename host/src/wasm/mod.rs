@@ -56,6 +56,7 @@ mod new_code;
 mod object_fields;
 mod odgm_imports;
 mod overload;
+mod own_time;
 mod proc_files;
 mod recorded_poll;
 mod resource_call;

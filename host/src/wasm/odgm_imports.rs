@@ -13,6 +13,7 @@ use super::bindings::oprc::odgm::{context, events, fields, objects, triggers, ty
 use super::call_imports::NestedCallResult;
 use super::object_fields::{check_range, field_key, fields_bytes, misuse, strings_bytes};
 use super::store_data::StoreData;
+use crate::fairness::HostWait;
 use crate::journal::Clock;
 
 fn page_limit(limit: u32, operation: &str) -> Result<usize, Problem> {
@@ -159,6 +160,7 @@ impl objects::Host for StoreData {
             ObjectId::parse(&object.id).map_err(|error| misuse(operation, &error.to_string()))?;
         let key = field_key(&name, operation)?;
         let objects = self.access.remote_objects(&self.call);
+        let _wait = HostWait::begin();
         if self.access.object() == Some((&class, &id)) {
             self.access.wait_committed(self.deadline).await?;
         }
@@ -179,6 +181,7 @@ impl objects::Host for StoreData {
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, OBJECT_ID_BYTES_MAX, operation)?;
         let objects = self.access.remote_objects(&self.call);
+        let _wait = HostWait::begin();
         if self.access.object().is_some_and(|(own, _)| *own == class) {
             self.access.wait_committed(self.deadline).await?;
         }
@@ -221,6 +224,7 @@ impl objects::Host for StoreData {
             after: after.unwrap_or_default().into(),
         };
         let objects = self.access.remote_objects(&self.call);
+        let _wait = HostWait::begin();
         if self.access.object().is_some_and(|(own, _)| *own == class) {
             self.access.wait_committed(self.deadline).await?;
         }

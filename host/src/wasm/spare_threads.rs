@@ -4,29 +4,25 @@
 
 use std::cell::Cell;
 
+use oprc_allocator::block_in_place;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::{block_in_place, yield_now};
+use tokio::task::yield_now;
 
 use super::thread_flag::FlagGuard;
-use crate::fairness::thread_nanos;
-
-/// The processor time of a thread between two releases of its pages, in nanoseconds.
-const RELEASE_INTERVAL_NANOS: u64 = 1_000_000;
+use crate::fairness::HostWait;
 
 thread_local! {
     /// The current step has called [`request`].
     static IS_REQUESTED: Cell<bool> = const { Cell::new(false) };
     /// The thread is in [`run`].
     static IS_SPARE: Cell<bool> = const { Cell::new(false) };
-    /// The processor time of this thread at its last [`release_pages`].
-    static LAST_RELEASE: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Continues on a spare thread. All further steps of the turn get one too.
 pub(super) async fn move_turn() {
     request();
     if !is_current() {
-        yield_now().await;
+        HostWait::during(yield_now()).await;
     }
 }
 
@@ -56,18 +52,5 @@ pub(super) fn is_current() -> bool {
 /// Makes this thread a spare one during `step`. Another thread takes over its tasks.
 pub(super) fn run<T>(step: impl FnOnce() -> T) -> T {
     let _spare = FlagGuard::set(&IS_SPARE);
-    block_in_place(|| {
-        let output = step();
-        release_pages();
-        output
-    })
-}
-
-/// After a step, the thread can be idle for seconds, and a team can cause hundreds of such threads. So they must keep no memory.
-fn release_pages() {
-    let now = thread_nanos();
-    if now.saturating_sub(LAST_RELEASE.get()) >= RELEASE_INTERVAL_NANOS {
-        LAST_RELEASE.set(now);
-        oprc_allocator::release_thread_pages();
-    }
+    block_in_place(step)
 }

@@ -14,6 +14,7 @@ use oprc_types::catalog::ClassLimits;
 use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::LogStream;
+use tokio::task::yield_now;
 use tokio::time::Instant;
 use wasmtime::component::ResourceTable;
 use wasmtime::{CallHook, CallHookHandler, Engine, Store, StoreContextMut, UpdateDeadline};
@@ -33,7 +34,7 @@ use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use super::memory_limiter::MemoryLimiter;
 use super::result_memory::{ResultMemory, VALUE_BYTES};
 use super::stdio::{GuestOutput, guest_logger};
-use crate::fairness::Share;
+use crate::fairness::{HostWait, Share};
 use crate::journal::{MonotonicClock, WallClock};
 use crate::outgoing_http::HttpClient;
 
@@ -61,7 +62,7 @@ pub(super) struct StoreData {
     /// The grid as the turn sees it.
     pub(super) access: Box<dyn ObjectAccess>,
     pub(super) call: Arc<CallContext>,
-    /// The end of the class's `wall_ms`. The guest's timeouts depend only on this: a caller must not choose what fails.
+    /// The end of [`CallContext::wall_time`]. The guest's timeouts depend only on this: a caller must not choose what fails.
     pub(super) deadline: Instant,
     pub(super) memory: MemoryLimiter,
     pub(super) buffers: BufferMemory,
@@ -144,7 +145,7 @@ impl CallHookHandler<StoreData> for LimitsHook {
         match apply_limits(store, hook) {
             // this future has no size, so its box allocates nothing
             Ok(NextStep::Continue) => Box::pin(poll_fn(|_| Poll::Ready(Ok(())))),
-            Ok(NextStep::Yield) => Box::pin(tokio::task::yield_now().map(Ok)),
+            Ok(NextStep::Yield) => Box::pin(HostWait::during(yield_now()).map(Ok)),
             Err(error) => Box::pin(ready(Err(error))),
         }
     }

@@ -11,7 +11,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::fairness::Shareholder;
+use crate::fairness::{Rerun, Shareholder};
 use crate::wasm::{BufferMemory, CallContext};
 
 /// The share of the run that waits for an answer.
@@ -60,8 +60,8 @@ pub(super) async fn receive_until(
 
 /// Starts `request` in a task, and returns its answer. Until then, the answer or error counts in `memory`.
 ///
-/// A callee on this host so uses neither the stack nor the processor time of the run. Dropping the future cancels the task, and
-/// the callee's turn too unless its commit is proposed.
+/// A callee on this host so uses neither the stack nor the processor time of the run, but has the priority of a rerun.
+/// Dropping the future cancels the task, and the callee's turn too unless its commit is proposed.
 ///
 /// # Errors
 /// Those of `request`; [`RequestError::NoMemory`].
@@ -71,10 +71,11 @@ pub(super) fn receive(
 ) -> impl Future<Output = Result<Answer, RequestError>> {
     // boxed, so that the task has only one copy of it
     let request = Box::pin(request);
-    let task = AbortOnDropHandle::new(tokio::spawn(in_current_span(async move {
+    let answer = Rerun::inherit(async move {
         let answer = counted(request.await, &mut memory);
         (answer, memory)
-    })));
+    });
+    let task = AbortOnDropHandle::new(tokio::spawn(in_current_span(answer)));
     async move {
         match task.await {
             Ok((answer, _memory)) => answer,

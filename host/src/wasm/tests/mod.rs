@@ -19,6 +19,7 @@ mod loaded_code;
 mod logs;
 mod many_cases;
 mod queued_writes;
+mod reruns;
 mod resource_memory;
 mod resources;
 mod spin_imports;
@@ -28,10 +29,12 @@ mod writes;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
+use oprc_types::limits::{CPU_MS, WALL_MS};
 use oprc_types::wire::PayloadForm;
 
 use super::bench::{MapObject, call, compiler_in_this_process, upload};
@@ -149,11 +152,20 @@ pub(crate) fn guest(name: &str) -> Vec<u8> {
     std::fs::read(built.join(format!("{name}.wasm"))).unwrap()
 }
 
+/// Returns a call with ample time. On a new virtual machine, the first use of 16 MiB of pages can exceed the default `cpu_ms`.
+fn unhurried(method: &str) -> CallContext {
+    let mut call = call("Bench", method).unwrap();
+    call.limits.cpu_ms = CPU_MS.cap;
+    call.limits.wall_ms = WALL_MS.cap;
+    call.deadline += Duration::from_millis(WALL_MS.cap);
+    call
+}
+
 /// Returns a call with a JSON body.
 fn json(method: &str, body: &str) -> CallContext {
     CallContext {
         payload: Bytes::copy_from_slice(body.as_bytes()),
-        ..call("Bench", method).unwrap()
+        ..unhurried(method)
     }
 }
 
@@ -163,7 +175,7 @@ fn raw(method: &str, body: &[u8]) -> CallContext {
         payload: Bytes::copy_from_slice(body),
         form: PayloadForm::Raw,
         accept: PayloadForm::Raw,
-        ..call("Bench", method).unwrap()
+        ..unhurried(method)
     }
 }
 

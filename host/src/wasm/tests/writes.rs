@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::Code;
-use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, PAGE_ITEMS_MAX};
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, PAGE_ITEMS_MAX, WALL_MS};
 use oprc_types::wire::Header;
 
 use super::{CallContext, MapObject, call_error, call_json, json, types};
@@ -283,7 +283,7 @@ async fn context_describes_the_call() {
         .await
         .parse()
         .unwrap();
-    assert!((1..=5_000).contains(&left), "{left}");
+    assert!((1..=WALL_MS.cap).contains(&left), "{left}");
 }
 
 #[tokio::test]

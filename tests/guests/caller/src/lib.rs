@@ -169,6 +169,24 @@ impl Guest for Caller {
         told
     }
 
+    fn peek_many(class: String, ids: Vec<String>, method: String, payload: String) {
+        for id in ids {
+            call(&class, &id, &method, &payload);
+        }
+    }
+
+    fn compute(rounds: u64) {
+        for round in 0..rounds {
+            std::hint::black_box(round);
+        }
+    }
+
+    fn add_and_compute(class: String, id: String, rounds: u64) {
+        call(&class, &id, "add", "[1]");
+        Self::compute(rounds);
+        fields::increment("calls", 1);
+    }
+
     fn ask_after(class: String, id: String, third: String) -> String {
         call(&class, &third, "linger", "{\"ms\": 300}");
         fields::increment("calls", 1);

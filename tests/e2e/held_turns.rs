@@ -55,7 +55,7 @@ fn call_and_linger(
 }
 
 /// The held turns of a class, as `oprc held ls` lists them.
-async fn held(server: &Server, class: &Class) -> Vec<Value> {
+pub(crate) async fn held(server: &Server, class: &Class) -> Vec<Value> {
     let page = server
         .cli(&["held", "ls", &class.name, "--output", "json"])
         .await

@@ -86,6 +86,7 @@ mod guest_languages;
 mod guide_commands;
 mod held_turn_effects;
 mod held_turns;
+mod held_turns_under_load;
 mod host_fairness;
 mod hot_swap;
 mod http2_memory;

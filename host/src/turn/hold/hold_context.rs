@@ -1,4 +1,4 @@
-//! What all holds of a host share: their context, their ids, and the error at their limit.
+//! What all holds of a host share: their context, their ids, and their errors.
 
 use std::sync::Arc;
 
@@ -6,11 +6,13 @@ use oprc_types::error::{Code, Execution, Problem};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use super::backlog::Backlog;
 use super::held_effects::HeldEffects;
 use super::run_places::RunPlaces;
-use super::unfinished_turns::UnfinishedTurns;
+use super::unfinished_turns::{HeldObjectKey, UnfinishedTurns};
 use crate::metrics::Metrics;
-use crate::turn::mailbox::Mailboxes;
+use crate::turn::follow_commit::PipelinedCommit;
+use crate::turn::mailbox::{MailboxGuard, Mailboxes};
 
 /// What all holds of a host have in common.
 pub(crate) struct HoldContext {
@@ -19,6 +21,7 @@ pub(crate) struct HoldContext {
     pub(in crate::turn) tasks: TaskTracker,
     pub(in crate::turn) metrics: Arc<Metrics>,
     pub(crate) unfinished: UnfinishedTurns,
+    pub(crate) backlog: Backlog,
     pub(crate) places: RunPlaces,
     pub(in crate::turn) effects: HeldEffects,
 }
@@ -34,9 +37,26 @@ impl HoldContext {
             tasks,
             metrics,
             unfinished: UnfinishedTurns::default(),
+            backlog: Backlog::default(),
             places: RunPlaces::new(),
             effects: HeldEffects::default(),
         }
+    }
+
+    /// Adds a change of a hold to the pipeline of its object. No turn may build on it.
+    pub(in crate::turn) fn add_to_pipeline(
+        &self,
+        key: &HeldObjectKey,
+        term: u64,
+    ) -> PipelinedCommit {
+        let guard = self.mailbox(key);
+        let commit = guard.pipeline().push(term, None, Vec::new(), "");
+        PipelinedCommit { guard, commit }
+    }
+
+    /// The mailbox of a held object.
+    pub(in crate::turn) fn mailbox(&self, key: &HeldObjectKey) -> MailboxGuard {
+        self.mailboxes.guard(key.class, &key.object)
     }
 }
 
@@ -59,4 +79,9 @@ pub(in crate::turn) fn too_many_holds(class: &str) -> Problem {
 /// The problem of a hold whose commit takes too long.
 pub(super) fn late() -> Problem {
     Problem::new(Code::CallTimeout, "the object could not be held in time")
+}
+
+/// The problem of an effect after a change of its hold has failed.
+pub(super) fn lost_inputs() -> Problem {
+    Problem::new(Code::Unavailable, "the inputs of the turn were not stored")
 }

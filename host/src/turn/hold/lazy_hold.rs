@@ -54,6 +54,12 @@ impl TurnDurability {
         self.hold.get().is_some_and(|hold| hold.is_resumed())
     }
 
+    /// Whether the run holds its object, or has had effects.
+    pub(crate) fn is_held(&self) -> bool {
+        let hold = self.hold.get();
+        hold.is_some_and(|hold| hold.id().is_some() || hold.has_effects())
+    }
+
     /// Forgets the inputs of a first run that had no effect.
     pub(crate) fn restart(&mut self) {
         debug_assert!(self.hold.get().is_none_or(|hold| hold.id().is_none()));

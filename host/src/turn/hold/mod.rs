@@ -11,6 +11,7 @@
 //! Two turns may each wait for the other's object. [`deadlock_prevention`] decides which of them gives way. It then waits
 //! for the [`busy_object`], which its leader may reserve ([`reservation`]).
 
+mod backlog;
 pub(super) mod busy_object;
 pub(super) mod dead_letter;
 pub(super) mod deadlock_prevention;

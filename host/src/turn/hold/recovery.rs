@@ -24,6 +24,7 @@ use super::run_places::{GrantedMemory, RunNeeds, inputs_bytes};
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
+use crate::fairness::{Rerun, Shareholder};
 use crate::journal::Journal;
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
@@ -44,8 +45,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Held objects that one search step lists.
 const SEARCH_ITEMS: usize = 256;
 /// The callees' outcomes answer the calls of a turn that runs again. They are stored for [`NESTED_CALL_RETENTION_MS`], and a
-/// run must begin this much earlier: it can take a minute, and the clock of its partition can lose two in this time.
-const MARGIN_MS: u64 = 3 * 60_000;
+/// run must begin this much earlier: it can take 80 s, and the clock of its partition can lose twice that in this time.
+const MARGIN_MS: u64 = 4 * 60_000;
 /// Larger inputs are read and decoded on a spare thread.
 const SMALL_INPUTS_BYTES_MAX: usize = 64 * KIB;
 
@@ -69,8 +70,10 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
                 let key = &unfinished.key;
                 let partition = turns.locator.partition(key.group).ok();
                 let team = partition.and_then(|partition| partition.team_of(key.class));
+                let _entry = turns.holds.backlog.add(&key.name, team);
                 let work = turns.classes.runtime().host_work();
-                work.run(team, pin!(finish(&turns, &unfinished))).await;
+                let runs = pin!(finish(&turns, &unfinished));
+                Rerun::run(Shareholder::new(&key.name, team), work.run(team, runs)).await;
                 turns.holds.unfinished.end(&unfinished);
             }));
         }
@@ -246,7 +249,7 @@ async fn run_again(
     granted: Option<GrantedMemory>,
 ) -> Result<RunEnd, Problem> {
     let key = &unfinished.key;
-    let mut ticket = turns
+    let ticket = turns
         .mailboxes
         .enter_to_finish(key.class, &key.object)
         .await?;
@@ -269,6 +272,18 @@ async fn run_again(
     let Some(_shares) = shares.ok_or_else(interrupted)? else {
         return Ok(RunEnd::NoMemory(needs));
     };
+    // boxed, because it has tens of KiB, and thousands of turns can wait
+    Box::pin(load_and_run(turns, partition, unfinished, ticket)).await
+}
+
+/// The part of [`run_again`] that needs the shares.
+async fn load_and_run(
+    turns: &TurnExecutor,
+    partition: &Arc<Partition>,
+    unfinished: &UnfinishedTurn,
+    mut ticket: MailboxTicket,
+) -> Result<RunEnd, Problem> {
+    let key = &unfinished.key;
     let Some(held) = partition.held_turn(key.class, &key.object)? else {
         return Ok(RunEnd::Finished);
     };

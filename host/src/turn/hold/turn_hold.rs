@@ -17,14 +17,16 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
+use super::backlog::backlog_is_full;
 use super::effect_fence::EffectFence;
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
-use super::hold_context::{HoldContext, late, new_hold_id, too_many_holds};
+use super::hold_context::{HoldContext, late, lost_inputs, new_hold_id, too_many_holds};
 use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
-use crate::turn::follow_commit::{FollowedCommit, PipelinedCommit};
+use crate::turn::commit_pipeline::InFlightCommit;
+use crate::turn::follow_commit::FollowedCommit;
 use crate::turn::foreign_wait_clock::ForeignWaitClock;
 use crate::turn::idempotency::planned_outcome;
 use crate::turn::output_gate::OutputGate;
@@ -40,9 +42,8 @@ const LOG_VERSION: u32 = 1;
 struct PendingChanges {
     /// The oldest first. Their inputs have left the journal.
     unsent: VecDeque<HoldChange>,
-    /// A change was submitted, but its request was cancelled before the reply. The next effect then commits a further entry,
-    /// which Raft orders after it. This does not detect a change that the leader dropped while it had no quorum.
-    is_unconfirmed: bool,
+    /// The submitted change, until it has succeeded. A leader without a quorum can drop it, and then commit a later one.
+    submitted: Option<Arc<InFlightCommit>>,
 }
 
 /// A turn that may hold its object.
@@ -71,6 +72,8 @@ pub(crate) struct TurnHold {
     pub(in crate::turn) has_team_limits: bool,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
+    /// Why the hold may not begin: the backlog of the class is full.
+    refusal: Option<Problem>,
     /// Earlier runs of the turn on this host that used all of their time by themselves.
     pub(super) slow_runs: u32,
     /// The waits of earlier runs on this host for other owners.
@@ -113,6 +116,7 @@ impl TurnHold {
             turn,
             journal,
         );
+        new.refusal = (!context.backlog.admits(call)).then(|| backlog_is_full(&call.class));
         new.seeds_calls = held_call.seeds_calls;
         new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {
@@ -184,6 +188,7 @@ impl TurnHold {
             key_salt: Bytes::new(),
             has_team_limits: true,
             is_resumed: false,
+            refusal: None,
             slow_runs: 0,
             foreign_wait: ForeignWaitClock::default(),
             id: AtomicU64::new(0),
@@ -278,8 +283,7 @@ impl TurnHold {
         let mut changes = self.changes.lock().await;
         self.journal.before_effect(until).await?;
         let change = if let Some(id) = self.id() {
-            let confirmation = changes.is_unconfirmed.then(Bytes::new);
-            let inputs = self.journal.take_new().or(confirmation);
+            let inputs = self.journal.take_new();
             inputs.map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs }))
         } else {
             let begin = || self.begin(self.journal.take_first());
@@ -288,11 +292,11 @@ impl TurnHold {
         changes.unsent.extend(change);
         // Before the entry is written: calls that must not wait for this turn free their own objects meanwhile.
         self.calling(can_yield);
-        let stored = if changes.unsent.is_empty() {
+        let stored = if changes.unsent.is_empty() && changes.submitted.is_none() {
             // Only the leadership can have changed since the last entry.
             self.gate.clone().pass(until).await
         } else {
-            let committed = timeout_at(until, self.commit_all(&mut changes)).await;
+            let committed = timeout_at(until, self.commit_all(&mut changes, until)).await;
             committed.unwrap_or_else(|_| Err(late()))
         };
         // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a later run would not
@@ -312,7 +316,7 @@ impl TurnHold {
     /// The object may still be held. Then the turn is finished from its inputs.
     pub(in crate::turn) async fn give_up(&self) -> Result<(), Problem> {
         if let Some(id) = self.id() {
-            self.commit(HoldChange::End(id), || {}).await?;
+            self.commit(HoldChange::End(id), |_| {}).await?;
             self.context.metrics.holds_given_up.increment();
         }
         self.end();
@@ -339,24 +343,44 @@ impl TurnHold {
         }
     }
 
-    async fn commit_all(&self, changes: &mut PendingChanges) -> Result<(), Problem> {
+    async fn commit_all(
+        &self,
+        changes: &mut PendingChanges,
+        until: Instant,
+    ) -> Result<(), Problem> {
+        if let Some(submitted) = &changes.submitted {
+            if !submitted.succeeded().await {
+                return Err(lost_inputs());
+            }
+            changes.submitted = None;
+            // That may have been long ago.
+            self.gate.clone().pass(until).await?;
+        }
         while let Some(change) = changes.unsent.front().cloned() {
-            let on_submit = || {
+            let on_submit = |commit| {
                 changes.unsent.pop_front();
-                changes.is_unconfirmed = true;
+                changes.submitted = Some(commit);
             };
             self.commit(change, on_submit).await?;
-            changes.is_unconfirmed = false;
+            changes.submitted = None;
         }
         Ok(())
     }
 
     /// Calls `on_submit` when cancelling can no longer keep the change from the log.
-    async fn commit(&self, change: HoldChange, on_submit: impl FnOnce()) -> Result<(), Problem> {
+    async fn commit(
+        &self,
+        change: HoldChange,
+        on_submit: impl FnOnce(Arc<InFlightCommit>),
+    ) -> Result<(), Problem> {
         let begins = matches!(change, HoldChange::Begin(_));
         if begins && self.gate.is_aborted() {
             self.forget();
             return Err(self.reject(Rejection::Base { current: self.base }));
+        }
+        if begins && let Some(refusal) = &self.refusal {
+            self.forget();
+            return Err(refusal.clone());
         }
         // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects. Older hosts
         // would cancel the timers here, instead of checking that they exist.
@@ -385,16 +409,8 @@ impl TurnHold {
         let reply = match self.partition.submit(commit).await {
             Ok(pending) => {
                 // no await in between: the run may be dropped at any of them
-                on_submit();
-                let guard = self
-                    .context
-                    .mailboxes
-                    .guard(self.key.class, &self.key.object);
-                let in_flight = guard.pipeline().push(self.term, None, Vec::new(), "");
-                let commit = PipelinedCommit {
-                    guard,
-                    commit: in_flight,
-                };
+                let commit = self.context.add_to_pipeline(&self.key, self.term);
+                on_submit(Arc::clone(&commit.commit));
                 FollowedCommit::new(&self.context.tasks, commit, None, pending)
                     .reply()
                     .await
@@ -441,10 +457,7 @@ impl TurnHold {
 
     /// Calls that wait for the object's mailbox may have to yield to this turn from now on.
     fn calling(&self, can_yield: bool) {
-        let guard = self
-            .context
-            .mailboxes
-            .guard(self.key.class, &self.key.object);
+        let guard = self.context.mailbox(&self.key);
         guard
             .pipeline()
             .calling_turn
@@ -452,10 +465,7 @@ impl TurnHold {
     }
 
     fn stop_calling(&self, id: u64) {
-        let guard = self
-            .context
-            .mailboxes
-            .guard(self.key.class, &self.key.object);
+        let guard = self.context.mailbox(&self.key);
         guard.pipeline().calling_turn.clear_hold(id);
     }
 }

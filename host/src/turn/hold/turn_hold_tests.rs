@@ -61,7 +61,7 @@ async fn next_effect_stores_the_inputs_of_cancelled_ones() {
             drop(hold.before_effect(false, soon()).now_or_never());
             let changes = hold.changes.lock().await;
             was_unsent |= !changes.unsent.is_empty();
-            was_unconfirmed |= changes.is_unconfirmed;
+            was_unconfirmed |= changes.submitted.is_some();
         }
         hold.before_effect(false, soon()).await.unwrap();
         let rerun = stored_journal(&hold);
@@ -71,6 +71,20 @@ async fn next_effect_stores_the_inputs_of_cancelled_ones() {
         hold.give_up().await.unwrap();
     }
     assert!(was_unsent && was_unconfirmed);
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_effect_follows_a_cancelled_change_that_has_failed() {
+    let host = TestHost::new().await;
+    let hold = new_hold(&host, "o");
+    hold.before_effect(false, soon()).await.unwrap();
+    let HeldObjectKey { class, object, .. } = &hold.key;
+    let guard = hold.context.mailboxes.guard(*class, object);
+    let dropped = guard.pipeline().push(hold.term, None, Vec::new(), "");
+    guard.pipeline().complete(&dropped, false);
+    hold.changes.lock().await.submitted = Some(dropped);
+    assert_eq!(hold.before_effect(false, soon()).await, Err(lost_inputs()));
     host.odgm.shutdown().await;
 }
 

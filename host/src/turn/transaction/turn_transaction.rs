@@ -135,6 +135,11 @@ impl TurnTransaction {
         matches!(&self.mode, RunMode::Durable(durability) if durability.is_resumed())
     }
 
+    /// Whether the run holds its object, or has had effects.
+    pub(crate) fn is_held(&self) -> bool {
+        matches!(&self.mode, RunMode::Durable(durability) if durability.is_held())
+    }
+
     pub(crate) fn end(self) -> EndedTransaction {
         let Self {
             snapshot,

@@ -1,0 +1,124 @@
+//! A client cannot make the host give up held turns by keeping their class busy, nor pile up any number of them.
+
+use std::future::ready;
+use std::thread::available_parallelism;
+
+use futures::future::join_all;
+use futures::{StreamExt as _, stream};
+use oprc_tests::{Class, Kind, Reply, Server, eventually, guests, run};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::held_turns::held;
+
+/// About 100 ms of processor time.
+const ROUNDS: u64 = 150_000_000;
+/// With so many calls for each processor, none ends within `wall_ms`.
+const LOAD_PER_PROCESSOR: usize = 60;
+const LOAD_MAX: usize = 400;
+
+/// Starts a server whose gateway admits all calls.
+async fn start() -> Server {
+    let server = Server::prepare(Kind::Embedded);
+    server.set_ingress_args(&["--max-concurrency", "4096", "--min-concurrency", "4096"]);
+    server.launch().await;
+    server
+}
+
+/// Computes in many calls until the result is dropped.
+fn load(class: &Class) -> JoinSet<()> {
+    let clients = LOAD_MAX.min(LOAD_PER_PROCESSOR * available_parallelism().unwrap().get());
+    let client = |n| {
+        let object = class.object(format!("load{n}"));
+        async move {
+            loop {
+                let _ = object.invoke("compute", json!([100 * ROUNDS])).await;
+            }
+        }
+    };
+    (0..clients).map(client).collect()
+}
+
+#[test]
+fn turns_with_effects_finish_in_a_busy_class() {
+    run(async {
+        let server = start().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.limits]\ncpu_ms = 10000\nwall_ms = 1500";
+        let class = Class::deploy(&server, "Busy", guests::caller(), manifest).await;
+        let bank = Class::deploy(&server, "Bank", guests::caller(), "").await;
+        let load = load(&class);
+
+        let ids = ["a", "b", "c"];
+        // on a busy machine, a turn can exceed its time before its call
+        let pay = |id: &'static str| {
+            let (class, bank) = (&class, &bank);
+            eventually("the turn has had its effect", move || async move {
+                let arguments = json!([bank.name, id, ROUNDS]);
+                let _ = class.object(id).invoke("add-and-compute", arguments).await;
+                (bank.object(id).get().await.status == 200).then_some(())
+            })
+        };
+        join_all(ids.map(pay)).await;
+        eventually("each turn has ended or outlasted three reruns", || async {
+            let has_outlasted = |turn: &Value| turn["failed_runs"].as_u64() > Some(3);
+            held(&server, &class)
+                .await
+                .iter()
+                .all(has_outlasted)
+                .then_some(())
+        })
+        .await;
+        drop(load);
+        eventually("all turns have ended", || async {
+            held(&server, &class).await.is_empty().then_some(())
+        })
+        .await;
+        for id in ids {
+            let payments = &bank.object(id).fields().await["n"];
+            let turns = &class.object(id).fields().await["calls"];
+            assert!(
+                turns.as_u64() >= payments.as_u64(),
+                "{id}: {turns} of {payments}"
+            );
+        }
+    });
+}
+
+#[test]
+fn abandoned_calls_fill_only_the_backlog_of_their_class() {
+    run(async {
+        let server = start().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.limits]\nwall_ms = 60000";
+        let class = Class::deploy(&server, "Left", guests::caller(), manifest).await;
+        let other = Class::deploy(&server, "Other", guests::caller(), manifest).await;
+        let call = |class: &Class, id: usize, ms: u64| {
+            let arguments = json!([other.name, format!("called{id}"), "add", "[1]", ms]);
+            class
+                .object(format!("o{id}"))
+                .method("ask-and-linger")
+                .json(&arguments)
+        };
+        let abandon = |id| {
+            call(&class, id, 59_000)
+                .header("x-request-timeout-ms", 1_000)
+                .send()
+        };
+        let mut replies = stream::iter(0..20_000).map(abandon).buffer_unordered(200);
+        let is_refusal = |reply: Reply| {
+            ready(
+                reply
+                    .json()
+                    .to_string()
+                    .contains("too many unfinished turns"),
+            )
+        };
+        assert!(replies.by_ref().any(is_refusal).await);
+        drop(replies);
+        eventually("another class has effects", || async {
+            (call(&other, 0, 0).send().await.status == 200).then_some(())
+        })
+        .await;
+    });
+}

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
+use crate::held_turns::dead_letter;
 use crate::outgoing_http::request;
 use crate::queries::{built, index};
 use crate::tenant_isolation::team_key;
@@ -191,7 +192,39 @@ async fn asynchronous_call_that_times_out_in_a_request_has_an_outcome(kind: Kind
     assert_eq!(outcome["problem"]["code"], "call-timeout", "{outcome}");
 }
 
+async fn asynchronous_call_with_too_many_nested_calls_has_an_outcome(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let (_, user) = key(&root, &["call".into()]).await;
+    let slow = Class::deploy(&root, "Slow", guests::prober(), "readonly = ['peek-twice']").await;
+    let pause = json!([slow.name, "o", "key", 300]).to_string();
+    let arguments = json!([slow.name, vec!["o"; 5_000], "peek-twice", pause]);
+    for setting in ["atomic", "readonly"] {
+        let manifest = format!("{setting} = ['peek-many']\nlimits.wall_ms = 1000");
+        let class = Class::deploy(&root, "Batch", guests::caller(), &manifest).await;
+        let class = class.through(&user);
+        let call = later(class.object("o").method("peek-many").json(&arguments));
+        let outcome = decided(&class, &accepted(&call.send().await)).await;
+        assert_eq!(outcome["state"], "failed", "{outcome}");
+    }
+}
+
+async fn released_asynchronous_call_leaves_a_dead_letter(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let class = Class::deploy(&root, "Slow", guests::caller(), "limits.wall_ms = 1000").await;
+    let user = class.through(&key(&root, &["call".into()]).await.1);
+    let arguments = json!([class.name, "called", "add", "[1]", 60_000]);
+    let call = later(user.object("o").method("ask-and-linger").json(&arguments));
+    let outcome = decided(&user, &accepted(&call.send().await)).await;
+    assert_eq!(outcome["problem"]["code"], "wall-limit", "{outcome}");
+    let letter = dead_letter(&class).await;
+    assert_eq!(letter["effects"]["items"][0]["state"], "done", "{letter}");
+}
+
 both_kinds!(
+    released_asynchronous_call_leaves_a_dead_letter,
+    asynchronous_call_with_too_many_nested_calls_has_an_outcome,
     asynchronous_call_that_times_out_in_a_request_has_an_outcome,
     asynchronous_call_of_an_unknown_method_is_not_retried,
     failure_of_an_asynchronous_call_leaves_no_dead_letter,

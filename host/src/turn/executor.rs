@@ -418,8 +418,10 @@ impl TurnExecutor {
         transaction: TurnTransaction,
     ) -> CompletedRun {
         let context = call_context(class, call).rerun_if(transaction.is_rerun());
-        let (result, transaction) = self.guests.call(class, context, transaction).await;
-        let reads = &self.guests.objects.reads;
+        let guests = &self.guests;
+        let run = guests.attempt(class, call, context, transaction, TurnTransaction::is_held);
+        let (result, transaction) = run.await;
+        let reads = &guests.objects.reads;
         let run = CompletedRun::of_method(reads, class, call, key, transaction, result).await;
         if call.source.delivery().is_some() {
             failpoint("before-commit");

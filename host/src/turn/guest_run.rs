@@ -1,18 +1,21 @@
 //! Runs a class's code with the context of its call, and attaches the run's logs and trace.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Header, Invoke, Invoked};
 
-use super::foreign_waits::{caused_by, with_progress};
-use super::request::MethodCall;
+use super::foreign_waits::{caused_by, foreign_cause, with_progress};
+use super::request::{MethodCall, TurnSource};
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
 use crate::logs::{GuestLogContext, GuestLogs};
 use crate::wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess};
+
+/// A run that fails sooner has lost a host, and has not reached a time limit.
+const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
 
 /// Runs guests of this host.
 pub(crate) struct GuestRunner {
@@ -52,6 +55,35 @@ impl GuestRunner {
         };
         let result = result.map_err(|problem| with_cause(problem, class, &access));
         end_span(&span, &result);
+        (result, access)
+    }
+
+    /// Like [`Self::call`], for a call that can be that of a message.
+    ///
+    /// After a timeout in a nested call or read, a message usually runs again without using an attempt. But a run without effects begins
+    /// anew, so an outside caller could block the queue of the object for good with too much work. Its slow run counts, unless a host is missing.
+    pub(super) async fn attempt<A: ObjectAccess>(
+        &self,
+        class: &LoadedClass,
+        call: &MethodCall<'_>,
+        context: CallContext,
+        access: A,
+        has_effects: fn(&A) -> bool,
+    ) -> (Result<CallOutput, Problem>, A) {
+        let is_outside_message = call.invoke.is_from_outside && call.source.delivery().is_some();
+        // a message waits longer for another owner: see `super::foreign_waits`
+        let is_invocation = matches!(call.source, TurnSource::AsyncInvocation { .. });
+        let begun = is_outside_message.then(Instant::now);
+        let wall = Duration::from_millis(context.limits.wall_ms);
+        let (mut result, access) = self.call(class, context, access).await;
+        if let (Err(problem), Some(begun)) = (&mut result, begun) {
+            problem.counts_as_attempt |=
+                matches!(problem.kind(), Code::CallTimeout | Code::WallLimit)
+                    && begun.elapsed() >= SLOW_RUN_MIN.min(wall / 2)
+                    && (is_invocation || foreign_cause(problem).is_none())
+                    && !has_effects(&access)
+                    && self.objects.are_all_alive();
+        }
         (result, access)
     }
 

@@ -47,7 +47,10 @@ pub(crate) async fn run_read_only(
             ..*call
         },
     );
-    let (result, _) = turns.guests.call(class, context, transaction).await;
+    let (result, _) = turns
+        .guests
+        .attempt(class, call, context, transaction, TurnTransaction::is_held)
+        .await;
     Ok(Invoked {
         version,
         stale_ms: permission.stale_ms,

@@ -51,7 +51,10 @@ pub(crate) async fn run_function(
         context.run_id = Some(Uuid::new_v4().to_string());
         context.keyed = false; // no retry can ask for the outcomes of the calls
     }
-    let (result, access) = guests.call(class, context, access).await;
+    let has_effects = |access: &FunctionAccess| access.effects().any();
+    let (result, access) = guests
+        .attempt(class, call, context, access, has_effects)
+        .await;
     let effects = access.effects();
     let output = checked(call.invoke, effects, result).map_err(|problem| {
         let is_retry_unsafe = repeats_effects && effects.any() && is_unfinished(&problem);

@@ -11,7 +11,7 @@ use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Targ
 use oprc_mesh::listings::{ItemPage, PartialAnswer, merge_pages};
 use oprc_odgm::{Odgm, Reader};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::catalog::{CatalogView, Class, NodeState};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
 use oprc_types::limits::PAGE_ITEMS_MAX;
@@ -171,6 +171,14 @@ impl ObjectClient {
     /// Whether another host is alive.
     pub(in crate::turn) fn is_alive(&self, node: NodeId) -> bool {
         self.mesh.directory().is_alive(node)
+    }
+
+    /// Whether no host of the cluster is missing.
+    pub(in crate::turn) fn are_all_alive(&self) -> bool {
+        let own = self.odgm.node_id().0;
+        self.catalog().nodes.iter().all(|node| {
+            node.id == own || node.state() == NodeState::Removed || self.is_alive(NodeId(node.id))
+        })
     }
 
     /// Sends an operation to this host. Any host can run a function.

@@ -13,7 +13,7 @@ use crate::held_turns::held;
 
 /// About 100 ms of processor time.
 const ROUNDS: u64 = 150_000_000;
-/// With so many calls for each processor, none ends within `wall_ms`.
+/// Concurrent calls for each processor. This load makes each call exceed `wall_ms`.
 const LOAD_PER_PROCESSOR: usize = 60;
 const LOAD_MAX: usize = 400;
 

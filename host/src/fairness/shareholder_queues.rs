@@ -1,8 +1,8 @@
 //! A queue for each class or team that waits for a shared resource.
 //!
 //! [Reruns](super::rerun) and other requests take turns, so neither can starve the other. The earliest rerun goes first. In the order
-//! of arrival, many reruns would all be slow, and none would finish in its time. A rerun also waits among the other requests, so earlier
-//! reruns cannot starve it.
+//! of arrival, many reruns would all be slow, and none would finish in its time. A rerun also waits among the other requests, so it gets
+//! some permits beside earlier reruns. These can be too few for it to finish.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use crate::components::class_registry::LoadedClass;
 use crate::logs::{GuestLogContext, GuestLogs};
 use crate::wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess};
 
-/// A run that fails sooner has lost a host, and has not reached a time limit.
+/// A timeout before this time uses no attempt, because a failover can cause it.
 const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
 
 /// Runs guests of this host.

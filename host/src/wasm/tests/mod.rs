@@ -152,7 +152,7 @@ pub(crate) fn guest(name: &str) -> Vec<u8> {
     std::fs::read(built.join(format!("{name}.wasm"))).unwrap()
 }
 
-/// Returns a call with ample time. On a new virtual machine, the first use of 16 MiB of pages can exceed the default `cpu_ms`.
+/// Returns a call with ample time. A call with 16 MiB has exceeded the default `cpu_ms` in CI.
 fn unhurried(method: &str) -> CallContext {
     let mut call = call("Bench", method).unwrap();
     call.limits.cpu_ms = CPU_MS.cap;

@@ -13,7 +13,7 @@ use prost::Message as _;
 use tokio::runtime::Handle;
 use zenoh::sample::{Sample, SampleKind};
 
-use super::failure_detector::FailureDetector;
+use super::failure_detector::{FailureDetector, repair_split_links};
 use super::mesh_node::{MeshNode, connection_lost};
 use super::peer_processes::{LivenessChange, PeerProcesses};
 use crate::error::MeshError;
@@ -24,6 +24,7 @@ use crate::transport::key_expressions::{
     parse_router_alive_key,
 };
 use crate::transport::session::{Declaration, MeshSession};
+use crate::transport::split_links::SplitLinkDetector;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{LeaderAnnouncement, Revision};
 
@@ -68,6 +69,10 @@ pub(crate) async fn start(node: &Arc<MeshNode>, session: &MeshSession) -> Result
         };
         watch.subscribe(session, tokens).await?;
     }
+    let detector = SplitLinkDetector::start(session).await?;
+    let repair = repair_split_links(Arc::downgrade(node), detector);
+    node.tasks
+        .spawn(node.shutdown.clone().run_until_cancelled_owned(repair));
     Ok(())
 }
 

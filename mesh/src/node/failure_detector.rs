@@ -9,21 +9,26 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::mesh_node::{CatalogSource, MeshNode};
 use super::peer_processes::PeerProcesses;
 use crate::routing::peer_routes::PeerRoute;
+use crate::transport::split_links::{CHECK_INTERVAL, SplitLinkDetector};
 use oprc_types::id::NodeId;
 
 /// How long the first ping waits for its answer. The time doubles with each failure ...
 const PING_MS_MIN: u64 = 250;
-/// ... up to this. Reading the catalog may take as long.
+/// ... up to this.
 const PING_MS_MAX: u64 = 2_000;
 /// The pause between pings of a process that answers.
 const PING_INTERVAL_MS: u64 = 1_000;
 /// How often the catalog is read without an announcement, in case one was lost.
 const CATALOG_INTERVAL_MS: u64 = 5_000;
+/// How long a read of the catalog may take. The time doubles after each timeout: otherwise a large change would never pass a slow link,
+/// and no revocation after it.
+const CATALOG_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const CATALOG_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 /// Failed pings in a row after which the host counts as lost, even if its token exists.
 const MISSED_PINGS_MAX: u32 = 2;
 /// How long a direct link may be silent although the token exists. Then the session is replaced. This is
@@ -53,6 +58,7 @@ impl FailureDetector {
         let mut ping_ms = PING_MS_MIN;
         let mut missed_pings = 0;
         let mut catalog_read: Option<Instant> = None;
+        let mut catalog_timeout = CATALOG_TIMEOUT_MIN;
         let mut silent_since = None;
         let mut is_foreign = false;
         loop {
@@ -71,14 +77,14 @@ impl FailureDetector {
                 .direct_failed
                 .then(|| silent_since.unwrap_or_else(Instant::now));
             if self.needs_new_session(silent_since, ping.answered_by) {
-                renew_session(&own, self.node);
+                tracing::warn!(node = %self.node, "a host has a liveliness token but its link is silent: renewing the mesh session");
+                renew_session(&own);
             }
             if ping.answered_by.is_some() {
                 ping_ms = PING_MS_MAX;
                 let interval = Duration::from_millis(CATALOG_INTERVAL_MS);
                 if catalog_read.is_none_or(|read| read.elapsed() >= interval) {
-                    let deadline = Instant::now() + Duration::from_millis(PING_MS_MAX);
-                    let source = own.read_catalog_from(self.node, deadline).await;
+                    let source = self.read_catalog(&own, &mut catalog_timeout).await;
                     catalog_read = (source != CatalogSource::Silent).then(Instant::now);
                     if source == CatalogSource::OtherCluster
                         && !std::mem::replace(&mut is_foreign, true)
@@ -109,6 +115,21 @@ impl FailureDetector {
                 sleep_until(ping.deadline).await; // the ping may have failed at once
             }
         }
+    }
+
+    /// Reads the catalog within `timeout`, and sets the timeout of the next read.
+    async fn read_catalog(&self, own: &MeshNode, timeout: &mut Duration) -> CatalogSource {
+        let deadline = Instant::now() + *timeout;
+        let source = own.read_catalog_from(self.node, deadline).await;
+        if source != CatalogSource::Silent {
+            *timeout = CATALOG_TIMEOUT_MIN;
+        } else if Instant::now() >= deadline {
+            if *timeout > CATALOG_TIMEOUT_MIN {
+                tracing::warn!(node = %self.node, ?timeout, "reading the catalog times out: keys and classes may be out of date");
+            }
+            *timeout = CATALOG_TIMEOUT_MAX.min(2 * *timeout);
+        }
+        source
     }
 
     /// Pings the process by each route, the best one first, until it answers. That route is used from then
@@ -169,12 +190,27 @@ impl FailureDetector {
     }
 }
 
+/// Replaces the session whenever `detector` finds a split link.
+pub(super) async fn repair_split_links(own: Weak<MeshNode>, mut detector: SplitLinkDetector) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let Some(own) = own.upgrade() else { return };
+        let Some(session) = &own.session else { return };
+        let generation = session.generation();
+        if detector.check(session).await {
+            tracing::warn!(
+                "a process is connected but has no liveliness token: renewing the mesh session"
+            );
+            session.renew(generation).await;
+        }
+    }
+}
+
 /// Replaces the session, because both ends of a link disagree about it; see [`MeshSession`].
 ///
 /// [`MeshSession`]: crate::transport::session::MeshSession
-fn renew_session(own: &Arc<MeshNode>, node: NodeId) {
+fn renew_session(own: &Arc<MeshNode>) {
     let Some(session) = &own.session else { return };
-    tracing::warn!(%node, "a host has a liveliness token but its link is silent: renewing the mesh session");
     let generation = session.generation();
     let shutdown = own.shutdown.clone();
     let task_node = own.clone();

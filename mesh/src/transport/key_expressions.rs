@@ -9,6 +9,7 @@
 //! | `oprc/n/<node>/catalog` | announcements of a catalog revision |
 //! | `oprc/n/<node>/alive/<inbox>` | liveliness token of a process |
 //! | `oprc/v/<router>/...` | the same through a router |
+//! | `oprc/s/<Zenoh id>` | liveliness token of a session |
 //! | `oprc/events/<class>/<id>` | events of an object, for Zenoh clients ([`crate::EventPublisher`]) |
 //! | `oprc/api/<class>/...` | queries of Zenoh clients ([`crate::QueryHandler`]) |
 //!
@@ -18,12 +19,15 @@
 use std::fmt;
 
 use zenoh::qos::{CongestionControl, Priority as ZenohPriority};
+use zenoh::session::ZenohId;
 
 use crate::peer_network::Priority;
 use oprc_types::id::NodeId;
 
 /// The common prefix of all keys.
 const KEY_PREFIX: &str = "oprc/";
+/// Liveliness tokens of sessions.
+pub(crate) const SESSION_TOKENS: &str = "oprc/s/*";
 /// Liveliness tokens of processes.
 pub(crate) const ALIVE_TOKENS: &str = "oprc/n/*/alive/*";
 pub(crate) const CATALOG_ANNOUNCEMENTS: &str = "oprc/n/*/catalog";
@@ -151,6 +155,10 @@ pub(crate) struct QualityOfService {
     pub(crate) priority: ZenohPriority,
     pub(crate) congestion: CongestionControl,
     pub(crate) express: bool,
+}
+
+pub(crate) fn session_key(id: ZenohId) -> String {
+    format!("oprc/s/{id}")
 }
 
 pub(crate) fn alive_key(node: NodeId, inbox: &str) -> String {

@@ -8,4 +8,5 @@ pub(crate) mod open_endpoints;
 pub(crate) mod owner;
 pub(crate) mod send_queue;
 pub(crate) mod session;
+pub(crate) mod split_links;
 pub(crate) mod zenoh_config;

@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use zenoh::key_expr::KeyExpr;
+use zenoh::liveliness::LivelinessToken;
 use zenoh::pubsub::Publisher;
 use zenoh::sample::Sample;
 use zenoh::{Session, Wait as _};
@@ -19,7 +20,7 @@ use crate::error::MeshError;
 use crate::transport::backlogs::Recipient;
 use crate::transport::frame;
 use crate::transport::frame::FrameSender;
-use crate::transport::key_expressions::Route;
+use crate::transport::key_expressions::{Route, session_key};
 use crate::transport::owner::Owner;
 use crate::transport::send_queue::{QUEUE_LIMITS, QueueLoad, SendFrame, SendQueues};
 use crate::transport::zenoh_config;
@@ -60,6 +61,8 @@ struct Declarations {
     declare_fns: Vec<Box<DeclareFn>>,
     /// Dropping an element undeclares it.
     active: Vec<Declaration>,
+    /// The [token of the session](super::split_links). It must outlast the links, or others would take them for split.
+    token: Option<LivelinessToken>,
 }
 
 /// A declaration on a session, undeclared when dropped.
@@ -70,9 +73,8 @@ pub(crate) type DeclareFn =
 
 impl MeshSession {
     pub(crate) async fn open(config: &MeshConfig) -> Result<Self, MeshError> {
-        let current = Arc::new(CurrentSession::new(
-            zenoh_config::open(config, false).await?,
-        ));
+        let (session, token) = open_with_token(config).await?;
+        let current = Arc::new(CurrentSession::new(session));
         let publisher_session = current.clone();
         let open_route = Arc::new(move |route: &Route| frame_publisher(&publisher_session, route));
         let send_queues = SendQueues::new(config.node, QUEUE_LIMITS, open_route);
@@ -80,7 +82,10 @@ impl MeshSession {
             config: config.clone(),
             current,
             send_queues,
-            declarations: Mutex::default(),
+            declarations: Mutex::new(Declarations {
+                token: Some(token),
+                ..Declarations::default()
+            }),
         })
     }
 
@@ -193,9 +198,8 @@ impl MeshSession {
             if timeout(CLOSE_TIMEOUT, closing).await.is_err() {
                 tracing::warn!("closing the old mesh session takes long");
             }
-            match self.open_with_declarations(&declarations.declare_fns).await {
-                Ok((session, active)) => {
-                    declarations.active = active;
+            match self.open_with_declarations(&mut declarations).await {
+                Ok(session) => {
                     tracing::info!(zid = %session.zid(), "renewed the mesh session");
                     self.current.replace(session);
                 }
@@ -209,14 +213,16 @@ impl MeshSession {
 
     async fn open_with_declarations(
         &self,
-        declare_fns: &[Box<DeclareFn>],
-    ) -> Result<(Session, Vec<Declaration>), MeshError> {
-        let session = zenoh_config::open(&self.config, false).await?;
-        let mut active = Vec::with_capacity(declare_fns.len());
-        for declare in declare_fns {
+        declarations: &mut Declarations,
+    ) -> Result<Session, MeshError> {
+        let (session, token) = open_with_token(&self.config).await?;
+        let mut active = Vec::with_capacity(declarations.declare_fns.len());
+        for declare in &declarations.declare_fns {
             active.push(declare(session.clone()).await?);
         }
-        Ok((session, active))
+        declarations.active = active;
+        declarations.token = Some(token);
+        Ok(session)
     }
 
     /// Sends the waiting messages, undeclares everything, and closes. Other processes fail their calls to
@@ -226,12 +232,21 @@ impl MeshSession {
         let mut declarations = self.declarations.lock().await;
         *declarations = Declarations {
             closed: true,
+            token: declarations.token.take(),
             ..Declarations::default()
         };
         if let Err(error) = self.session().close().await {
             tracing::warn!(%error, "closing the mesh session failed");
         }
     }
+}
+
+async fn open_with_token(config: &MeshConfig) -> Result<(Session, LivelinessToken), MeshError> {
+    let session = zenoh_config::open(config, false).await?;
+    let key = session_key(session.zid());
+    let token = session.liveliness().declare_token(key.clone()).await;
+    let token = token.map_err(|source| MeshError::Declare { key, source })?;
+    Ok((session, token))
 }
 
 impl CurrentSession {

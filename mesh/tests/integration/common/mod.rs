@@ -2,7 +2,7 @@
 //! conditions.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use oprc_mesh::{DatagramReceiver, Mesh, MeshConfig, OperationHandler, PeerNetwork, Priority};
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Empty, NodeStatus, Op};
+use oprc_types::wire::{Answer, CatalogRead, Empty, NodeStatus, Op};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -66,7 +66,7 @@ impl Datagrams {
     }
 }
 
-/// Answers reads of its status with its name, and never answers other operations.
+/// Answers reads of its status with its name. It has no catalog, and never answers other operations.
 pub(crate) struct NamedHost(pub(crate) String);
 
 impl OperationHandler for NamedHost {
@@ -77,6 +77,7 @@ impl OperationHandler for NamedHost {
                     poisoned_by: self.0.clone(),
                     ..Default::default()
                 })),
+                Op::ReadCatalog(_) => Ok(Answer::Catalog(CatalogRead::default())),
                 _ => std::future::pending().await,
             }
         })
@@ -96,6 +97,16 @@ pub(crate) struct TcpProxy {
 struct SilentDirections {
     to_server: AtomicBool,
     to_client: AtomicBool,
+}
+
+impl SilentDirections {
+    /// Closes a direction after `forwarding`, unless the connection is silent.
+    async fn hide_close(self: Arc<Self>, forwarding: impl Future<Output = OwnedWriteHalf>) {
+        let _open = forwarding.await;
+        if self.to_server.load(Ordering::SeqCst) || self.to_client.load(Ordering::SeqCst) {
+            std::future::pending::<()>().await;
+        }
+    }
 }
 
 impl TcpProxy {
@@ -121,19 +132,12 @@ impl TcpProxy {
                 connections.lock().push(silent.clone());
                 let directions = silent.clone();
                 let is_silent = move || directions.to_server.load(Ordering::SeqCst);
-                tokio::spawn(forward(
-                    from_client,
-                    to_server,
-                    forwarded.clone(),
-                    is_silent,
-                ));
-                let is_silent = move || silent.to_client.load(Ordering::SeqCst);
-                tokio::spawn(forward(
-                    from_server,
-                    to_client,
-                    forwarded.clone(),
-                    is_silent,
-                ));
+                let there = forward(from_client, to_server, forwarded.clone(), is_silent);
+                tokio::spawn(silent.clone().hide_close(there));
+                let directions = silent.clone();
+                let is_silent = move || directions.to_client.load(Ordering::SeqCst);
+                let back = forward(from_server, to_client, forwarded.clone(), is_silent);
+                tokio::spawn(silent.hide_close(back));
             }
         });
         proxy
@@ -170,30 +174,33 @@ async fn forward(
     mut to: OwnedWriteHalf,
     forwarded: Arc<AtomicUsize>,
     is_silent: impl Fn() -> bool,
-) {
+) -> OwnedWriteHalf {
     let mut buffer = vec![0; 64 * 1024];
-    loop {
-        let count = from.read(&mut buffer).await.unwrap_or(0);
-        if is_silent() && count == 0 {
-            return std::future::pending().await; // the other side does not see the connection close
-        }
+    while let Ok(count @ 1..) = from.read(&mut buffer).await {
         if is_silent() {
             continue;
         }
-        if count == 0 || to.write_all(&buffer[..count]).await.is_err() {
-            return;
+        if to.write_all(&buffer[..count]).await.is_err() {
+            break;
         }
         forwarded.fetch_add(count, Ordering::SeqCst);
     }
+    to
 }
 
 pub(crate) fn soon(ms: u64) -> Instant {
     Instant::now() + Duration::from_millis(ms)
 }
 
+/// An endpoint below the ephemeral ports, so that no other socket gets its port before the test listens.
 pub(crate) fn free_endpoint() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("tcp/{}", listener.local_addr().unwrap())
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    let next = |_| {
+        let offset = std::process::id() % 40 * 200 + TAKEN.fetch_add(1, Ordering::Relaxed);
+        format!("127.0.0.1:{}", 2_000 + offset)
+    };
+    let is_free = |address: &String| std::net::TcpListener::bind(address).is_ok();
+    format!("tcp/{}", (0..1_000).map(next).find(is_free).unwrap())
 }
 
 /// A host whose name is its id, and the datagrams that it receives.

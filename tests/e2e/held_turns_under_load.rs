@@ -9,6 +9,8 @@ use oprc_tests::{Class, Kind, Reply, Server, eventually, guests, run};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::async_invocations::{accepted, decided, later};
+use crate::authorization::{closed, key};
 use crate::held_turns::held;
 
 /// About 100 ms of processor time.
@@ -86,6 +88,50 @@ fn turns_with_effects_finish_in_a_busy_class() {
 }
 
 #[test]
+fn reruns_whose_callees_compute_do_not_starve_another_client() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.limits]\ncpu_ms = 10000\nwall_ms = 4000";
+        let class = Class::deploy(&root, "Busy", guests::caller(), manifest).await;
+        let callee = Class::deploy(&root, "Callee", guests::caller(), manifest).await;
+        let hostile = class.through(&key(&root, &["call".into()]).await.1);
+        let honest = class.through(&key(&root, &["call".into()]).await.1);
+        let abandon = |class: &Class, id: &str, method: &str, arguments: &Value| {
+            let call = class.object(id).method(method).json(arguments);
+            call.header("x-request-timeout-ms", 1_000).send()
+        };
+        let endless = |n: usize| {
+            let ids = vec![n.to_string(); 5_000];
+            let arguments = json!([callee.name, ids, "compute", format!("[{ROUNDS}]")]);
+            abandon(&hostile, &n.to_string(), "ask-many", &arguments)
+        };
+        let turns = 100.min(20 * available_parallelism().unwrap().get());
+        eventually("the endless turns are held", || async {
+            join_all((0..turns).map(endless)).await;
+            let held = root
+                .get(format!("{}/held", class.path()))
+                .send()
+                .await
+                .json();
+            (held["items"].as_array()?.len() == turns).then_some(())
+        })
+        .await;
+
+        let arguments = json!([callee.name, "paid", 4 * ROUNDS]);
+        eventually("the later turn has had its effect", || async {
+            let _ = abandon(&honest, "later", "add-and-compute", &arguments).await;
+            (callee.object("paid").get().await.status == 200).then_some(())
+        })
+        .await;
+        eventually("it has its own write", || async {
+            (class.object("later").get().await.status == 200).then_some(())
+        })
+        .await;
+    });
+}
+
+#[test]
 fn abandoned_calls_fill_only_the_backlog_of_their_class() {
     run(async {
         let server = start().await;
@@ -120,5 +166,34 @@ fn abandoned_calls_fill_only_the_backlog_of_their_class() {
             (call(&other, 0, 0).send().await.status == 200).then_some(())
         })
         .await;
+    });
+}
+
+#[test]
+fn asynchronous_calls_with_stuck_turns_delay_no_other_client() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "turns.on_stuck = 'hold'\ngrid = { partitions = 1, replicas = 1 }\nlimits.wall_ms = 3000";
+        let class = Class::deploy(&root, "Stuck", guests::caller(), manifest).await;
+        let other = Class::deploy(&root, "Other", guests::caller(), "").await;
+        let hostile = class.through(&key(&root, &["call".into()]).await.1);
+        let honest = class.through(&key(&root, &["call".into()]).await.1);
+        let submit = async |class: &Class, id: &str, ms: u64| {
+            let arguments = json!([other.name, id, "add", "[1]", ms]);
+            let call = class.object(id).method("ask-and-linger").json(&arguments);
+            accepted(&later(call).send().await)
+        };
+        // More than the places of its partition, and more than the backlog of the key admits.
+        for n in 0..500 {
+            submit(&hostile, &format!("o{n}"), 30_000).await;
+        }
+        let last = submit(&hostile, "shared", 0).await;
+        let next = submit(&honest, "shared", 0).await;
+        assert_eq!(
+            decided(&hostile, &last).await["problem"]["code"],
+            "overloaded"
+        );
+        assert_eq!(decided(&honest, &next).await["state"], "done");
     });
 }

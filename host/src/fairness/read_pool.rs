@@ -142,10 +142,10 @@ impl ReadPool {
             let first = queue.lock().await;
             let place = (scans.acquire(&holder).await, first);
             // The thread keeps the place, because it goes on if the caller gives up.
-            Some(spawn_blocking(move || {
+            Some(spawn_blocking(Rerun::inherit_blocking(move || {
                 let _place = place;
                 scan()
-            }))
+            })))
         });
         let begun = AbortOnDropHandle::new(tokio::spawn(Rerun::inherit(queued)));
         let failed =

@@ -1,17 +1,17 @@
 //! A queue for each class or team that waits for a shared resource.
 //!
-//! [Reruns](super::rerun) and other requests take turns, so neither can starve the other. The earliest rerun goes first. In the order
-//! of arrival, many reruns would all be slow, and none would finish in its time. A rerun also waits among the other requests, so it gets
-//! some permits beside earlier reruns. These can be too few for it to finish.
+//! [Reruns](super::rerun) and other requests take turns, so neither can starve the other. Reruns go by their
+//! [rank](super::rerun_rank). A rerun also waits among the other requests, so it is never slower than they are.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
-use tokio::time::Instant;
 
 use super::rerun::Rerun;
+use super::rerun_rank::Rank;
 use super::shareholder::Shareholder;
 
 /// Only the first request of each queue competes with other shareholders. So a shareholder gains nothing by many requests.
@@ -24,12 +24,13 @@ pub(crate) struct Queue {
     holder: Shareholder,
     /// The first of `reruns` and the owner of `others` wait for it.
     head: Arc<AsyncMutex<()>>,
-    reruns: Mutex<BTreeMap<RerunKey, Arc<Notify>>>,
+    reruns: Mutex<BTreeMap<RerunKey, Arc<Waiter>>>,
+    requests: AtomicU64,
     others: AsyncMutex<()>,
 }
 
-/// The rank of a rerun, and an address that separates its requests.
-type RerunKey = (Instant, usize);
+/// The rank of a rerun, and a number that separates its requests.
+type RerunKey = (Rank, u64);
 
 /// The first place of a queue. Dropping it gives it to the next request.
 pub(crate) struct QueueHead {
@@ -37,11 +38,19 @@ pub(crate) struct QueueHead {
     _queue: Arc<Queue>,
 }
 
+/// A request of a rerun.
+#[derive(Debug)]
+struct Waiter {
+    rerun: Arc<Rerun>,
+    /// Its key in [`Queue::reruns`].
+    key: Mutex<RerunKey>,
+    moved_up: Notify,
+}
+
 /// An entry of [`Queue::reruns`].
 struct WaitingRerun<'q> {
     queue: &'q Queue,
-    key: RerunKey,
-    moved_up: Arc<Notify>,
+    waiter: Arc<Waiter>,
 }
 
 impl ShareholderQueues {
@@ -54,6 +63,7 @@ impl ShareholderQueues {
                 holder: holder.clone(),
                 head: Arc::default(),
                 reruns: Mutex::default(),
+                requests: AtomicU64::new(0),
                 others: AsyncMutex::default(),
             })
         });
@@ -70,15 +80,18 @@ impl Queue {
     /// Waits for the first place. Requests outside reruns get it in the order of their arrival.
     pub(crate) async fn lock(self: Arc<Self>) -> QueueHead {
         let head = Arc::clone(&self.head).lock_owned();
-        let head = if let Some(rank) = Rerun::rank_for(&self.holder) {
-            let rerun = WaitingRerun::new(&self, rank);
-            let _first = tokio::select! {
+        let head = if let Some((rerun, rank)) = Rerun::ranked_for(&self.holder) {
+            let rerun = WaitingRerun::new(&self, rerun, rank);
+            let first_of_others = tokio::select! {
                 biased;
                 () = rerun.until_first() => None,
                 first = self.others.lock() => Some(first),
             };
-            head.await
+            let head = head.await;
+            Rerun::pass_queue(first_of_others.is_none());
+            head
         } else {
+            Rerun::pass_queue(false);
             let _first = self.others.lock().await;
             head.await
         };
@@ -87,27 +100,42 @@ impl Queue {
             _queue: self,
         }
     }
+
+    /// The request with the lowest rank. Ranks can grow during the wait: all requests of a client move to the back together.
+    fn first_rerun(&self) -> Option<Arc<Waiter>> {
+        let mut reruns = self.reruns.lock();
+        loop {
+            let first = reruns.first_entry()?;
+            let (queued, number) = *first.key();
+            let Some(rank) = first.get().rerun.rank().filter(|rank| *rank > queued) else {
+                return Some(Arc::clone(first.get()));
+            };
+            let waiter = first.remove();
+            *waiter.key.lock() = (rank, number);
+            reruns.insert((rank, number), waiter);
+        }
+    }
 }
 
 impl<'q> WaitingRerun<'q> {
-    fn new(queue: &'q Queue, rank: Instant) -> Self {
-        let moved_up = Arc::new(Notify::new());
-        let key = (rank, Arc::as_ptr(&moved_up).addr());
-        queue.reruns.lock().insert(key, Arc::clone(&moved_up));
-        Self {
-            queue,
-            key,
-            moved_up,
-        }
-    }
-
-    fn is_first(&self) -> bool {
-        self.queue.reruns.lock().keys().next() == Some(&self.key)
+    fn new(queue: &'q Queue, rerun: Arc<Rerun>, rank: Rank) -> Self {
+        let key = (rank, queue.requests.fetch_add(1, Ordering::Relaxed));
+        let waiter = Arc::new(Waiter {
+            rerun,
+            key: Mutex::new(key),
+            moved_up: Notify::new(),
+        });
+        queue.reruns.lock().insert(key, Arc::clone(&waiter));
+        Self { queue, waiter }
     }
 
     async fn until_first(&self) {
-        while !self.is_first() {
-            self.moved_up.notified().await;
+        loop {
+            match self.queue.first_rerun() {
+                Some(first) if !Arc::ptr_eq(&first, &self.waiter) => first.moved_up.notify_one(),
+                _ => return,
+            }
+            self.waiter.moved_up.notified().await;
         }
     }
 }
@@ -115,9 +143,10 @@ impl<'q> WaitingRerun<'q> {
 impl Drop for WaitingRerun<'_> {
     fn drop(&mut self) {
         let mut reruns = self.queue.reruns.lock();
-        reruns.remove(&self.key);
-        if let Some(next) = reruns.values().next() {
-            next.notify_one();
+        reruns.remove(&*self.waiter.key.lock());
+        drop(reruns);
+        if let Some(next) = self.queue.first_rerun() {
+            next.moved_up.notify_one();
         }
     }
 }
@@ -125,13 +154,44 @@ impl Drop for WaitingRerun<'_> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt as _;
     use futures::future::{BoxFuture, join_all};
     use tokio::task::yield_now;
 
     use super::*;
+    use crate::fairness::RerunGroup;
+
+    /// Runs `work` as a rerun with a later rank than all before.
+    fn with_rank<F: Future>(holder: Shareholder, work: F) -> impl Future<Output = F::Output> {
+        let group = RerunGroup::single();
+        Rerun::run(holder, async {
+            Rerun::join(group);
+            work.await
+        })
+    }
+
+    async fn enqueue(queue: &Queue) -> WaitingRerun<'_> {
+        yield_now().await;
+        let (rerun, rank) = Rerun::ranked_for(&queue.holder).unwrap();
+        WaitingRerun::new(queue, rerun, rank)
+    }
+
+    #[tokio::test]
+    async fn waiting_request_moves_to_the_back_with_its_client() {
+        let holder = Shareholder::class("A");
+        let queue = ShareholderQueues::default().of(&holder);
+        let first = async {
+            let waiting = enqueue(&queue).await;
+            let later = with_rank(holder.clone(), enqueue(&queue)).await;
+            assert!(later.until_first().now_or_never().is_none());
+            let rank = waiting.waiter.rerun.rank();
+            while waiting.waiter.rerun.rank() == rank {
+                Rerun::pass_queue(true);
+            }
+            assert!(later.until_first().now_or_never().is_some());
+        };
+        with_rank(holder.clone(), first).await;
+    }
 
     #[tokio::test]
     async fn earliest_reruns_take_turns_with_other_requests() {
@@ -148,12 +208,11 @@ mod tests {
         };
         let mut requests: Vec<BoxFuture<'_, ()>> =
             "abc".chars().map(|name| request(name).boxed()).collect();
-        requests.push(Rerun::run(foreign, request('d')).boxed());
-        let mut withdrawn = Box::pin(Rerun::run(own.clone(), request('0')));
+        requests.push(with_rank(foreign, request('d')).boxed());
+        let mut withdrawn = Box::pin(with_rank(own.clone(), request('0')));
         for name in "123".chars() {
-            std::thread::sleep(Duration::from_millis(1));
             // later reruns arrive first
-            requests.insert(4, Rerun::run(own.clone(), request(name)).boxed());
+            requests.insert(4, with_rank(own.clone(), request(name)).boxed());
         }
 
         let head = Arc::clone(&queue).lock().await;
@@ -166,12 +225,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn earlier_rerun_does_not_starve_a_later_one() {
+    async fn later_rerun_passes_among_other_requests_and_pays_nothing() {
         let holder = Shareholder::class("A");
         let queue = ShareholderQueues::default().of(&holder);
-        let _always_waiting = WaitingRerun::new(&queue, Instant::now());
-        std::thread::sleep(Duration::from_millis(1));
-        let later = Rerun::run(holder, Arc::clone(&queue).lock());
-        assert!(later.now_or_never().is_some());
+        let earlier = with_rank(holder.clone(), enqueue(&queue)).await;
+        let later = async {
+            let slice = Rerun::remaining();
+            assert!(Arc::clone(&queue).lock().now_or_never().is_some());
+            yield_now().await;
+            assert_eq!(Rerun::remaining(), slice);
+            drop(earlier);
+            Arc::clone(&queue).lock().await;
+            assert!(Rerun::remaining() < slice);
+        };
+        with_rank(holder, later).await;
     }
 }

@@ -1,5 +1,7 @@
 //! Runs one message, or one asynchronous invocation.
 
+use std::sync::Arc;
+
 use oprc_odgm::{CommitOutcome, Message, ReadyMessage, SettleMessage, StoredResult};
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::canary::CallTarget;
@@ -15,6 +17,7 @@ use crate::invocations::execute::{ExecutionResult, execute};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
+use crate::turn::hold::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
 use crate::turn::message_retry::{attempt_deadline, decide_retry};
 use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{FieldExpiry, MethodCall, TurnRequest, TurnSource, receiver};
@@ -340,6 +343,22 @@ pub(super) fn may_give_up(turns: &TurnExecutor, message: &Message) -> bool {
         Ok(!location.partition.has_hold_on(location.class, &object))
     };
     !wants_to_wait && is_free().unwrap_or(false)
+}
+
+/// The unfinished turn that holds the receiver of a message. It can be the message's own.
+pub(super) fn blocking_turn(
+    turns: &TurnExecutor,
+    message: &Message,
+) -> Option<Arc<UnfinishedTurn>> {
+    let name = ClassName::parse(&message.class).ok()?;
+    let object = receiver(message).ok()??;
+    let location = turns.locator.locate_stored(&name, &object).ok()?;
+    turns.holds.unfinished.get(&HeldObjectKey {
+        group: location.partition.group(),
+        class: location.class,
+        name,
+        object,
+    })
 }
 
 /// The settings of the receiver's class. `None` if it is not deployed.

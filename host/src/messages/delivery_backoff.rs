@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// Most causes, such as a deployment, end within these retries. Each further failure doubles the pause.
 const QUICK_RETRIES: u32 = 5;
 
-/// The failures of the unsettled messages of one partition. The delivery window limits their number.
+/// The failures of the unsettled messages of one partition. The delivery window and the backlog of held turns limit their number.
 #[derive(Default)]
 pub(super) struct DeliveryBackoff(HashMap<ReadyKey, u32>);
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, Odgm, OdgmError, Partition, ReadyEntry, ReadyMessage,
+    AsyncInvocation, CommitOutcome, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey, ReadyMessage,
     SettleAction, SettleMessage, Sleeper, failpoint,
 };
 use oprc_types::catalog::CatalogView;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::delivery::{DeliveryOutcome, deliver, may_give_up, retry_decision};
+use super::delivery::{DeliveryOutcome, blocking_turn, deliver, may_give_up, retry_decision};
 use super::delivery_backoff::DeliveryBackoff;
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
@@ -30,6 +30,7 @@ use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
+use crate::turn::hold::unfinished_turns::UnfinishedTurn;
 use crate::turn::message_retry::settle;
 
 /// Messages of one partition that run at the same time. Half of them can be of one class or team.
@@ -90,8 +91,15 @@ struct DeliveryLoop {
     foreign_wait_max: Duration,
 }
 
+/// How a task of the loop ended.
+enum TaskEnd {
+    Delivery(DeliveryEnd),
+    /// The message can only run after this turn. That can take long, and one client can cause more such turns than its team has places.
+    Blocked(ReadyEntry, Arc<UnfinishedTurn>),
+}
+
 impl DeliveryLoop {
-    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<DeliveryEnd>) {
+    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<TaskEnd>) {
         let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX, self.views.borrow().clone());
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
@@ -104,7 +112,13 @@ impl DeliveryLoop {
                 Some(self.partition.now_ms() + 1_000)
             });
             tokio::select! {
-                Some(end) = deliveries.join_next() => window.done(end),
+                Some(end) = deliveries.join_next() => match end {
+                    TaskEnd::Delivery(end) => window.done(end),
+                    TaskEnd::Blocked(entry, turn) => {
+                        window.free_place(entry.key);
+                        deliveries.spawn(self.clone().wait_for_turn(entry, turn));
+                    }
+                },
                 () = self.partition.wait_for_messages() => {}
                 Ok(()) = views.changed() => {}
                 () = self.wait_until(next_ms, &mut sleeper) => {}
@@ -116,7 +130,7 @@ impl DeliveryLoop {
     async fn search(
         self: &Arc<Self>,
         window: &mut DeliveryWindow,
-        deliveries: &mut DeliveryTasks<DeliveryEnd>,
+        deliveries: &mut DeliveryTasks<TaskEnd>,
     ) -> Result<Option<u64>, OdgmError> {
         for entry in window.take_retries() {
             deliveries.spawn(self.clone().deliver_ready(entry));
@@ -146,27 +160,59 @@ impl DeliveryLoop {
         sleeper.sleep(left.min(WAIT_MAX)).await;
     }
 
-    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> DeliveryEnd {
-        if let Err(problem) = self.deliver(&entry).await {
+    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> TaskEnd {
+        let mut blocker = None;
+        let delivered = self.deliver(&entry, &mut blocker).await;
+        if let Err(problem) = delivered {
             tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
-            let pause = self.backoff.lock().record_failure(entry.key);
-            sleep(pause).await;
         }
-        // No search finds the message again, so it counts as settled only if that is certain.
-        match self.partition.is_message_ready(entry.key) {
-            Ok(false) => {
-                self.backoff.lock().remove(entry.key);
-                DeliveryEnd::Settled(entry.key)
+        // also without an error: the log rejects the settlement of a message whose own turn holds its object
+        if self.is_unsettled(entry.key) {
+            match blocker {
+                Some(turn) => return TaskEnd::Blocked(entry, turn),
+                None => self.pause(entry.key).await,
             }
-            Ok(true) | Err(_) => DeliveryEnd::Unsettled(entry),
         }
+        self.end(entry)
     }
 
-    /// Runs a message and settles it.
+    async fn wait_for_turn(
+        self: Arc<Self>,
+        entry: ReadyEntry,
+        turn: Arc<UnfinishedTurn>,
+    ) -> TaskEnd {
+        // The recovery ends at once if this host no longer leads the partition.
+        tokio::join!(turn.ended(), self.pause(entry.key));
+        self.end(entry)
+    }
+
+    async fn pause(&self, key: ReadyKey) {
+        let pause = self.backoff.lock().record_failure(key);
+        sleep(pause).await;
+    }
+
+    /// No search finds the message again, so it counts as settled only if that is certain.
+    fn is_unsettled(&self, key: ReadyKey) -> bool {
+        self.partition.is_message_ready(key).unwrap_or(true)
+    }
+
+    fn end(&self, entry: ReadyEntry) -> TaskEnd {
+        if self.is_unsettled(entry.key) {
+            return TaskEnd::Delivery(DeliveryEnd::Unsettled(entry));
+        }
+        self.backoff.lock().remove(entry.key);
+        TaskEnd::Delivery(DeliveryEnd::Settled(entry.key))
+    }
+
+    /// Runs a message and settles it. After a failed run, sets `blocker` to the turn that holds its object.
     ///
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
-    async fn deliver(&self, entry: &ReadyEntry) -> Result<(), Problem> {
+    async fn deliver(
+        &self,
+        entry: &ReadyEntry,
+        blocker: &mut Option<Arc<UnfinishedTurn>>,
+    ) -> Result<(), Problem> {
         let find_holder = || Shareholder::find(&self.views.borrow(), &entry.class);
         let (holder, _place) = loop {
             let holder = find_holder();
@@ -209,6 +255,9 @@ impl DeliveryLoop {
         self.stalled
             .lock()
             .record(&ready, outcome.as_ref().err(), begun, Instant::now());
+        if outcome.is_err() {
+            *blocker = blocking_turn(&self.turns, &ready.message);
+        }
         failpoint("after-turn");
         let settled = self.settle(&ready, outcome, effects).await;
         notify(&self.invocations, &ready.message);

@@ -25,9 +25,10 @@ pub(super) struct DeliveryWindow {
     places: FairPool,
     /// Says which teams the classes have.
     catalog: Arc<CatalogView>,
-    delivering: BTreeMap<ReadyKey, Share>,
+    /// A delivery has no place while it waits for a held turn.
+    delivering: BTreeMap<ReadyKey, Option<Share>>,
     /// The messages that are still ready after their delivery, with their classes. They get places before the other messages of
-    /// their shareholder, so their number is limited like that of its places.
+    /// their shareholder, so their number is limited like that of its places and held turns.
     unsettled: BTreeMap<ReadyKey, ClassName>,
     /// For some shareholders, a key that none of their waiting messages is before. A class that is held back waits apart from
     /// its team. Otherwise each search for the team would read its messages again.
@@ -125,7 +126,7 @@ impl DeliveryWindow {
             .places
             .take(&holder)
             .map_err(|reached| reached.holder)?;
-        self.delivering.insert(key, place);
+        self.delivering.insert(key, Some(place));
         Ok(())
     }
 
@@ -207,7 +208,12 @@ impl DeliveryWindow {
         *first = key.min(*first);
     }
 
-    /// Frees the place of a delivery.
+    /// Frees the place of a delivery that goes on. No search finds its message.
+    pub(super) fn free_place(&mut self, key: ReadyKey) {
+        self.delivering.insert(key, None);
+    }
+
+    /// Ends a delivery.
     pub(super) fn done(&mut self, end: DeliveryEnd) {
         let key = match end {
             DeliveryEnd::Settled(key) => key,

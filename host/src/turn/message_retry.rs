@@ -95,13 +95,12 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         | Code::Unavailable
         | Code::StaleClass
         | Code::Deadline
-        | Code::Overloaded
         | Code::DiskFull
         | Code::Suspended
         | Code::Yield
         | Code::Internal
         | Code::NondeterministicRerun => false,
-        Code::CallTimeout => is_from_outside && problem.counts_as_attempt,
+        Code::CallTimeout | Code::Overloaded => is_from_outside && problem.counts_as_attempt,
         _ => is_from_outside,
     }
 }

@@ -71,11 +71,6 @@ impl ExecutionTime {
         Duration::from_nanos(self.completed.load(Ordering::Relaxed))
     }
 
-    /// Returns a number that changes after each poll that took time.
-    pub(super) fn poll_number(&self) -> u64 {
-        self.completed.load(Ordering::Relaxed)
-    }
-
     /// Starts a poll other than the first one.
     fn resume(&self) {
         self.poll_start.store(thread_nanos(), Ordering::Relaxed);

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -26,8 +27,8 @@ pub(super) struct LoopBudget {
 
 #[derive(Default)]
 struct Spent {
-    /// See [`ExecutionTime::poll_number`].
-    poll_number: u64,
+    /// [`ExecutionTime::of_finished_polls`], which changes after each poll that took time.
+    earlier_polls: Duration,
     bytes: usize,
 }
 
@@ -41,10 +42,10 @@ impl LoopBudget {
 
     /// Returns `Ready` if some of the budget is left. Otherwise wakes the task, whose next poll has a new budget.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
-        let poll_number = self.execution_time.poll_number();
+        let earlier_polls = self.execution_time.of_finished_polls();
         let mut spent = self.spent.lock();
-        if spent.poll_number != poll_number {
-            spent.poll_number = poll_number;
+        if spent.earlier_polls != earlier_polls {
+            spent.earlier_polls = earlier_polls;
             spent.bytes = 0;
         }
         if spent.bytes < BUDGET_BYTES {

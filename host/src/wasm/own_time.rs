@@ -16,9 +16,6 @@ use parking_lot::Mutex;
 use super::cpu_time_and_deadline::ExecutionTime;
 use crate::fairness::{HostWait, Rerun};
 
-/// After a run with this much processor time, a turn loses its rank. Otherwise one that cannot finish would always be first.
-const SERVED_TIME: Duration = Duration::from_millis(100);
-
 /// The measurement of one rerun.
 pub(super) struct OwnTime {
     rerun: Arc<Rerun>,
@@ -65,9 +62,6 @@ impl OwnTime {
     /// Ends the run, and returns its time.
     pub(super) fn end(&self, execution_time: &ExecutionTime) -> Duration {
         let processor = execution_time.of_finished_polls();
-        if processor >= SERVED_TIME {
-            self.rerun.move_to_back();
-        }
         self.rerun.idle_time().saturating_sub(self.idle_before) + processor
     }
 }

@@ -1,138 +1,225 @@
-//! Limits the unfinished turns of a class and of its team on this host.
+//! Limits the unfinished turns of each client on this host, and those of a class or team.
 //!
 //! A client can start held turns faster than the host finishes them, by leaving each call after its first effect. They would then take
 //! any amount of memory, and wait until they are too old to finish. So a full backlog admits no new hold.
 
 use std::collections::HashMap;
 
-use oprc_types::access::Team;
+use oprc_types::access::{JWT_CALLER_PREFIX, Team};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
+use oprc_types::wire::{Invoke, WaitingCaller};
 use parking_lot::Mutex;
 
+use crate::fairness::{RerunGroup, RerunPositions, Shareholder};
 use crate::wasm::CallContext;
 
-/// Running turns do not count yet, so they can exceed this limit when their clients leave.
-const CLASS_TURNS_MAX: usize = 512;
-/// A class counts here only up to its own limit, so it cannot stop the other classes of its team.
-const TEAM_TURNS_MAX: usize = 1_024;
-/// Further turns for the callees of reruns. Without them, a full backlog could not shrink.
-const RERUN_RESERVE: usize = 1_024;
+/// A number of turns, and whose turns it counts.
+type Limit = (usize, &'static str);
 
-/// The classes that have unfinished turns.
+/// The limits of the levels of a [`TurnCause`]: the team, the client, the first class and the caller. Each level counts for the one
+/// above it only up to its own limit, so it cannot stop the others. Running turns do not count yet, so they can exceed each limit.
+const LIMITS: [Limit; 4] = [
+    (2_048, "of the class or its team"),
+    (768, "of this client"),
+    (512, "of this client in one class"),
+    (256, "of this caller in one class"),
+];
+/// The limits for nested turns are this many times as high. Their callers hold objects, and can only finish if they are admitted.
+const NESTED_FACTOR: usize = 4;
+/// The same for the callees of reruns. Without more, a full backlog could not shrink.
+const RERUN_FACTOR: usize = 8;
+
+/// The unfinished turns of each shareholder that has some.
 #[derive(Default)]
-pub(crate) struct Backlog(Mutex<HashMap<ClassName, ClassBacklog>>);
+pub(super) struct Backlog {
+    holders: Mutex<HashMap<Shareholder, ShareholderBacklog>>,
+    positions: RerunPositions,
+}
 
 #[derive(Default)]
-struct ClassBacklog {
-    team: Option<Team>,
+struct ShareholderBacklog {
+    outermost: Counts,
+    nested: Counts,
+}
+
+/// The turns of one level, and of the levels below it.
+#[derive(Default)]
+struct Counts {
     turns: usize,
+    below: HashMap<String, Counts>,
+}
+
+/// Where a turn counts.
+struct TurnCause {
+    /// The client, the class in which the chain of calls began, and the caller.
+    ///
+    /// A client is a key or another team. All subjects of JWTs are one client, because one person can have many. So are all
+    /// messages and anonymous calls.
+    path: [String; 3],
+    /// A method waits for the turn.
+    is_nested: bool,
 }
 
 /// Counts one turn until it is dropped.
-pub(crate) struct BacklogEntry<'b> {
+pub(super) struct BacklogEntry<'b> {
     backlog: &'b Backlog,
-    class: ClassName,
+    holder: Shareholder,
+    /// `None` until the turn has been read.
+    cause: Option<TurnCause>,
+}
+
+impl TurnCause {
+    /// The cause of a turn of `class`, which belongs to `holder`.
+    fn new(holder: &Shareholder, class: &ClassName, caller: &str, chain: &[WaitingCaller]) -> Self {
+        let first_class = chain.first().map_or(class.as_str(), |first| &first.class);
+        let own_team = holder.team().map_or(0, Team::number);
+        let mut teams = chain.iter().map(|caller| caller.team);
+        let client = match teams.rfind(|team| *team != 0 && *team != own_team) {
+            Some(team) => format!("team:{team}"),
+            None if caller.starts_with(JWT_CALLER_PREFIX) => JWT_CALLER_PREFIX.to_owned(),
+            None => caller.to_owned(),
+        };
+        Self {
+            path: [client, first_class.to_owned(), caller.to_owned()],
+            is_nested: chain.iter().any(|caller| caller.object.is_some()),
+        }
+    }
 }
 
 impl Backlog {
-    /// Counts a turn, also beyond the limits: it has begun, and must be finished.
-    pub(crate) fn add(&self, class: &ClassName, team: Option<Team>) -> BacklogEntry<'_> {
-        let mut classes = self.0.lock();
-        let own = classes.entry(class.clone()).or_default();
-        own.team = team;
-        own.turns += 1;
+    /// Creates the entry for an unfinished turn of `holder`. It counts nothing yet.
+    pub(super) fn entry(&self, holder: Shareholder) -> BacklogEntry<'_> {
         BacklogEntry {
             backlog: self,
-            class: class.clone(),
+            holder,
+            cause: None,
         }
     }
 
-    /// Whether the turn of `call` may begin a hold.
-    pub(super) fn admits(&self, call: &CallContext) -> bool {
+    /// Checks that the turn of `call` may begin a hold.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(super) fn admit(&self, call: &CallContext) -> Result<(), Problem> {
+        let holder = Shareholder::new(&call.class, call.team);
+        let mut holders = self.holders.lock();
+        let Some(own) = holders.get_mut(&holder) else {
+            return Ok(());
+        };
+        let cause = TurnCause::new(&holder, &call.class, &call.caller, &call.chain);
         let is_for_rerun = call.chain.iter().any(|caller| caller.is_rerun);
-        let reserve = if is_for_rerun { RERUN_RESERVE } else { 0 };
-        let class_max = CLASS_TURNS_MAX + reserve;
-        let classes = self.0.lock();
-        let of_class = classes.get(&call.class).map_or(0, |own| own.turns);
-        let of_team: usize = classes
-            .values()
-            .filter(|class| class.team.is_some() && class.team == call.team)
-            .map(|class| class.turns.min(class_max))
-            .sum();
-        of_class < class_max && of_team < TEAM_TURNS_MAX + reserve
+        let factor = match (cause.is_nested, is_for_rerun) {
+            (false, _) => 1,
+            (true, false) => NESTED_FACTOR,
+            (true, true) => RERUN_FACTOR,
+        };
+        let limits = LIMITS.map(|(turns, whose)| (turns * factor, whose));
+        let Some((limit, whose)) = own.counts(&cause).reached_limit(&cause.path, &limits) else {
+            return Ok(());
+        };
+        drop(holders);
+        let class = &call.class;
+        let detail = format!(
+            "a turn of class {class} cannot begin: this host has too many unfinished turns {whose}; the limit is {limit}"
+        );
+        let problem = Problem::new(Code::Overloaded, detail)
+            .with_execution(Execution::NotRun)
+            .retry_after_ms(1_000)
+            .hint(format!("see `oprc held ls {class}`"));
+        // A client could fill its own backlog, and then block the queue of any object with a waiting asynchronous call.
+        let is_own_backlog = limit < limits[0].0 && call.chain.is_empty();
+        Err(Problem {
+            counts_as_attempt: is_own_backlog,
+            ..problem
+        })
+    }
+}
+
+impl ShareholderBacklog {
+    fn counts(&mut self, cause: &TurnCause) -> &mut Counts {
+        if cause.is_nested {
+            &mut self.nested
+        } else {
+            &mut self.outermost
+        }
+    }
+}
+
+impl Counts {
+    fn add(&mut self, path: &[String]) {
+        self.turns += 1;
+        if let [name, rest @ ..] = path {
+            self.below.entry(name.clone()).or_default().add(rest);
+        }
+    }
+
+    fn remove(&mut self, path: &[String]) {
+        self.turns -= 1;
+        if let [name, rest @ ..] = path
+            && let Some(below) = self.below.get_mut(name)
+        {
+            below.remove(rest);
+            if below.turns == 0 {
+                self.below.remove(name);
+            }
+        }
+    }
+
+    /// The turns that count for the level above. `limits` begins with that of this level.
+    fn capped(&self, limits: &[Limit]) -> usize {
+        match limits {
+            [(max, _), lower @ ..] if !lower.is_empty() => {
+                let below = self.below.values().map(|below| below.capped(lower));
+                below.sum::<usize>().min(*max)
+            }
+            _ => self.turns.min(limits[0].0),
+        }
+    }
+
+    /// The lowest limit along `path` that admits no further turn.
+    fn reached_limit(&self, path: &[String], limits: &[Limit]) -> Option<Limit> {
+        let (own, lower) = limits.split_first()?;
+        let below = path
+            .split_first()
+            .and_then(|(name, rest)| self.below.get(name)?.reached_limit(rest, lower));
+        below.or_else(|| (self.turns >= own.0 && self.capped(limits) == own.0).then_some(*own))
+    }
+}
+
+impl BacklogEntry<'_> {
+    /// Counts the turn that holds an object of `class` now, also beyond the limits: it has begun, and must be finished.
+    /// Returns the group of its reruns.
+    pub(super) fn count(&mut self, class: &ClassName, call: &Invoke) -> RerunGroup {
+        let cause = TurnCause::new(&self.holder, class, &call.caller, &call.chain);
+        let mut holders = self.backlog.holders.lock();
+        let own = holders.entry(self.holder.clone()).or_default();
+        if let Some(earlier) = &self.cause {
+            own.counts(earlier).remove(&earlier.path);
+        }
+        own.counts(&cause).add(&cause.path);
+        drop(holders);
+        let [client, first_class, caller] = self.cause.insert(cause).path.clone();
+        let method = format!("{first_class} {class} {}", call.method);
+        self.backlog
+            .positions
+            .group(&self.holder, &[client, caller, method])
     }
 }
 
 impl Drop for BacklogEntry<'_> {
     fn drop(&mut self) {
-        let mut classes = self.backlog.0.lock();
-        match classes.get_mut(&self.class) {
-            Some(own) if own.turns > 1 => own.turns -= 1,
-            _ => {
-                classes.remove(&self.class);
-            }
+        let mut holders = self.backlog.holders.lock();
+        let (Some(own), Some(cause)) = (holders.get_mut(&self.holder), &self.cause) else {
+            return;
+        };
+        own.counts(cause).remove(&cause.path);
+        if own.outermost.turns + own.nested.turns == 0 {
+            holders.remove(&self.holder);
         }
     }
 }
 
-/// The problem of a turn that the backlog does not admit.
-pub(super) fn backlog_is_full(class: &ClassName) -> Problem {
-    let detail = format!(
-        "class {class} or its team has too many unfinished turns on this host: the limits are {CLASS_TURNS_MAX} and {TEAM_TURNS_MAX}"
-    );
-    Problem::new(Code::Overloaded, detail)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(1_000)
-        .hint(format!("see `oprc held ls {class}`"))
-}
-
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use oprc_types::catalog::ClassSettings;
-    use oprc_types::wire::WaitingCaller;
-
-    use super::*;
-    use crate::wasm::bench::call;
-
-    #[test]
-    fn class_and_team_have_limits_and_reruns_a_reserve() {
-        let backlog = Backlog::default();
-        let team = ClassSettings::of_team("Red*").team();
-        let of = |class| CallContext {
-            team,
-            ..call(class, "m").unwrap()
-        };
-        let add = |class, turns| -> Vec<_> {
-            let class = of(class).class;
-            (0..turns).map(|_| backlog.add(&class, team)).collect()
-        };
-        let mut entries = add("Red1", CLASS_TURNS_MAX - 1);
-        assert!(backlog.admits(&of("Red1")));
-        entries.extend(add("Red1", 1));
-        assert!(!backlog.admits(&of("Red1")));
-
-        let excess = add("Red1", TEAM_TURNS_MAX);
-        assert!(backlog.admits(&of("Red3")));
-        drop(excess);
-
-        entries.extend(add("Red2", TEAM_TURNS_MAX - CLASS_TURNS_MAX - 1));
-        assert!(backlog.admits(&of("Red3")));
-        entries.extend(add("Red2", 1));
-        assert!(!backlog.admits(&of("Red3")));
-        assert!(backlog.admits(&call("Blue", "m").unwrap()));
-
-        let mut nested = of("Red3");
-        nested.chain.push(WaitingCaller {
-            is_rerun: true,
-            ..WaitingCaller::default()
-        });
-        entries.extend(add("Red2", RERUN_RESERVE - 1));
-        assert!(backlog.admits(&nested));
-        entries.extend(add("Red2", 1));
-        assert!(!backlog.admits(&nested));
-        drop(entries);
-        assert!(backlog.0.lock().is_empty());
-    }
-}
+#[path = "backlog_tests.rs"]
+mod tests;

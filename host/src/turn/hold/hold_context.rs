@@ -21,7 +21,7 @@ pub(crate) struct HoldContext {
     pub(in crate::turn) tasks: TaskTracker,
     pub(in crate::turn) metrics: Arc<Metrics>,
     pub(crate) unfinished: UnfinishedTurns,
-    pub(crate) backlog: Backlog,
+    pub(super) backlog: Backlog,
     pub(crate) places: RunPlaces,
     pub(in crate::turn) effects: HeldEffects,
 }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::backlog::BacklogEntry;
 use super::given_up_turn::{give_up, may_log, request_and_snapshot};
 use super::held_call::HeldCall;
 use super::lazy_hold::TurnDurability;
@@ -70,10 +71,11 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
                 let key = &unfinished.key;
                 let partition = turns.locator.partition(key.group).ok();
                 let team = partition.and_then(|partition| partition.team_of(key.class));
-                let _entry = turns.holds.backlog.add(&key.name, team);
+                let holder = Shareholder::new(&key.name, team);
+                let entry = turns.holds.backlog.entry(holder.clone());
                 let work = turns.classes.runtime().host_work();
-                let runs = pin!(finish(&turns, &unfinished));
-                Rerun::run(Shareholder::new(&key.name, team), work.run(team, runs)).await;
+                let runs = pin!(finish(&turns, &unfinished, entry));
+                Rerun::run(holder, work.run(team, runs)).await;
                 turns.holds.unfinished.end(&unfinished);
             }));
         }
@@ -130,7 +132,7 @@ async fn report_held_turn(
 }
 
 /// Runs a held turn again until it is finished, or this host no longer leads its partition.
-async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
+async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, mut entry: BacklogEntry<'_>) {
     let key = &unfinished.key;
     let mut pause = PAUSE_MIN;
     let mut granted = None;
@@ -147,7 +149,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
             object,
             ..
         } = key;
-        let ended = run_again(turns, &partition, unfinished, granted.take()).await;
+        let ended = run_again(turns, &partition, unfinished, &mut entry, granted.take()).await;
         if matches!(ended, Ok(RunEnd::Slow(_))) {
             unfinished.add_slow_run();
         }
@@ -246,6 +248,7 @@ async fn run_again(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     unfinished: &UnfinishedTurn,
+    entry: &mut BacklogEntry<'_>,
     granted: Option<GrantedMemory>,
 ) -> Result<RunEnd, Problem> {
     let key = &unfinished.key;
@@ -261,7 +264,11 @@ async fn run_again(
     }
     // The record is not in memory until the run has its shares.
     let needs = match partition.held_turn(key.class, &key.object)? {
-        Some(held) => RunNeeds::of(&turns.locator.catalog(), &key.name, &held)?,
+        Some(held) => {
+            let call = HeldCall::read(&held.turn)?;
+            Rerun::join(entry.count(&key.name, &call.invoke));
+            RunNeeds::of(&turns.locator.catalog(), &key.name, &held, &call)
+        }
         None => return Ok(RunEnd::Finished),
     };
     // An operator who releases the turn needs the ticket, and must not wait for a place.
@@ -272,8 +279,11 @@ async fn run_again(
     let Some(_shares) = shares.ok_or_else(interrupted)? else {
         return Ok(RunEnd::NoMemory(needs));
     };
+    let begun = Instant::now();
     // boxed, because it has tens of KiB, and thousands of turns can wait
-    Box::pin(load_and_run(turns, partition, unfinished, ticket)).await
+    let ended = Box::pin(load_and_run(turns, partition, unfinished, ticket)).await;
+    Rerun::charge_place(begun.elapsed());
+    ended
 }
 
 /// The part of [`run_again`] that needs the shares.

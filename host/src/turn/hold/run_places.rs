@@ -4,7 +4,6 @@
 
 use oprc_odgm::HeldTurn;
 use oprc_types::catalog::CatalogView;
-use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
 use prost::Message as _;
@@ -61,16 +60,13 @@ pub(super) struct RunShares {
 }
 
 impl RunNeeds {
-    /// The needs of a hold on an object of `class`.
-    ///
-    /// # Errors
-    /// `internal` if the stored call cannot be read.
+    /// The needs of a hold on an object of `class`, whose stored call is `call`.
     pub(super) fn of(
         catalog: &CatalogView,
         class: &ClassName,
         held: &HeldTurn,
-    ) -> Result<Self, Problem> {
-        let call = HeldCall::read(&held.turn)?;
+        call: &HeldCall,
+    ) -> Self {
         let kind = match call.transaction {
             Some(TransactionRecord::Prepared(_)) => HoldKind::PreparedChange,
             Some(TransactionRecord::Committed(_)) => HoldKind::Decision,
@@ -83,11 +79,11 @@ impl RunNeeds {
         } else {
             Shareholder::new(class, call.class.settings.team())
         };
-        Ok(Self {
+        Self {
             kind,
             holder,
-            bytes: held.bytes as usize + decoded_bytes(held, &call),
-        })
+            bytes: held.bytes as usize + decoded_bytes(held, call),
+        }
     }
 }
 
@@ -181,7 +177,7 @@ mod tests {
             ..HeldTurn::default()
         };
         let class = ClassName::parse("C").unwrap();
-        let needs = RunNeeds::of(&CatalogView::default(), &class, &held).unwrap();
+        let needs = RunNeeds::of(&CatalogView::default(), &class, &held, call);
         needs.bytes - stored
     }
 

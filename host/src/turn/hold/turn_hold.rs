@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::backlog::backlog_is_full;
 use super::effect_fence::EffectFence;
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
@@ -72,7 +71,7 @@ pub(crate) struct TurnHold {
     pub(in crate::turn) has_team_limits: bool,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
-    /// Why the hold may not begin: the backlog of the class is full.
+    /// Why the hold may not begin: a backlog is full.
     refusal: Option<Problem>,
     /// Earlier runs of the turn on this host that used all of their time by themselves.
     pub(super) slow_runs: u32,
@@ -116,7 +115,7 @@ impl TurnHold {
             turn,
             journal,
         );
-        new.refusal = (!context.backlog.admits(call)).then(|| backlog_is_full(&call.class));
+        new.refusal = context.backlog.admit(call).err();
         new.seeds_calls = held_call.seeds_calls;
         new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {

@@ -121,6 +121,11 @@ impl UnfinishedTurn {
         }
     }
 
+    /// Like [`Self::done`], but also waits for an operator.
+    pub(crate) async fn ended(&self) {
+        self.done.cancelled().await;
+    }
+
     /// Like [`Self::done`], for a call of the object. `is_own` is true for a repetition of the turn's own call. Its caller may
     /// have the memory that the turn waits for. So the caller's run must end, and its next run repeats the call.
     ///
@@ -264,7 +269,7 @@ impl UnfinishedTurns {
     }
 
     /// The work on a turn. `None` if there was no need for it yet.
-    pub(super) fn get(&self, key: &HeldObjectKey) -> Option<Arc<UnfinishedTurn>> {
+    pub(crate) fn get(&self, key: &HeldObjectKey) -> Option<Arc<UnfinishedTurn>> {
         self.by_object.lock().get(&key.id()).cloned()
     }
 

@@ -1,7 +1,9 @@
-//! A team cannot make a turn of another team drop its writes after an effect: not by refusing messages or reads, and not by calling it.
+//! A team cannot make a turn of another team drop its writes after an effect: not by refusing messages or reads, by large
+//! answers, or by calling it.
 
-use oprc_tests::{Class, Http, Kind, Object, Server, both_kinds, eventually, guests};
+use oprc_tests::{Class, Http, Kind, Object, Server, both_kinds, eventually, guests, run};
 use oprc_types::error::Code;
+use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use serde_json::{Value, json};
 
 use crate::authorization::closed;
@@ -146,3 +148,42 @@ both_kinds!(
     turn_with_effects_commits_without_refused_messages,
     turn_with_effects_waits_for_a_class_that_cannot_be_read
 );
+
+#[test]
+fn large_answers_of_another_team_are_errors_of_their_calls() {
+    run(async {
+        let Teams {
+            server, own, other, ..
+        } = &Teams::new(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let limits = "[class.limits]\npayload_kib = 4096\ncpu_ms = 10000\nwall_ms = 25000";
+        let manifest = format!("readonly = ['peek']\n{limits}");
+        let other = Class::deploy(&other.http, "Blue", guests::prober(), &manifest).await;
+        own.redeploy(guests::caller(), limits).await.expect(201);
+        let object = own.object("a");
+        for (key, excess) in [("fits", 0), ("exceeds", 1)] {
+            let value = "x".repeat(NESTED_RESULT_BYTES_MAX + excess - 2); // without the quotes of JSON
+            let write = other.object("o").field("PUT", key).octets(value);
+            assert!(write.send().await.status < 300);
+        }
+        let peek = |key| json!([other.name, "o", key]).to_string();
+
+        let before_effects = json!([other.name, "o", "peek", peek("exceeds")]);
+        let told = object.invoke("peek", before_effects).await;
+        assert!(told.expect(200).json().as_str().unwrap().contains("xxx"));
+        let many = json!([other.name, vec!["o"; 30], "peek", peek("fits")]);
+        object.invoke("peek-many", many).await.expect(204);
+
+        // the call of a function is an effect, unless the function is read-only
+        let manifest = format!("deterministic = ['peek']\nallow.functions = ['peek']\n{limits}");
+        let deployed = other.redeploy(guests::prober(), &manifest).await;
+        deployed.expect(201);
+        for (key, start) in [("fits", "\"xxx"), ("exceeds", "payload-too-large")] {
+            let told = object.invoke("ask-function", json!([other.name, "peek", peek(key)]));
+            let told = told.await.expect(200).json();
+            let told = told.as_str().unwrap();
+            assert!(told.starts_with(start), "{told:.100}");
+        }
+        assert_eq!(object.fields().await, json!({ "calls": 2 }));
+    });
+}

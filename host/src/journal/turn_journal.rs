@@ -318,6 +318,13 @@ impl Journal {
             || self.inputs.lock().bytes + bytes <= WHOLE_OUTCOMES_BYTES_MAX
     }
 
+    /// Whether an answer of another owner that has no digest may be recorded. These leave half of the limit to the turn's own classes.
+    pub(crate) fn has_room_for_foreign(&self, answer: &Answer) -> bool {
+        let bytes = answer.encoded_len();
+        bytes <= SMALL_OUTCOME_BYTES_MAX
+            || self.inputs.lock().bytes + bytes <= self.answers_bytes_max / 2
+    }
+
     /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.
     pub(crate) fn bytes(&self) -> usize {
         let inputs = self.inputs.lock();

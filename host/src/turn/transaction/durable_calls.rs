@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use oprc_types::wire::{
     Answer as Reply, EffectState, Invoked, Op, WaitingCaller, WithdrawCall, WithdrawnCall,
     WithdrawnState,
@@ -96,6 +97,14 @@ pub(super) async fn call(
         CallPlan::Send(outgoing) => outgoing,
         CallPlan::Reject(problem) => return record(hold, question, CallOutcome::Failed(problem)),
     };
+    let is_trusted = outgoing.is_trusted;
+    let limited = |outcome| {
+        if is_trusted {
+            outcome
+        } else {
+            limit_size(hold, subject, outcome)
+        }
+    };
     if outgoing.reads_only() {
         hold.before_read(until).await?;
         let is_foreign = !outgoing.has_same_owner;
@@ -110,7 +119,7 @@ pub(super) async fn call(
             }
             outcome => outcome?,
         };
-        return record(hold, question, outcome);
+        return record(hold, question, limited(outcome));
     }
     let effect = hold
         .journal()
@@ -120,9 +129,8 @@ pub(super) async fn call(
         hold.before_effect(false, until).await?;
         hold.add_effect();
         let outcome = send(client, with_age(outgoing, hold, false), until).await?;
-        record(hold, question, outcome)?
+        record(hold, question, limited(outcome))?
     } else {
-        let is_trusted = outgoing.is_trusted;
         let outcome = call_method(client.clone(), outgoing, until, hold).await?;
         // The callee stores the outcome of a run. It does not store why there was none, such as wrong arguments.
         let is_stored = match &outcome {
@@ -355,6 +363,24 @@ fn withdrawal_outcome(
         (WithdrawnState::Done, None, Some(problem)) => failure(subject, problem).map(Some),
         (WithdrawnState::Done, None, None) | (WithdrawnState::Unfinished, ..) => Err(unanswered),
     }
+}
+
+/// Replaces a large outcome of another owner's function or read-only method by an error that the guest can handle. Otherwise that owner could
+/// end the turn after its effects, by the limit on its answers or its memory.
+fn limit_size(hold: &TurnHold, subject: &str, outcome: CallOutcome) -> CallOutcome {
+    let bytes = match &outcome {
+        CallOutcome::Returned(payload) => payload.len(),
+        CallOutcome::Failed(problem) => problem.error.len(),
+    };
+    let limit = if hold.has_effects() && bytes > NESTED_RESULT_BYTES_MAX {
+        format!("after an effect, another team may return {NESTED_RESULT_BYTES_MAX}")
+    } else if hold.journal().has_room_for_foreign(&answer_of(&outcome)) {
+        return outcome;
+    } else {
+        "another team may use only half of the limit on a turn's answers".to_owned()
+    };
+    let detail = format!("the result of {subject} has {bytes} bytes; {limit}");
+    CallOutcome::Failed(Problem::new(Code::PayloadTooLarge, detail))
 }
 
 /// Records an outcome that no callee stores.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::answer_memory::AnswerShare;
 use super::object_queries::check_query;
 use super::remote_objects::ObjectClient;
-use crate::journal::{Answer, Asked, Journal, OptionalBytes};
+use crate::journal::{Answer, Asked, Journal, OptionalBytes, Question};
 use crate::turn::foreign_waits::{ForeignWaits, wait_deadline};
 use crate::wasm::{CallContext, RemoteObjects};
 
@@ -110,6 +110,24 @@ impl GuestReads {
         Ok(asked)
     }
 
+    /// Records the answer to a read in `class`. Another owner decides about its size, so one that does not fit counts as refused.
+    fn record(
+        &self,
+        journal: &Journal,
+        class: &ClassName,
+        question: Question,
+        answer: Answer,
+    ) -> Result<(), Problem> {
+        journal.record(question, answer).inspect_err(|_| {
+            if !self
+                .access
+                .has_same_owner(self.class.as_str(), class.as_str())
+            {
+                self.foreign_waits.set_unreadable(class);
+            }
+        })
+    }
+
     /// Runs a read in `class`, if it is allowed. `read` is a function, so that this future has only one copy of the read's.
     async fn read_in<T, F: Future<Output = Result<T, Problem>>>(
         &self,
@@ -163,7 +181,9 @@ impl RemoteObjects for GuestReads {
                 Asked::Recorded(_) => Err(Answer::unexpected()),
                 Asked::New(question) => {
                     let value = self.read_field(class, object, key, until).await?;
-                    journal.record(
+                    self.record(
+                        journal,
+                        class,
                         question,
                         Answer::Field(OptionalBytes {
                             value: value.clone(),
@@ -204,7 +224,7 @@ impl RemoteObjects for GuestReads {
                         more,
                         stale_ms: None,
                     };
-                    journal.record(question, Answer::Objects(page))?;
+                    self.record(journal, class, question, Answer::Objects(page))?;
                     Ok((items, more))
                 }
             }
@@ -247,7 +267,7 @@ impl RemoteObjects for GuestReads {
                 Asked::Recorded(_) => Err(Answer::unexpected()),
                 Asked::New(question) => {
                     let page = self.find_objects(class, query, limit, until).await?;
-                    journal.record(question, Answer::Matches(page.clone()))?;
+                    self.record(journal, class, question, Answer::Matches(page.clone()))?;
                     Ok(page)
                 }
             }

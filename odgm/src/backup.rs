@@ -26,8 +26,9 @@ use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::catalog::{CATALOG_GROUP, CatalogContent, SharedCatalog};
 use crate::raft::{Group, LOG_VERSION, RaftRpc};
+use crate::storage::records::CatalogItem;
 use crate::storage::{GroupState, StateView};
 
 /// Longest pause. A gateway that is lost in between cannot end it.
@@ -41,6 +42,7 @@ const OTHER_LEADER: &str = "a log may have another leader since the pause";
 #[derive(Clone)]
 pub(crate) struct HostBackup {
     rpc: Arc<RaftRpc>,
+    catalog: Arc<SharedCatalog>,
     current: Arc<Mutex<Option<Backup>>>,
 }
 
@@ -69,9 +71,10 @@ struct LedLog {
 }
 
 impl HostBackup {
-    pub(crate) fn new(rpc: Arc<RaftRpc>) -> Self {
+    pub(crate) fn new(rpc: Arc<RaftRpc>, catalog: Arc<SharedCatalog>) -> Self {
         Self {
             rpc,
+            catalog,
             current: Arc::default(),
         }
     }
@@ -134,10 +137,11 @@ impl HostBackup {
             .collect::<Result<Vec<_>, _>>()?;
         // Within the pause, so that backups and marks have the order of their times.
         let time_ms = now_ms();
-        drop(pause);
         let catalog = states.iter().find(|(kept, _)| kept.log == CATALOG_GROUP);
+        let catalog = catalog.map(|(_, view)| self.catalog_in(view)).transpose()?;
+        drop(pause);
         let catalog = catalog
-            .map(|(_, view)| kept_catalog(view, time_ms))
+            .map(|content| kept_catalog(&content, time_ms))
             .transpose()?;
         let logs = states.iter().map(|(kept, _)| *kept).collect();
         let views = states
@@ -145,6 +149,17 @@ impl HostBackup {
             .map(|(kept, view)| (kept.log, view))
             .collect();
         Ok((KeptStates { logs, catalog }, views))
+    }
+
+    /// The catalog that this state contains. It comes from memory: decoding a large one would take longer than a step may.
+    fn catalog_in(&self, state: &StateView) -> Result<CatalogContent, Problem> {
+        let first = state.first_catalog_records(1)?.pop();
+        let revision = match first.and_then(|record| record.item) {
+            Some(CatalogItem::Counters(counters)) => counters.revision,
+            _ => 0,
+        };
+        let content = self.catalog.at_revision(revision);
+        content.ok_or_else(|| unavailable("the catalog has changed during the pause"))
     }
 
     /// Reads a piece of a kept state.
@@ -262,10 +277,8 @@ impl LedLog {
 }
 
 /// What belongs to a backup with this state of the catalog.
-fn kept_catalog(view: &StateView, time_ms: u64) -> Result<KeptCatalog, Problem> {
-    let catalog = SharedCatalog::new();
-    catalog.load(view.catalog_records()?)?;
-    let view = catalog.view();
+fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, Problem> {
+    let CatalogContent { view, versions } = content;
     if view.partitions().any(PartitionInfo::is_changing_log) {
         return Err(unavailable("a log is being split or merged"));
     }
@@ -274,9 +287,11 @@ fn kept_catalog(view: &StateView, time_ms: u64) -> Result<KeptCatalog, Problem> 
         .filter(|info| info.founded)
         .map(PartitionInfo::log_number);
     let logs: BTreeSet<u64> = logs.chain([CATALOG_GROUP]).collect();
+    let variants = versions.iter().flat_map(|class| class.variants());
+    let digests: BTreeSet<_> = variants.map(|class| &class.digest).collect();
     Ok(KeptCatalog {
         logs: logs.into_iter().collect(),
-        components: catalog.with(|state| state.components().into_iter().collect()),
+        components: digests.into_iter().cloned().collect(),
         log_version: LOG_VERSION,
         cluster: view.founding.map_or(0, |founding| founding.cluster),
         time_ms,

@@ -1,7 +1,7 @@
 //! Removes components that no class uses: those of failed deployments, ended canaries, dropped versions and purged classes.
 //!
 //! A component is stored before the catalog refers to it, so an unused one may be about to be deployed. It stays for an hour
-//! after it was last uploaded or fetched. The hour counts only up to the time at which the catalog here was current.
+//! after its last use or upload. The hour counts only up to the time at which the catalog here was current.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

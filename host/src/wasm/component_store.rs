@@ -14,7 +14,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
 use oprc_types::wire::{ChunkRead, ChunkStored, PutChunk};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 
 use super::error::RuntimeError;
@@ -240,7 +240,6 @@ impl ComponentStore {
         now: Instant,
         as_of: Instant,
     ) -> Vec<Digest> {
-        let mut unused_since = self.0.unused_since.lock();
         let names = fs::read_dir(&self.0.dir)
             .into_iter()
             .flatten()
@@ -248,9 +247,14 @@ impl ComponentStore {
             .map(|entry| entry.file_name());
         let stored = names.filter_map(|name| name.to_str()?.parse::<Digest>().ok());
         let unused: HashSet<_> = stored.filter(|digest| !used.contains(digest)).collect();
-        unused_since.retain(|digest, _| unused.contains(digest));
+        self.0
+            .unused_since
+            .lock()
+            .retain(|digest, _| unused.contains(digest));
         let mut removed = Vec::new();
         for digest in unused {
+            // Only for one file: runtime threads wait for this lock, and a team can have tens of thousands.
+            let mut unused_since = self.0.unused_since.lock();
             let since = *unused_since.entry(digest).or_insert(now);
             let expired = as_of
                 .checked_duration_since(since)
@@ -259,6 +263,7 @@ impl ComponentStore {
                 unused_since.remove(&digest);
                 removed.push(digest);
             }
+            MutexGuard::unlock_fair(unused_since);
         }
         removed
     }

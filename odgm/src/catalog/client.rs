@@ -1,8 +1,7 @@
 //! The catalog for the rest of the host: reads come from the local copy, changes go through the log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::{ChangeKey, ClassPatterns};
@@ -13,6 +12,7 @@ use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
     Promotion, Propose, Proposed, ReadAuditLog,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -33,19 +33,17 @@ use crate::storage::records::{
     CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
 };
 
-/// Time for a new voter of the catalog to fetch the components of all classes. Components that it has by then
-/// remain, and the next attempt continues.
-const REPLICATE_COMPONENTS_MS: u64 = 60_000;
-
 /// The cluster's hosts, grids, classes and API keys.
 ///
 /// Changes return when they are durable and visible in the local copy. Those of administrators and deployers are
 /// recorded in the audit log, as the given operation, by the same log entry. Without an effect they are not recorded.
 pub struct Catalog {
-    group: Arc<Group>,
+    pub(super) group: Arc<Group>,
     pub(super) shared: Arc<SharedCatalog>,
-    peers: PeerClient,
+    pub(super) peers: PeerClient,
     commands: CommandRouter,
+    /// The components that future voters have confirmed so far.
+    pub(super) replicated: Mutex<HashMap<NodeId, Vec<Bytes>>>,
 }
 
 impl Catalog {
@@ -63,6 +61,7 @@ impl Catalog {
             shared,
             peers,
             commands,
+            replicated: Mutex::default(),
         }
     }
 
@@ -299,10 +298,14 @@ impl Catalog {
             NodeState::Removed => "remove",
             NodeState::Live | NodeState::Down => "change",
         };
-        let reply = self
-            .run_requested(CatalogCommand::SetNodeState(change), operation)
-            .await;
-        changed(&reply.map_err(|problem| problem.on(name, node))?)
+        let reply = async {
+            if state == NodeState::Removed {
+                self.wait_until_replaced(node).await?;
+            }
+            self.run_requested(CatalogCommand::SetNodeState(change), operation)
+                .await
+        };
+        changed(&reply.await.map_err(|problem| problem.on(name, node))?)
     }
 
     /// Creates, rotates, confirms or revokes an API key. Returns the new revision of the catalog.
@@ -424,21 +427,6 @@ impl Catalog {
         deadline: Instant,
     ) -> Result<Proposed, Problem> {
         self.commands.run_for_peer(propose, deadline).await
-    }
-
-    /// Makes sure that a host has the components of all classes. Each voter of the catalog must have them, so
-    /// that any majority of the voters can provide a component.
-    ///
-    /// # Errors
-    /// The host could not fetch all of them in time.
-    pub(crate) async fn replicate_components(&self, node: NodeId) -> Result<(), Problem> {
-        let deadline = Instant::now() + Duration::from_millis(REPLICATE_COMPONENTS_MS);
-        for digest in self.components() {
-            self.peers
-                .replicate_component(node, digest, deadline)
-                .await?;
-        }
-        Ok(())
     }
 
     /// Waits until the local copy has a revision. Returns `false` if it does not have it at the deadline.

@@ -2,7 +2,8 @@
 //!
 //! The log applies commands in order. Without a limit, one team could delay all others, and the revocation of its own key.
 //!
-//! Each caller also has a rate of bytes, because the archive keeps even the commands that the catalog rejects.
+//! Each caller also has a rate of bytes, because the archive keeps even the commands that the catalog rejects. A command also counts
+//! with [the class that it changes](super::command_cost).
 
 use std::collections::HashMap;
 use std::sync::Arc;

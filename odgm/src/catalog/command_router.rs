@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::change_set::CatalogReply;
+use super::command_cost::stored_bytes;
 use super::command_queues::CommandQueues;
 use super::leader_search::LeaderSearch;
 use super::shared_catalog::SharedCatalog;
@@ -223,8 +224,8 @@ impl CommandRouter {
         };
         // A new leader may not have applied the creation of the key yet.
         let was_valid = check_key().is_ok();
-        self.queues
-            .charge(&initiator.quota, change.encoded_len(), Instant::now())?;
+        let pay = |bytes| self.queues.charge(&initiator.quota, bytes, Instant::now());
+        pay(change.encoded_len())?;
         let until = deadline - Duration::from_millis(COMMIT_MS);
         let permit = self.queues.enter(&initiator.quota, until).await;
         if self.group.has_lost_quorum() {
@@ -233,7 +234,11 @@ impl CommandRouter {
         if was_valid {
             check_key()?;
         }
-        permit.map(Some)
+        let permit = permit?;
+        // after the wait, in which a rollback can make the class large
+        let stored = |command| self.shared.with(|state| stored_bytes(state, command));
+        pay(change.command.as_ref().map_or(0, stored))?;
+        Ok(Some(permit))
     }
 
     /// Waits until `deadline`, but no longer than [`SEARCH_MS`] if this leader has no contact to a majority then: so the

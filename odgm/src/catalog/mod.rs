@@ -21,6 +21,7 @@ mod classes;
 #[cfg(test)]
 mod classes_tests;
 pub(crate) mod client;
+mod command_cost;
 mod command_queues;
 mod command_router;
 mod compatibility;
@@ -53,10 +54,11 @@ mod state;
 pub(crate) mod teams;
 #[cfg(test)]
 pub(crate) mod test_catalog;
+mod voter_changes;
 
 pub(crate) use self::change_set::CatalogReply;
 pub(crate) use self::class_teams::ClassTeams;
 pub(crate) use self::old_copies::{check_start, is_old_copy, old_copy};
 pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
-pub(crate) use self::shared_catalog::SharedCatalog;
+pub(crate) use self::shared_catalog::{CatalogContent, SharedCatalog};
 pub(crate) use self::state::CATALOG_GROUP;

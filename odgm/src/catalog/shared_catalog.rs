@@ -29,6 +29,13 @@ pub(crate) struct SharedCatalog {
     pub(super) purged_classes: PurgedClasses,
 }
 
+/// The catalog at one revision.
+pub(crate) struct CatalogContent {
+    pub(crate) view: Arc<CatalogView>,
+    /// Also the earlier ones, and those of removed classes.
+    pub(crate) versions: Vec<Arc<Class>>,
+}
+
 /// What a log entry does to the catalog.
 pub(crate) struct CatalogOutcome {
     /// The writes to store, and then to [apply](SharedCatalog::apply). Empty if the command is rejected.
@@ -171,6 +178,17 @@ impl SharedCatalog {
         read(&self.state.read())
     }
 
+    /// The content and all versions of classes, if the catalog has this revision. It copies only pointers.
+    pub(crate) fn at_revision(&self, revision: u64) -> Option<CatalogContent> {
+        let state = self.state.read();
+        let view = self.view();
+        let versions = state.classes.values().flat_map(|entry| &entry.versions);
+        (view.revision == revision && state.counters.revision == revision).then(|| CatalogContent {
+            view,
+            versions: versions.cloned().collect(),
+        })
+    }
+
     /// Those of the numbers whose classes are purged.
     pub(crate) fn purged(&self, classes: Vec<u64>) -> Vec<u64> {
         self.state.read().purged(classes)
@@ -216,6 +234,10 @@ mod tests {
         let classes = state.classes.values();
         let teams = ClassTeams::new(classes.filter_map(ClassEntry::newest));
         assert_eq!(*catalog.teams(), teams);
+        let revision = state.counters.revision;
+        assert!(
+            catalog.at_revision(revision).is_some() && catalog.at_revision(revision - 1).is_none()
+        );
     }
 
     fn deploy(class: &str, team: &str) -> CatalogCommand {

@@ -135,11 +135,21 @@ impl GroupState {
 impl StateView {
     /// All records of the catalog, in key order.
     pub(crate) fn catalog_records(&self) -> Result<Vec<CatalogRecord>, OdgmError> {
+        self.first_catalog_records(usize::MAX)
+    }
+
+    /// Up to `count` of them.
+    pub(crate) fn first_catalog_records(
+        &self,
+        count: usize,
+    ) -> Result<Vec<CatalogRecord>, OdgmError> {
         let prefix = self.space.catalog_prefix();
         let mut records = Vec::new();
         let mut stored = self.view.records(scan_through(prefix.clone()));
         stored.seek(&prefix);
-        while let Some(value) = stored.value() {
+        while records.len() < count
+            && let Some(value) = stored.value()
+        {
             records.push(decode(value, "a catalog record")?);
             stored.next();
         }

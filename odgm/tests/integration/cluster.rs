@@ -133,6 +133,28 @@ async fn cluster_survives_a_restart_of_all_hosts() {
     stop_all(&network, hosts).await;
 }
 
+/// These hosts fetch no components, so the second one never becomes a voter.
+#[tokio::test(flavor = "multi_thread")]
+async fn drained_host_is_not_removed_while_it_votes_for_the_catalog() {
+    let network = LocalNetwork::new(4);
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = start(&network, config(dirs[0].path(), JoinConfig::Alone)).await;
+    ready(&first).await.unwrap();
+    let (catalog, voter) = (first.catalog(), first.node_id());
+    catalog
+        .deploy(revision("A", "one"), &operation())
+        .await
+        .unwrap();
+    let second = start(&network, config(dirs[1].path(), JoinConfig::Join)).await;
+    ready(&second).await.unwrap();
+    let change = async |state| catalog.set_node_state(voter, state, &operation()).await;
+    change(NodeState::Draining).await.unwrap();
+    wait_for(&first, "drained", |view| replicas(view, voter) == 0).await;
+    let problem = change(NodeState::Removed).await.unwrap_err();
+    assert!(problem.detail.contains("still a voter"), "{problem}");
+    stop_all(&network, vec![first, second]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn single_host_grows_to_four_and_a_drained_host_keeps_no_data() {
     let network = LocalNetwork::new(3);

@@ -31,7 +31,7 @@ pub(crate) struct Origin {
 }
 
 /// The state of one log, after the entry with this term and index.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LogState {
     pub(crate) log: u64,
     pub(crate) term: u64,

@@ -15,5 +15,5 @@ mod writer;
 pub(crate) use archive::Segment;
 pub(crate) use manifest::{FORMAT, LogState, Manifest, Origin, Piece};
 pub(crate) use restorable_times::{ReplayPlan, SegmentName, TimeRange, Timeline};
-pub(crate) use store::BackupStore;
+pub(crate) use store::{BackupStore, TRANSFERS_MAX};
 pub(crate) use writer::BackupWriter;

@@ -24,7 +24,7 @@ use crate::failure::Failure;
 const BACKUPS: &str = "backups";
 pub(super) const PIECES: &str = "pieces";
 /// Pieces that are read or written at the same time. An object store is slow for one request, and fast for many.
-pub(super) const TRANSFERS_MAX: usize = 8;
+pub(crate) const TRANSFERS_MAX: usize = 8;
 
 /// The backups of one location.
 #[derive(Clone)]

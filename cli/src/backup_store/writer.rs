@@ -28,6 +28,21 @@ impl BackupWriter {
         })
     }
 
+    /// A writer for other pieces of the same backup, whose writes do not wait for these. It must be [flushed](Self::flush) before the
+    /// backup is finished.
+    pub(crate) fn fork(&self) -> Self {
+        Self {
+            store: self.store.clone(),
+            digests: self.digests.clone(),
+            writes: JoinSet::new(),
+        }
+    }
+
+    /// Waits until all pieces are stored.
+    pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
+        self.wait_for_writes(0).await
+    }
+
     /// Whether the backup can refer to this piece without [`Self::put`].
     pub(crate) fn contains(&self, digest: &str) -> bool {
         self.digests.contains(digest)
@@ -51,7 +66,7 @@ impl BackupWriter {
 
     /// Waits until all pieces are stored, and only then makes the backup visible.
     pub(crate) async fn finish(mut self, name: &str, manifest: &Manifest) -> Result<(), Failure> {
-        self.wait_for_writes(0).await?;
+        self.flush().await?;
         self.store.add(name, manifest).await
     }
 

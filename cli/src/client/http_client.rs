@@ -67,6 +67,7 @@ struct EndEvent {
 }
 
 /// A client of one server.
+#[derive(Clone)]
 pub(crate) struct Client {
     http: reqwest::Client,
     server: Url,

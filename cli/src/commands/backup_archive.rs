@@ -7,16 +7,21 @@ use std::convert::Infallible;
 use std::mem;
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_types::id::Digest;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::create_backup::{back_up, download_component, piece_end};
+use super::create_backup::{BegunBackup, download_component, piece_end};
 use crate::args::ArchiveArgs;
-use crate::backup_store::{BackupStore, FORMAT, LogState, Manifest, Origin, Segment, SegmentName};
+use crate::backup_store::{
+    BackupStore, FORMAT, LogState, Manifest, Origin, Segment, SegmentName, TRANSFERS_MAX,
+};
 use crate::client::{Client, JSON};
 use crate::failure::Failure;
 use crate::past_time::PastTime;
@@ -29,7 +34,7 @@ const FILE_BYTES: usize = 4 * 1024 * 1024;
 const FAILED_ROUNDS_MAX: u32 = 20;
 /// Pause after such a round.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often the pin is set again during a backup. It ends after ten minutes.
+/// How often the pin is set again during a backup or a round. It ends after ten minutes.
 const PIN_INTERVAL: Duration = Duration::from_mins(1);
 /// The longest pause between backups that end in a gap.
 const BACKUP_PAUSE_MAX: Duration = Duration::from_hours(1);
@@ -68,10 +73,12 @@ impl From<Failure> for RoundError {
 struct Archiver {
     client: Client,
     store: BackupStore,
+    /// The pause between two marks.
+    interval: Duration,
     /// The backups and marks that the archive can continue; the last one is tried first.
     starts: Vec<Manifest>,
-    /// The components that the archive is known to have.
-    components: BTreeSet<String>,
+    /// The components of the last mark, which the archive is known to have.
+    components: Mutex<BTreeSet<String>>,
     /// The new backups that ended in a gap since the last segment.
     backups_with_gap: u32,
 }
@@ -82,7 +89,8 @@ pub(super) async fn run(args: ArchiveArgs) -> Result<(), Failure> {
         client: Client::new(&args.client)?,
         starts: starts(&store).await?,
         store,
-        components: BTreeSet::new(),
+        interval: args.interval,
+        components: Mutex::default(),
         backups_with_gap: 0,
     };
     let mut failed_rounds = 0;
@@ -97,7 +105,7 @@ pub(super) async fn run(args: ArchiveArgs) -> Result<(), Failure> {
     };
     output::line(&format!("archived up to {first}"))?;
     if args.follow {
-        archiver.follow(args.interval).await?;
+        archiver.follow().await?;
     }
     Ok(())
 }
@@ -108,8 +116,8 @@ async fn starts(store: &BackupStore) -> Result<Vec<Manifest>, Failure> {
     let mut starts = Vec::new();
     let last = timeline
         .segments
-        .last()
-        .filter(|last| timeline.plan(last.to_ms).is_some());
+        .iter()
+        .rfind(|last| timeline.plan(last.to_ms).is_some());
     if let Some(base) = timeline.bases.last()
         && last.is_none_or(|last| last.to_ms < base.origin.time_ms)
     {
@@ -127,6 +135,13 @@ async fn starts(store: &BackupStore) -> Result<Vec<Manifest>, Failure> {
     Ok(starts)
 }
 
+fn warn_of_retry(failure: &Failure) {
+    message::print(&format!(
+        "warning: archiving is tried again: {}",
+        failure.with_sources()
+    ));
+}
+
 fn warn_of_gap(after_ms: u64, reason: &str) {
     message::print(&format!(
         "warning: the archive has a gap after {}: {reason}; it continues with a later backup",
@@ -136,7 +151,7 @@ fn warn_of_gap(after_ms: u64, reason: &str) {
 
 impl Archiver {
     /// Archives until the key is refused. All other errors may pass, and the hosts keep the entries meanwhile.
-    async fn follow(&mut self, interval: Duration) -> Result<Infallible, Failure> {
+    async fn follow(&mut self) -> Result<Infallible, Failure> {
         let mut has_failed = false;
         loop {
             // A start must be continued before its pin ends.
@@ -145,7 +160,7 @@ impl Archiver {
             } else {
                 0
             };
-            sleep(pause(interval, gaps)).await;
+            sleep(pause(self.interval, gaps)).await;
             match self.round().await {
                 Ok(time) if mem::take(&mut has_failed) => {
                     output::line(&format!("archived up to {time}"))?;
@@ -158,10 +173,7 @@ impl Archiver {
                 }
                 Err(failure) => {
                     has_failed = true;
-                    message::print(&format!(
-                        "warning: archiving is tried again: {}",
-                        failure.with_sources()
-                    ));
+                    warn_of_retry(&failure);
                 }
             }
         }
@@ -182,7 +194,8 @@ impl Archiver {
                     .client
                     .unexpected_response("the hosts are too old for an archive"));
             };
-            match self.store_segment(&start, origin).await {
+            let segment = self.store_segment(&start, origin);
+            match self.while_pinned(&start.logs, segment).await {
                 Ok(mark) => {
                     let time = PastTime(mark.created_at_ms);
                     self.starts = vec![mark];
@@ -202,18 +215,51 @@ impl Archiver {
         }
     }
 
-    /// Creates a backup. The hosts keep all entries meanwhile.
+    /// Creates a backup, and stores the entries after it meanwhile: the hosts cannot keep all of them during a long backup.
+    /// Returns the backup or the last mark.
     async fn back_up(&self) -> Result<Manifest, Failure> {
-        self.pin(&[]).await?;
+        let backup = self
+            .while_pinned(&[], BegunBackup::begin(&self.client, &self.store))
+            .await?;
+        let mut last = backup.manifest();
+        let copied = CancellationToken::new();
+        let copy = async {
+            let _ended = copied.clone().drop_guard();
+            backup.finish(&self.client).await
+        };
+        let follow = async {
+            let pause = || sleep(self.interval.min(PIN_INTERVAL));
+            while let Some(origin) = &last.origin
+                && copied.run_until_cancelled(pause()).await.is_some()
+            {
+                let segment = self.store_segment(&last, origin);
+                match self.while_pinned(&last.logs, segment).await {
+                    Ok(mark) => last = mark,
+                    Err(RoundError::Failed(failure)) => warn_of_retry(&failure),
+                    Err(RoundError::Gap(_)) => break, // the round after the backup reports it
+                }
+            }
+        };
+        tokio::join!(copy, follow).0?;
+        Ok(last)
+    }
+
+    /// Runs `work`. The hosts keep the entries after `logs` meanwhile, and all entries of other logs.
+    async fn while_pinned<T, E: From<Failure>>(
+        &self,
+        logs: &[LogState],
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        self.pin(logs).await?;
         let renew = async {
             loop {
                 sleep(PIN_INTERVAL).await;
-                // If the pin ends, the next round finds the gap.
-                let _ = self.pin(&[]).await;
+                // If the pin ends, the next read finds the gap.
+                let _ = self.pin(logs).await;
             }
         };
         tokio::select! {
-            manifest = back_up(&self.client, &self.store) => manifest,
+            result = work => result,
             never = renew => never,
         }
     }
@@ -234,11 +280,10 @@ impl Archiver {
 
     /// Stores the entries from `start`, which has this origin, to a new mark. Returns the mark.
     async fn store_segment(
-        &mut self,
+        &self,
         start: &Manifest,
         origin: &Origin,
     ) -> Result<Manifest, RoundError> {
-        self.pin(&start.logs).await?;
         let response = self
             .client
             .send(self.client.request(Method::POST, &PATH))
@@ -255,9 +300,11 @@ impl Archiver {
             from_ms: origin.time_ms,
             cluster: mark.origin.cluster,
         };
-        for digest in &mark.components {
-            self.store_component(digest).await?;
-        }
+        stream::iter(&mark.components)
+            .map(Ok)
+            .try_for_each_concurrent(TRANSFERS_MAX, |digest| self.store_component(digest))
+            .await?;
+        *self.components.lock().await = mark.components.iter().cloned().collect();
         let mut entries = Vec::new();
         if let Err(error) = self
             .store_entries(&name, start, &mark.logs, &mut entries)
@@ -356,8 +403,8 @@ impl Archiver {
         Ok(end.ok_or_else(|| self.client.unexpected_response("entries have no valid end"))?)
     }
 
-    async fn store_component(&mut self, digest: &str) -> Result<(), Failure> {
-        if self.components.contains(digest) {
+    async fn store_component(&self, digest: &str) -> Result<(), Failure> {
+        if self.components.lock().await.contains(digest) {
             return Ok(());
         }
         let invalid = |_| {
@@ -372,7 +419,6 @@ impl Archiver {
             let component = download_component(&self.client, digest).await?;
             self.store.put_archived_component(component).await?;
         }
-        self.components.insert(digest.to_owned());
         Ok(())
     }
 }
@@ -389,17 +435,5 @@ fn is_continued(before: &LogState, now: &LogState) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pause_doubles_with_each_gap_up_to_an_hour() {
-        let seconds = |gaps| pause(Duration::from_secs(5), gaps).as_secs();
-        assert_eq!(
-            [0, 1, 2, 9, 10, u32::MAX].map(seconds),
-            [5, 10, 20, 2_560, 3_600, 3_600]
-        );
-        let long = 2 * BACKUP_PAUSE_MAX;
-        assert_eq!(pause(long, 1), long);
-    }
-}
+#[path = "backup_archive_tests.rs"]
+mod tests;

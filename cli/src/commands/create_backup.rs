@@ -1,7 +1,7 @@
 //! `oprc backup create`: copies the states of all logs, and the components.
 
 use std::collections::HashMap;
-use std::mem;
+use std::{io, mem};
 
 use bytes::Bytes;
 use indicatif::HumanBytes;
@@ -9,9 +9,12 @@ use oprc_types::clock::now_ms;
 use oprc_types::id::Digest;
 use reqwest::Method;
 use serde::Deserialize;
+use tokio::task::JoinSet;
 
 use crate::args::CreateBackupArgs;
-use crate::backup_store::{BackupStore, BackupWriter, FORMAT, LogState, Manifest, Origin, Piece};
+use crate::backup_store::{
+    BackupStore, BackupWriter, FORMAT, LogState, Manifest, Origin, Piece, TRANSFERS_MAX,
+};
 use crate::client::{Client, Response};
 use crate::failure::Failure;
 use crate::output;
@@ -45,61 +48,118 @@ struct LogCopy {
 pub(super) async fn run(args: CreateBackupArgs) -> Result<(), Failure> {
     let dir = BackupStore::open(&args.dir)?;
     let client = Client::new(&args.client)?;
-    back_up(&client, &dir).await.map(drop)
+    BegunBackup::begin(&client, &dir)
+        .await?
+        .finish(&client)
+        .await
 }
 
-/// Creates a backup, prints its name, and returns its manifest.
-pub(super) async fn back_up(client: &Client, dir: &BackupStore) -> Result<Manifest, Failure> {
-    let created_at_ms = now_ms();
-    let name = PastTime(created_at_ms).to_string().replace([':', '.'], "-");
-    let last = match dir.names().await?.pop() {
-        Some(last) => dir.manifest(&last).await.ok(),
-        None => None,
-    };
-    let mut known: HashMap<u64, HashMap<String, Piece>> = last
-        .into_iter()
-        .flat_map(|last| last.logs)
-        .map(|log| (log.log, by_begin(log.pieces)))
-        .collect();
-    let mut writer = BackupWriter::begin(dir).await?;
-    let response = client
-        .send(client.request(Method::POST, &["cluster", "backup"]))
-        .await?;
-    let KeptStates {
-        backup,
-        origin,
-        log_version,
-        mut logs,
-        components,
-    } = client.parse(&response.body)?;
-    for component in &components {
-        if !writer.contains(component) {
-            writer
-                .put(download_component(client, component).await?)
-                .await?;
+/// A backup whose states the hosts keep, and that is not copied yet.
+pub(super) struct BegunBackup {
+    created_at_ms: u64,
+    kept: KeptStates,
+    writer: BackupWriter,
+}
+
+impl BegunBackup {
+    /// Makes the hosts keep their states.
+    pub(super) async fn begin(client: &Client, dir: &BackupStore) -> Result<Self, Failure> {
+        let created_at_ms = now_ms();
+        let last = match dir.names().await?.pop() {
+            Some(last) => dir.manifest(&last).await.ok(),
+            None => None,
+        };
+        let mut known: HashMap<u64, HashMap<String, Piece>> = last
+            .into_iter()
+            .flat_map(|last| last.logs)
+            .map(|log| (log.log, by_begin(log.pieces)))
+            .collect();
+        let writer = BackupWriter::begin(dir).await?;
+        let response = client
+            .send(client.request(Method::POST, &["cluster", "backup"]))
+            .await?;
+        let mut kept: KeptStates = client.parse(&response.body)?;
+        for log in &mut kept.logs {
+            log.known = known.remove(&log.state.log).unwrap_or_default();
+        }
+        Ok(Self {
+            created_at_ms,
+            kept,
+            writer,
+        })
+    }
+
+    /// The manifest, without the pieces.
+    pub(super) fn manifest(&self) -> Manifest {
+        let kept = &self.kept;
+        Manifest {
+            format: FORMAT,
+            created_at_ms: self.created_at_ms,
+            origin: kept.origin.clone().filter(|origin| origin.time_ms != 0),
+            log_version: kept.log_version,
+            logs: kept.logs.iter().map(|log| log.state.clone()).collect(),
+            components: kept.components.clone(),
         }
     }
-    for log in &mut logs {
-        log.known = known.remove(&log.state.log).unwrap_or_default();
+
+    /// Copies the states and components, and prints the name of the backup.
+    pub(super) async fn finish(self, client: &Client) -> Result<(), Failure> {
+        let mut manifest = self.manifest();
+        let KeptStates {
+            backup, mut logs, ..
+        } = self.kept;
+        let mut writer = self.writer;
+        let of_components = writer.fork();
+        // At the same time, because neither can wait long: hosts give up states that no client reads, and delete unused components.
+        tokio::try_join!(
+            copy_states(client, &mut writer, backup, &mut logs),
+            copy_components(client, of_components, &manifest.components),
+        )?;
+        manifest.logs = logs.into_iter().map(|log| log.state).collect();
+        let name = PastTime(self.created_at_ms)
+            .to_string()
+            .replace([':', '.'], "-");
+        writer.finish(&name, &manifest).await?;
+        output::line(&format!("created backup {name} with {}", size(&manifest)))
     }
-    // One piece of each log in turn: a host gives up states that no client reads.
+}
+
+/// Copies one piece of each log in turn, so that each host sees reads.
+async fn copy_states(
+    client: &Client,
+    writer: &mut BackupWriter,
+    backup: u64,
+    logs: &mut [LogCopy],
+) -> Result<(), Failure> {
     while logs.iter().any(|log| !log.is_complete) {
         for log in logs.iter_mut().filter(|log| !log.is_complete) {
-            copy_piece(client, &mut writer, backup, log).await?;
+            copy_piece(client, writer, backup, log).await?;
         }
     }
-    let logs = logs.into_iter().map(|log| log.state).collect();
-    let manifest = Manifest {
-        format: FORMAT,
-        created_at_ms,
-        origin: origin.filter(|origin| origin.time_ms != 0),
-        log_version,
-        logs,
-        components,
-    };
-    writer.finish(&name, &manifest).await?;
-    output::line(&format!("created backup {name} with {}", size(&manifest)))?;
-    Ok(manifest)
+    Ok(())
+}
+
+async fn copy_components(
+    client: &Client,
+    mut writer: BackupWriter,
+    digests: &[String],
+) -> Result<(), Failure> {
+    let mut missing = digests.to_vec();
+    missing.retain(|digest| !writer.contains(digest));
+    // In tasks, so that no download runs into its timeout while the store is slow.
+    let mut downloads = JoinSet::new();
+    loop {
+        while downloads.len() < TRANSFERS_MAX
+            && let Some(digest) = missing.pop()
+        {
+            let client = client.clone();
+            downloads.spawn(async move { download_component(&client, &digest).await });
+        }
+        let Some(component) = downloads.join_next().await else {
+            return writer.flush().await;
+        };
+        writer.put(component.map_err(io::Error::from)??).await?;
+    }
 }
 
 /// Copies the next piece of a log's state.

@@ -31,14 +31,14 @@ export function failures({ signal }) {
   return [h('h1', {}, 'Failures'), state, found];
 }
 
-/** The first dead letters and held turns of a class, or null if the user may not read them. */
+/** The first dead letters and held turns of a class, or null if the user may not read them or the class was removed. */
 async function failuresOf(name, signal) {
   // Not `get`: its parser fails at a deeply nested payload, with which one class would hide the failures of all others.
   const read = async (listing) => (await send('GET', path(['classes', name, listing], { limit: COUNT_MAX }), { signal })).json();
   try {
     return await Promise.all([read('dead-letters'), read('held')]);
   } catch (error) {
-    if (error.status === 403) return null;
+    if (error.status === 403 || error.status === 404) return null;
     throw error;
   }
 }

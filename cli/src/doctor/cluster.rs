@@ -17,9 +17,6 @@ pub(super) const PARTITIONS: &str = "partitions";
 const CLASSES: &str = "classes";
 const DEAD_LETTERS: &str = "dead letters";
 
-/// Classes whose dead letters are checked.
-const CHECKED_CLASSES_MAX: usize = 1_000;
-
 /// If `is_expected` is false, a server that does not answer is only a warning.
 pub(super) async fn check(args: &ClientArgs, is_expected: bool) -> Vec<Finding> {
     let client = match Client::new(args) {
@@ -178,7 +175,7 @@ async fn classes_with_dead_letters(client: &Client) -> Result<Vec<String>, Failu
     struct Class {
         class: String,
     }
-    let classes = Page::collect(client, &["classes"], &[], None, CHECKED_CLASSES_MAX).await?;
+    let classes = Page::collect(client, &["classes"], &[], None, usize::MAX).await?;
     let mut found = Vec::new();
     for item in &classes.items {
         let Class { class } = client.parse(item.get().as_bytes())?;

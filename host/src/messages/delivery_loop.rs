@@ -166,13 +166,14 @@ impl DeliveryLoop {
         if let Err(problem) = delivered {
             tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
         }
-        // also without an error: the log rejects the settlement of a message whose own turn holds its object
-        if self.is_unsettled(entry.key) {
-            match blocker {
-                Some(turn) => return TaskEnd::Blocked(entry, turn),
-                None => self.pause(entry.key).await,
-            }
+        if !self.is_unsettled(entry.key) {
+            return self.settled(entry.key);
         }
+        // also without an error: the log rejects the settlement of a message whose own turn holds its object
+        if let Some(turn) = blocker {
+            return TaskEnd::Blocked(entry, turn);
+        }
+        self.pause(entry.key).await;
         self.end(entry)
     }
 
@@ -200,8 +201,12 @@ impl DeliveryLoop {
         if self.is_unsettled(entry.key) {
             return TaskEnd::Delivery(DeliveryEnd::Unsettled(entry));
         }
-        self.backoff.lock().remove(entry.key);
-        TaskEnd::Delivery(DeliveryEnd::Settled(entry.key))
+        self.settled(entry.key)
+    }
+
+    fn settled(&self, key: ReadyKey) -> TaskEnd {
+        self.backoff.lock().remove(key);
+        TaskEnd::Delivery(DeliveryEnd::Settled(key))
     }
 
     /// Runs a message and settles it. After a failed run, sets `blocker` to the turn that holds its object.

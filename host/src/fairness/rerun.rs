@@ -119,26 +119,23 @@ impl Rerun {
 
     /// Counts the time for which the current rerun has had a place.
     pub(crate) fn charge_place(time: Duration) {
-        let Some(rerun) = Self::current() else { return };
-        if let Some(rank) = &mut *rerun.rank.lock() {
-            rank.charge_place(time);
-        }
+        Self::with_current_rank(|rank| rank.charge_place(time));
     }
 
     /// Notes that the current rerun has passed a queue, by its rank or without it.
     pub(super) fn pass_queue(by_rank: bool) {
-        let Some(rerun) = Self::current() else { return };
-        if let Some(rank) = &mut *rerun.rank.lock() {
-            rank.pass_queue(by_rank);
-        }
+        Self::with_current_rank(|rank| rank.pass_queue(by_rank));
     }
 
     /// The rest of the slice of the current rerun.
     #[cfg(test)]
     pub(super) fn remaining() -> Option<Duration> {
-        let rerun = Self::current()?;
-        let rank = rerun.rank.lock();
-        rank.as_ref().map(RerunRank::remaining)
+        Self::with_current_rank(|rank| rank.remaining())
+    }
+
+    /// Calls `f` if this task works for a rerun that has a rank.
+    fn with_current_rank<T>(f: impl FnOnce(&mut RerunRank) -> T) -> Option<T> {
+        Self::current()?.rank.lock().as_mut().map(f)
     }
 
     /// The time so far in which the rerun has not waited for the host.

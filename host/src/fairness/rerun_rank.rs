@@ -49,8 +49,8 @@ pub(crate) struct RerunGroup([Arc<Mutex<Position>>; 3]);
 pub(super) struct RerunRank {
     group: RerunGroup,
     turn: Position,
-    /// The time that is paid with the last permit. `None` if the rank did not get it. Such steps are free: a few at a time would
-    /// use up each slice in vain.
+    /// The time that is paid with the last permit. `None` if the rank did not get it. Such steps are free: they are too rare to finish
+    /// a run, and would still use up its slices.
     prepaid: Option<Duration>,
 }
 

@@ -313,16 +313,18 @@ impl Journal {
     /// Whether the outcome of a method of another owner is to be recorded whole. Otherwise its digest is. So the other owner
     /// cannot use up the limit of [`Self::record`] with large results.
     pub(crate) fn has_room_for_outcome(&self, outcome: &Answer) -> bool {
-        let bytes = outcome.encoded_len();
-        bytes <= SMALL_OUTCOME_BYTES_MAX
-            || self.inputs.lock().bytes + bytes <= WHOLE_OUTCOMES_BYTES_MAX
+        self.has_room(outcome, WHOLE_OUTCOMES_BYTES_MAX)
     }
 
     /// Whether an answer of another owner that has no digest may be recorded. These leave half of the limit to the turn's own classes.
     pub(crate) fn has_room_for_foreign(&self, answer: &Answer) -> bool {
+        self.has_room(answer, self.answers_bytes_max / 2)
+    }
+
+    /// Whether `answer` is small, or keeps all answers within `bytes_max`.
+    fn has_room(&self, answer: &Answer, bytes_max: usize) -> bool {
         let bytes = answer.encoded_len();
-        bytes <= SMALL_OUTCOME_BYTES_MAX
-            || self.inputs.lock().bytes + bytes <= self.answers_bytes_max / 2
+        bytes <= SMALL_OUTCOME_BYTES_MAX || self.inputs.lock().bytes + bytes <= bytes_max
     }
 
     /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.

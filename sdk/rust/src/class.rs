@@ -4,7 +4,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::object::{self, CallError, Due, Object};
-use crate::storage;
 
 /// Declares methods of a class, so that the compiler checks their calls.
 ///
@@ -194,7 +193,14 @@ pub(crate) fn with_typed_error<R, E: DeserializeOwned>(
     result: Result<R, CallError>,
 ) -> Result<R, CallError<E>> {
     result.map_err(|error| match error {
-        CallError::Method(json) => CallError::Method(storage::from_json(method, json.as_bytes())),
+        CallError::Method(json) => match object::parse("error", method, json.as_bytes()) {
+            Ok(error) => CallError::Method(error),
+            Err(detail) => CallError::Problem {
+                code: "function-error".to_owned(),
+                detail,
+            },
+        },
+        CallError::UnexpectedResult(detail) => CallError::UnexpectedResult(detail),
         CallError::Problem { code, detail } => CallError::Problem { code, detail },
     })
 }
@@ -242,5 +248,15 @@ mod tests {
         let failed = Err::<(), _>(CallError::Method(r#"["tea",3]"#.to_owned()));
         let typed = CallError::Method(("tea".to_owned(), 3));
         assert_eq!(with_typed_error("take-all", failed), Err(typed));
+    }
+
+    #[test]
+    fn error_of_another_type_is_a_problem() {
+        let failed = Err::<(), _>(CallError::Method("3".to_owned()));
+        let Err(CallError::<bool>::Problem { code, detail }) = with_typed_error("pay", failed) else {
+            panic!("3 is no bool");
+        };
+        assert_eq!(code, "function-error");
+        assert!(detail.starts_with("the error of pay is no bool"), "{detail}");
     }
 }

@@ -26,18 +26,23 @@ pub enum Due {
     At(SystemTime),
 }
 
-/// Why a call has no result. The called method has stored nothing.
+/// The number of characters that an error quotes from the JSON parser. The parser can repeat a whole value of the called class.
+const PARSE_ERROR_CHARS_MAX: usize = 200;
+
+/// Why a call has no result. Except for [`Self::UnexpectedResult`], the called method has stored nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallError<E = String> {
     /// The method returned its own error: with the type that [`class!`](crate::class!) declares, otherwise as JSON text.
     Method(E),
-    /// The method could not run or was aborted.
+    /// The method could not run or was aborted. The code is `function-error` if its own error does not have the declared type.
     Problem {
         /// A stable code, such as `not-found` or `denied`.
         code: String,
         /// A description for people.
         detail: String,
     },
+    /// The method **has succeeded** and stored its writes, but its result does not have the declared type. The text describes the difference.
+    UnexpectedResult(String),
 }
 
 impl<E: fmt::Display> fmt::Display for CallError<E> {
@@ -45,6 +50,7 @@ impl<E: fmt::Display> fmt::Display for CallError<E> {
         match self {
             Self::Method(error) => write!(f, "the method returned {error}"),
             Self::Problem { code, detail } => write!(f, "{detail} ({code})"),
+            Self::UnexpectedResult(detail) => write!(f, "the method succeeded, but {detail}"),
         }
     }
 }
@@ -74,10 +80,7 @@ impl Object {
     /// The call is committed when its result arrives, also if this method fails later. So make calls last.
     ///
     /// # Errors
-    /// If the method returns an error or cannot run.
-    ///
-    /// # Panics
-    /// If the result is not an `R`. This ends the call of this method.
+    /// If the method returns an error or cannot run, or if its result is not an `R`.
     pub fn call<R: DeserializeOwned>(
         &self,
         method: &str,
@@ -151,11 +154,23 @@ fn call<R: DeserializeOwned>(
             detail: problem.detail,
         },
     })?;
+    parse_result(method, &json)
+}
+
+/// Parses the result of a call. It does not panic: the called class chooses the result, and a panic would drop the writes of a
+/// caller whose earlier calls stand.
+pub(crate) fn parse_result<R: DeserializeOwned>(method: &str, json: &[u8]) -> Result<R, CallError> {
     // a method without a result returns no bytes
-    Ok(storage::from_json(
-        method,
-        if json.is_empty() { b"null" } else { &json },
-    ))
+    let json = if json.is_empty() { b"null" } else { json };
+    parse("result", method, json).map_err(CallError::UnexpectedResult)
+}
+
+/// Parses the `part` of a method's answer, its result or its error. The error describes the difference.
+pub(crate) fn parse<T: DeserializeOwned>(part: &str, method: &str, json: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(json).map_err(|error| {
+        let (expected, error) = (std::any::type_name::<T>(), error.to_string());
+        format!("the {part} of {method} is no {expected}: {error:.PARSE_ERROR_CHARS_MAX$}")
+    })
 }
 
 fn send(to: &ObjectRef, method: &str, payload: &[u8], options: Options) {
@@ -191,6 +206,21 @@ mod tests {
     fn arguments_are_a_json_array() {
         assert_eq!(to_payload("m", &(3, "red")), br#"[3,"red"]"#);
         assert_eq!(to_payload("m", &()), b"");
+    }
+
+    #[test]
+    fn result_of_another_type_is_an_error() {
+        assert_eq!(parse_result("count", b"3"), Ok(3_u8));
+        assert_eq!(parse_result("reset", b""), Ok(()));
+        let long_text = format!("{:?}", "x".repeat(100_000));
+        let deep = "[".repeat(100_000);
+        for json in [&b""[..], b"256", b"\xff", long_text.as_bytes(), deep.as_bytes()] {
+            let Err(CallError::UnexpectedResult(detail)) = parse_result::<u8>("count", json) else {
+                panic!("{json:?} is no u8");
+            };
+            let reason = detail.strip_prefix("the result of count is no u8: ");
+            assert!(reason.unwrap().len() <= PARSE_ERROR_CHARS_MAX, "{detail}");
+        }
     }
 
     #[test]

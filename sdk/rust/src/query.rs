@@ -105,10 +105,15 @@ impl FoundObject {
     /// The value of a requested field. None if the object does not have it, or if it is too large for a page.
     ///
     /// # Panics
-    /// If the value is not a `T`. This ends the call.
+    /// If the value is not a `T`. This ends the call. For a class of another team, use [`Self::field_bytes`].
     pub fn field<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        self.field_bytes(key).map(|json| storage::from_json(key, json))
+    }
+
+    /// Like [`Self::field`], but returns the stored bytes. They need not be JSON.
+    pub fn field_bytes(&self, key: &str) -> Option<&[u8]> {
         let value = self.0.fields.iter().find(|(own, _)| own == key);
-        value.map(|(_, json)| storage::from_json(key, json))
+        value.map(|(_, bytes)| &bytes[..])
     }
 }
 
@@ -145,5 +150,6 @@ mod tests {
             (found.field("due"), found.field::<u8>("name")),
             (Some(5), None)
         );
+        assert_eq!(found.field_bytes("due"), Some(&b"5"[..]));
     }
 }

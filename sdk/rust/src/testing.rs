@@ -29,8 +29,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::class::with_typed_error;
-use crate::object::to_payload;
-use crate::{CallError, Target, storage};
+use crate::object::{parse_result, to_payload};
+use crate::{CallError, Target};
 
 /// Time for which a call is repeated while the server starts again.
 const RETRY_TIME: Duration = Duration::from_secs(30);
@@ -127,7 +127,7 @@ impl TestServer {
     /// Calls a function of a class, which runs without an object. `arguments` is a tuple such as `(3, "red")`, or `()`.
     ///
     /// # Errors
-    /// If the function returns an error or cannot run.
+    /// If the function returns an error or cannot run, or if its result is not an `R`.
     pub fn call<R: DeserializeOwned>(
         &self,
         class: &str,
@@ -197,11 +197,7 @@ impl TestServer {
             sleep(RETRY_PAUSE);
         };
         if status < 300 {
-            // a method without a result returns no bytes
-            return Ok(storage::from_json(
-                method,
-                if body.is_empty() { b"null" } else { &body },
-            ));
+            return parse_result(method, &body);
         }
         let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
@@ -230,10 +226,7 @@ impl TestObject<'_> {
     /// Calls a method and waits for the result. `arguments` is a tuple such as `(3, "red")`, or `()`.
     ///
     /// # Errors
-    /// If the method returns an error or cannot run.
-    ///
-    /// # Panics
-    /// If the result is not an `R`.
+    /// If the method returns an error or cannot run, or if its result is not an `R`.
     pub fn call<R: DeserializeOwned>(
         &self,
         method: &str,

@@ -73,8 +73,10 @@ impl Guest for Component {
     // method again. The call then returns the same result, and charges nothing.
     fn pay(wallet: String) -> Result<(), String> {
         expect_status(RESERVED)?;
-        let charged = remote::<Wallet>(wallet).charge(TOTAL.get());
-        charged.map_err(|error| refusal(error, "there is not enough money in the wallet"))?;
+        match remote::<Wallet>(wallet).charge(TOTAL.get()) {
+            Ok(_) | Err(CallError::UnexpectedResult(_)) => {}
+            Err(error) => return Err(refusal(error, "there is not enough money in the wallet")),
+        }
         cancel_timer(RELEASE);
         STATUS.set(&PAID.to_owned());
         Ok(())
@@ -132,7 +134,7 @@ fn pay_within() -> Duration {
 fn refusal(error: CallError, reason: &str) -> String {
     match error {
         CallError::Method(_) => reason.to_owned(),
-        CallError::Problem { detail, .. } => detail,
+        CallError::Problem { detail, .. } | CallError::UnexpectedResult(detail) => detail,
     }
 }
 

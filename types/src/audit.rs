@@ -1,5 +1,7 @@
 //! Describes the operations of administrators and deployers for the audit log. A description contains no secret.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::access::{ChangeKey, KeyChange, TokenHash};
@@ -138,6 +140,11 @@ fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
         .iter()
         .map(|entry| entry.name.as_str())
         .collect();
+    let receivers = |has_values: bool| -> BTreeSet<&str> {
+        let triggers = settings.triggers.iter();
+        let triggers = triggers.filter(|trigger| trigger.values == has_values);
+        triggers.map(|trigger| trigger.class.as_str()).collect()
+    };
     json!({
         "percent": percent,
         "force": deploy.force,
@@ -148,6 +155,9 @@ fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
         "methods": allowed(settings.public_methods.clone().map(|list| list.names)),
         "functions": settings.public_functions,
         "atomic_callers": access.atomic_callers.map(|list| list.patterns),
+        "triggers": receivers(false),
+        "triggers_with_values": receivers(true),
+        "sockets_without_read": settings.socket.as_ref().map(|socket| socket.allows_without_read),
         "config": config,
     })
 }

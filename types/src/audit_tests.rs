@@ -273,6 +273,14 @@ fn deployment_names_its_security_settings() {
         functions = ["quote"]
         [class.config]
         LEVEL = "hidden"
+        [class.socket]
+        on_connect = "join"
+        needs_read = false
+        [[class.trigger]]
+        on = ["update"]
+        field = "balance"
+        values = true
+        call = { class = "A", object = "log", method = "record" }
     "#;
     let settings = crate::manifest::Manifest::parse(manifest).unwrap().settings;
     let origins = settings.http_origins.clone();
@@ -284,7 +292,7 @@ fn deployment_names_its_security_settings() {
         serde_json::from_str::<Value>(&operation.details).unwrap(),
         json!({
             "http": origins, "classes": "(none)", "callers": ["B*"], "atomic_callers": ["Bank"], "config": ["LEVEL"],
-            "methods": "(none)", "functions": ["quote"],
+            "methods": "(none)", "functions": ["quote"], "triggers_with_values": ["A"], "sockets_without_read": true,
         })
     );
 }

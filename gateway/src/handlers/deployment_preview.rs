@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{
-    Class, Colocation, ConfigValue, InstancePolicy, Schedule, SocketMethods, StuckTurnPolicy,
-    Trigger,
+    Class, Colocation, ConfigValue, InstancePolicy, MissedRuns, Schedule, SocketMethods,
+    StuckTurnPolicy, Trigger,
 };
 use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::wire::Deployed;
@@ -188,12 +188,17 @@ fn schedule_text(schedule: &Schedule) -> String {
         object,
         method,
         arguments,
-        ..
+        name: _,
+        missed: _,
     } = schedule;
     let object = object
         .as_ref()
         .map_or_else(String::new, |object| format!("{object}."));
-    format!("{cron} ({timezone}): {object}{method} {arguments}")
+    let missed = match schedule.missed() {
+        MissedRuns::RunOnce => "",
+        MissedRuns::Skip => "; skips missed times",
+    };
+    format!("{cron} ({timezone}): {object}{method} {arguments}{missed}")
 }
 
 fn socket_text(socket: &SocketMethods) -> String {
@@ -221,8 +226,10 @@ fn trigger_text(trigger: &Trigger) -> String {
         class,
         object,
         method,
-        ..
+        values,
+        on: _,
     } = trigger;
+    let values = if *values { " with values" } else { "" };
     let object = object
         .as_ref()
         .map_or_else(String::new, |object| format!("/{object}"));
@@ -231,7 +238,7 @@ fn trigger_text(trigger: &Trigger) -> String {
         .map(|event| format!("{event:?}").to_lowercase())
         .collect();
     format!(
-        "{} of {subject} calls {class}{object}.{method}",
+        "{} of {subject} calls {class}{object}.{method}{values}",
         events.join(" or ")
     )
 }
@@ -261,6 +268,28 @@ mod tests {
         let lost = listed.iter().filter(|change| change.after.is_none());
         let names: Vec<_> = lost.map(|change| change.name.as_str()).collect();
         assert_eq!(names, ["key calls", "key deploys", "key reads"]);
+    }
+
+    #[test]
+    fn values_of_a_trigger_and_missed_times_are_listed() {
+        let of = |values, missed: MissedRuns| {
+            let trigger = Trigger {
+                values,
+                ..Trigger::default()
+            };
+            let schedule = Schedule {
+                missed: missed as i32,
+                ..Schedule::default()
+            };
+            let both = ClassSettings {
+                triggers: vec![trigger],
+                schedules: vec![schedule],
+                ..ClassSettings::default()
+            };
+            settings(&class(&[], both))
+        };
+        let listed = changes(of(false, MissedRuns::RunOnce), of(true, MissedRuns::Skip));
+        assert_eq!(listed.len(), 2);
     }
 
     #[test]

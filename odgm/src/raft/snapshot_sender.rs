@@ -110,12 +110,13 @@ pub(super) async fn send(
         SnapshotData::Withheld => return Err(SPLITTING.to_owned()),
     };
     check_state(&view)?;
+    // Before the wait: the replica needs the entries after the view.
+    let _pin = senders.log_pins.pin(to.group);
     let _slot = senders
         .slots
         .acquire()
         .await
         .map_err(|error| error.to_string())?;
-    let _pin = senders.log_pins.pin(to.group);
     tracing::info!(group = to.group, target = %format_args!("{:016x}", to.node), "sending a snapshot");
     let mut transfer = SnapshotTransfer {
         rpc,

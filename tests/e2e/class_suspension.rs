@@ -191,11 +191,11 @@ async fn quarantined_method_does_not_run(server: Server) {
         .await
         .problem(Code::Suspended);
     post(&class.object("s"), &receiver).await;
-    class
-        .object("other")
-        .invoke("bump", json!({}))
-        .await
-        .expect(204);
+    let other = class.object("other");
+    let submit = |method, arguments: Value| later(other.method(method).json(&arguments)).send();
+    submit("note", json!([1])).await.problem(Code::Suspended);
+    let next = accepted(&submit("bump", json!([])).await);
+    assert_eq!(decided(&class, &next).await["state"], "done");
     receiver.get().await.problem(Code::NotFound);
     quarantine("note", "off").await.ok();
     arrives(&receiver).await;

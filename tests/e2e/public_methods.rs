@@ -126,19 +126,15 @@ async fn waiting_call_does_not_reach_a_method_that_is_no_longer_public(kind: Kin
     let manifest = "allow.functions = ['touch']";
     let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
     let user = class.through(&key(&root, &["call".into()]).await.1);
-    let quarantines = ["add", "touch"].map(|name| format!("{}/quarantine/{name}", class.path()));
-    for quarantine in &quarantines {
-        root.put(quarantine).send().await.expect(204);
-    }
+    let read_only = format!("{}/read-only", class.path());
+    root.put(&read_only).send().await.expect(204);
     let add = user.object("o").method("add").json(&json!({ "by": 1 }));
     let mut waiting = Vec::new();
     for call in [add, user.function("touch")] {
         waiting.push(accepted(&later(call).send().await));
     }
     class.redeploy(guests::prober(), PUBLIC).await.expect(201);
-    for quarantine in &quarantines {
-        root.delete(quarantine).send().await.expect(204);
-    }
+    root.delete(&read_only).send().await.expect(204);
     for id in &waiting {
         let outcome = decided(&user, id).await;
         assert_eq!(outcome["problem"]["code"], "denied", "{outcome}");

@@ -22,7 +22,8 @@ const RETRY_AFTER_MS: u64 = 1_000;
 /// Accepts an invocation. Once this returns, it is durable and will run.
 ///
 /// # Errors
-/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `overloaded`, `disk-full`, `not-leader`, `no-quorum`.
+/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `suspended`, `overloaded`, `disk-full`,
+/// `not-leader`, `no-quorum`.
 pub(crate) async fn submit(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -55,6 +56,8 @@ pub(crate) async fn submit(
     if let Some(earlier) = earlier(turns, &location, running, &key, deadline).await? {
         return Ok(earlier);
     }
+    // It would wait at the head of its queue, and block the calls of other clients and methods.
+    turns.locator.catalog().check_method(&class, &method)?;
     let retention_ms = key.retention_ms(&loaded.class.settings.limits);
     location
         .partition

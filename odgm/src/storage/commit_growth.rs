@@ -331,6 +331,18 @@ fn list_bytes<'i, M: Message + 'i>(items: impl IntoIterator<Item = &'i M>) -> us
     items.into_iter().map(item_bytes).sum()
 }
 
+/// Whether a commit that adds no data deletes an object, fields, timers or a message.
+pub(super) fn deletes_data(commit: &CommitRecord) -> bool {
+    let changes_object = commit.base.version > 0 && commit.change() != Change::Keep;
+    changes_object || commit.settle.is_some() || !commit.cancels.is_empty()
+}
+
+/// Whether a commit removes its message from the queue without a dead letter.
+pub(super) fn consumes_message(commit: &CommitRecord) -> bool {
+    let settle = commit.settle.as_ref();
+    settle.is_some_and(|settle| settle.action() == SettleAction::Consumed)
+}
+
 #[cfg(test)]
 #[path = "commit_growth_tests.rs"]
 mod tests;

@@ -22,22 +22,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use oprc_types::access::{ClassPatterns, Team};
-use oprc_types::error::Problem;
+use oprc_types::error::{BusyObject, Problem};
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{ReportedTeam, TeamStorage, UsageReport};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::commit_growth::{Growth, HOLD_END_BYTES_MAX, growth};
+use super::commit_growth::{Growth, HOLD_END_BYTES_MAX, consumes_message, deletes_data, growth};
 use super::quota_overdrafts::{Overdrafts, Sender};
 use super::quota_usage::{TeamUsage, Usage, by_team, unowned_names};
 use super::records::CommitRecord;
 use super::sender_accounts::{SenderBytes, account_of_class};
 use crate::catalog::ClassTeams;
-use crate::commit::Change;
 use crate::state_machine::holds::HoldChange;
-use crate::state_machine::messaging::{OutgoingMessage, SettleAction};
+use crate::state_machine::messaging::OutgoingMessage;
 
 /// The report of another host counts for this time, so that a failed host stops no messages.
 pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
@@ -306,7 +305,8 @@ impl QuotaChecks<'_> {
         }
     }
 
-    /// Checks that the receivers of the messages of a class may store them, on all hosts.
+    /// Checks that the receivers of the messages of a class may store them, on all hosts. The problem names a receiver of another
+    /// team as its cause. A message whose turn is refused then waits only for a limited time.
     pub(crate) fn check_sends(
         &self,
         class: u64,
@@ -318,9 +318,17 @@ impl QuotaChecks<'_> {
         }
         let account = account_of_class(&self.classes, class);
         let names: BTreeSet<_> = sends.iter().map(|sent| &sent.message.class).collect();
+        let own = self.classes.of(class);
         for usage in self.all_hosts() {
             for name in &names {
-                self.check_receiver_in(usage, name, account, growth)?;
+                let Err(mut problem) = self.check_receiver_in(usage, name, account, growth) else {
+                    continue;
+                };
+                if own.is_some() && own != self.classes.of_name(name) {
+                    let (class, object) = ((*name).clone(), String::new());
+                    problem.busy = Some(Box::new(BusyObject { class, object }));
+                }
+                return Err(problem);
             }
         }
         Ok(())
@@ -478,17 +486,6 @@ fn with_overdraft_detail(problem: Problem) -> Problem {
         problem.detail
     );
     Problem { detail, ..problem }
-}
-
-/// Whether a commit that adds no data deletes an object, fields, timers or a message.
-fn deletes_data(commit: &CommitRecord) -> bool {
-    let changes_object = commit.base.version > 0 && commit.change() != Change::Keep;
-    changes_object || commit.settle.is_some() || !commit.cancels.is_empty()
-}
-
-fn consumes_message(commit: &CommitRecord) -> bool {
-    let settle = commit.settle.as_ref();
-    settle.is_some_and(|settle| settle.action() == SettleAction::Consumed)
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use oprc_types::limits::MIB_U64;
 use oprc_types::wire::Tag;
 
 use super::*;
-use crate::commit::{CommitOutcome, StoredResult};
+use crate::commit::{Change, CommitOutcome, StoredResult};
 use crate::state_machine::holds::{BeginHold, HoldChange, NewInputs};
-use crate::state_machine::messaging::SettleMessage;
+use crate::state_machine::messaging::{SettleAction, SettleMessage};
 use crate::storage::sender_accounts::team_account;
 use crate::testing::commit;
 
@@ -392,6 +392,13 @@ fn other_classes_are_refused_only_if_they_add_to_the_team() {
         };
         assert_eq!(accepted(&atomic), DATA);
     }
+}
+
+#[test]
+fn refusal_names_a_receiver_of_another_team_as_its_cause() {
+    let refusal = |class| check(&quotas(QUOTA + 1), &sending(write(class), "ShopOrder"));
+    let cause = |class| refusal(class).unwrap_err().busy.map(|busy| busy.class);
+    assert_eq!([1, 2, 3].map(cause), [None, Some("ShopOrder".into()), None]);
 }
 
 #[test]

@@ -168,11 +168,16 @@ fn large_answers_of_another_team_are_errors_of_their_calls() {
         }
         let peek = |key| json!([other.name, "o", key]).to_string();
 
-        let before_effects = json!([other.name, "o", "peek", peek("exceeds")]);
-        let told = object.invoke("peek", before_effects).await;
-        assert!(told.expect(200).json().as_str().unwrap().contains("xxx"));
+        let large = json!([other.name, "o", "peek", peek("exceeds")]);
+        let told = object.invoke("peek", large.clone()).await;
+        assert_eq!(told.expect(200).json(), "payload-too-large");
         let many = json!([other.name, vec!["o"; 30], "peek", peek("fits")]);
         object.invoke("peek-many", many).await.expect(204);
+
+        let readonly = format!("readonly = ['peek']\n{limits}");
+        own.redeploy(guests::caller(), &readonly).await.expect(201);
+        let told = object.invoke("peek", large).await;
+        assert!(told.expect(200).json().as_str().unwrap().contains("xxx"));
 
         // the call of a function is an effect, unless the function is read-only
         let manifest = format!("deterministic = ['peek']\nallow.functions = ['peek']\n{limits}");

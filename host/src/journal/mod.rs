@@ -10,6 +10,7 @@ mod clocks;
 mod effect_list;
 mod http_error;
 mod polls;
+mod receiving_response;
 mod record;
 mod request_fingerprint;
 mod response_journal;

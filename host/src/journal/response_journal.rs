@@ -19,13 +19,13 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use wasmtime_wasi_http::Error;
 
-use super::body_digest::{BodyHasher, BodyPrefix};
+use super::body_digest::BodyPrefix;
 use super::http_error::HttpError;
+use super::receiving_response::{ExchangeEnd, Receiving};
 use super::request_fingerprint::other_question;
-use super::response_limits::{count, memory_bytes, too_many_requests, unrecorded};
+use super::response_limits::{PartialRecords, count, memory_bytes, too_many_requests, unrecorded};
 use super::response_record::{
-    PartialResponse, RecordedHead, RecordedHeaders, RequestOutcome, ResponseRecord, WholeResponse,
-    body_bytes, part_bytes,
+    PartialResponse, RecordedHead, RequestOutcome, ResponseRecord, WholeResponse,
 };
 
 /// How long an effect waits for the end of responses that have begun to arrive. Each response delays a turn only once.
@@ -49,6 +49,7 @@ struct State {
     new: BTreeMap<u32, Exchange>,
     /// Counted towards the limit by [`count`].
     bytes: usize,
+    partial: PartialRecords,
     /// Why the run cannot be the same turn.
     failure: Option<Problem>,
     /// The guest no longer runs.
@@ -67,30 +68,6 @@ enum Progress {
     Sent,
     Receiving(Receiving),
     Ended(RequestOutcome),
-}
-
-/// A response that has begun to arrive.
-struct Receiving {
-    head: RecordedHead,
-    body: ReceivedBody,
-    trailers: Option<RecordedHeaders>,
-    /// More has arrived than is stored.
-    has_grown: bool,
-    /// An effect has waited for its end, and then went ahead.
-    is_slow: bool,
-}
-
-enum ReceivedBody {
-    Recorded(Vec<Bytes>),
-    /// It is larger than the journal may be.
-    Hashed(BodyHasher),
-}
-
-/// How a response, or the wait for it, ended.
-enum ExchangeEnd {
-    Received,
-    Failed(HttpError),
-    GivenUp,
 }
 
 /// What the journal knows about the next request of a run.
@@ -132,6 +109,7 @@ pub(crate) struct ResponseRecorder {
 impl ResponseJournal {
     /// The journal of a run that repeats an earlier one with these records.
     pub(super) fn replay(records: Vec<ResponseRecord>) -> Self {
+        let partial = PartialRecords::of(&records);
         // A later record of a request replaces an earlier one.
         let recorded: BTreeMap<_, _> = records
             .into_iter()
@@ -142,6 +120,7 @@ impl ResponseJournal {
             state: Mutex::new(State {
                 recorded,
                 bytes,
+                partial,
                 ..State::default()
             }),
             received: Notify::new(),
@@ -198,14 +177,17 @@ impl ResponseJournal {
     /// Takes the outcomes that are not stored yet. Of a response that has not ended, the digest of what has arrived.
     pub(super) fn take_new(&self) -> Vec<ResponseRecord> {
         let mut taken = Vec::new();
-        self.state.lock().new.retain(|&number, exchange| {
+        let State { new, partial, .. } = &mut *self.state.lock();
+        new.retain(|&number, exchange| {
             let outcome = match &mut exchange.progress {
-                Progress::Receiving(receiving) if receiving.has_grown => {
-                    receiving.has_grown = false;
-                    RequestOutcome::Partial(receiving.partial())
+                Progress::Receiving(receiving) => match receiving.take_new(partial) {
+                    Some(outcome) => outcome,
+                    None => return true,
+                },
+                Progress::Sent => return true,
+                Progress::Ended(outcome) => {
+                    partial.limit(std::mem::replace(outcome, RequestOutcome::GivenUp(())))
                 }
-                Progress::Sent | Progress::Receiving(_) => return true,
-                Progress::Ended(outcome) => std::mem::replace(outcome, RequestOutcome::GivenUp(())),
             };
             let Exchange {
                 request,
@@ -228,7 +210,8 @@ impl ResponseJournal {
     /// The approximate size in memory. Stored outcomes still count: the hold has them.
     pub(super) fn bytes(&self) -> usize {
         let state = self.state.lock();
-        memory_bytes(state.requests as usize + state.recorded.len(), state.bytes)
+        let requests = state.requests as usize + state.recorded.len();
+        memory_bytes(requests, state.bytes + state.partial.bytes())
     }
 
     /// Whether the run has sent every request that an earlier run sent.
@@ -276,14 +259,7 @@ impl ResponseJournal {
 impl State {
     fn is_receiving(&self) -> bool {
         self.new.values().any(|exchange| {
-            matches!(
-                exchange.progress,
-                Progress::Receiving(Receiving {
-                    body: ReceivedBody::Recorded(_),
-                    is_slow: false,
-                    ..
-                })
-            )
+            matches!(&exchange.progress, Progress::Receiving(receiving) if receiving.is_recorded() && !receiving.is_slow)
         })
     }
 
@@ -292,82 +268,6 @@ impl State {
             if let Progress::Receiving(receiving) = &mut exchange.progress {
                 receiving.is_slow = true;
             }
-        }
-    }
-}
-
-impl Receiving {
-    /// Adds a part of the body. `total` is what all responses of the turn count towards the limit.
-    fn add(&mut self, frame: &Frame<Bytes>, total: &mut usize) {
-        self.has_grown = true;
-        if let Some(trailers) = frame.trailers_ref() {
-            let trailers = RecordedHeaders::of(trailers);
-            if count(total, trailers.bytes()) {
-                self.trailers = Some(trailers);
-            } else {
-                self.stop_recording(total);
-            }
-            return;
-        }
-        let Some(data) = frame.data_ref() else { return };
-        if let ReceivedBody::Recorded(parts) = &mut self.body {
-            if count(total, part_bytes(data)) {
-                parts.push(data.clone()); // the client returns no slices of larger buffers
-                return;
-            }
-            self.stop_recording(total);
-        }
-        if let ReceivedBody::Hashed(hasher) = &mut self.body {
-            hasher.add(data);
-        }
-    }
-
-    /// Replaces the recorded body by its digest.
-    fn stop_recording(&mut self, total: &mut usize) {
-        if let ReceivedBody::Recorded(parts) = &self.body {
-            *total -= body_bytes(parts);
-            self.body = ReceivedBody::Hashed(hash(parts));
-        }
-    }
-
-    /// What is recorded of the response as long as it arrives, and if it is too large.
-    fn partial(&self) -> PartialResponse {
-        let body = match &self.body {
-            ReceivedBody::Recorded(parts) => hash(parts).prefix(),
-            ReceivedBody::Hashed(hasher) => hasher.prefix(),
-        };
-        PartialResponse {
-            head: self.head.clone(),
-            body,
-            has_ended: false,
-            failure: None,
-        }
-    }
-
-    fn end(self, end: ExchangeEnd) -> RequestOutcome {
-        let has_ended = matches!(end, ExchangeEnd::Received);
-        let failure = if let ExchangeEnd::Failed(error) = end {
-            Some(error)
-        } else {
-            None
-        };
-        match self {
-            Self {
-                head,
-                body: ReceivedBody::Recorded(body),
-                trailers,
-                ..
-            } => RequestOutcome::Whole(WholeResponse {
-                head,
-                body,
-                trailers,
-                failure,
-            }),
-            hashed => RequestOutcome::Partial(PartialResponse {
-                has_ended,
-                failure,
-                ..hashed.partial()
-            }),
         }
     }
 }
@@ -394,14 +294,7 @@ impl ResponseRecorder {
         };
         let head = RecordedHead::of(head);
         exchange.progress = if count(bytes, head.bytes()) {
-            let body = ReceivedBody::Recorded(Vec::new());
-            Progress::Receiving(Receiving {
-                head,
-                body,
-                trailers: None,
-                has_grown: true,
-                is_slow: false,
-            })
+            Progress::Receiving(Receiving::new(head))
         } else {
             Progress::Ended(RequestOutcome::Unrecorded(()))
         };
@@ -418,7 +311,7 @@ impl ResponseRecorder {
             return false;
         };
         receiving.add(frame, bytes);
-        let is_recorded = matches!(receiving.body, ReceivedBody::Recorded(_));
+        let is_recorded = receiving.is_recorded();
         drop(state);
         if !is_recorded {
             self.journal.received.notify_waiters();
@@ -465,12 +358,4 @@ impl Drop for ResponseRecorder {
     fn drop(&mut self) {
         self.end(ExchangeEnd::GivenUp);
     }
-}
-
-fn hash(parts: &[Bytes]) -> BodyHasher {
-    let mut hasher = BodyHasher::default();
-    for part in parts {
-        hasher.add(part);
-    }
-    hasher
 }

@@ -19,7 +19,8 @@ use wasmtime_wasi_http::Error;
 use super::response_journal::{
     NewExchange, NextRequest, RecordedOutcome, ResponseJournal, ResponseRecorder,
 };
-use super::response_record::{WholeResponse, part_bytes};
+use super::response_limits::{PARTIAL_RECORD_BYTES, PARTIAL_RECORDS_BYTES_MAX};
+use super::response_record::{ResponseRecord, WholeResponse, part_bytes};
 use super::turn_journal::{Clock, Journal};
 
 fn head() -> Parts {
@@ -103,6 +104,66 @@ fn turn_with_too_many_headers_cannot_be_repeated() {
     recorder.complete();
     let problem = again(&journal).next("a".into()).err().unwrap();
     assert_eq!(problem.kind(), Code::NondeterministicRerun);
+}
+
+/// This many partial records of [`large_head`] reach their limit.
+const PARTIAL_RECORDS_MAX: usize = 128;
+
+fn large_head() -> Parts {
+    // the head and its header each count as much as an empty part
+    let overhead = PARTIAL_RECORD_BYTES + part_bytes(&[]) + part_bytes(b"x-a");
+    let value = "x".repeat(PARTIAL_RECORDS_BYTES_MAX / PARTIAL_RECORDS_MAX - overhead);
+    let mut large = head();
+    large.headers.insert("x-a", value.try_into().unwrap());
+    large
+}
+
+/// What this many effects store, with one byte of the response before each.
+fn trickle(recorder: &ResponseRecorder, effects: usize) -> Vec<ResponseRecord> {
+    recorder.begin(&large_head());
+    let effect = |_| {
+        recorder.add(&data(1));
+        recorder.journal().take_new()
+    };
+    (0..effects).flat_map(effect).collect()
+}
+
+/// Repeats the first request after these records.
+fn repeat(stored: &[ResponseRecord]) -> Result<NextRequest, Code> {
+    let journal = Arc::new(ResponseJournal::replay(stored.to_vec()));
+    journal.next("a".into()).map_err(|problem| problem.kind())
+}
+
+#[test]
+fn slow_response_is_stored_with_a_limited_number_of_effects() {
+    let stored = trickle(&send(&Arc::default()), PARTIAL_RECORDS_MAX);
+    assert!(matches!(repeat(&stored), Ok(NextRequest::New(_))));
+
+    let journal = Arc::default();
+    let recorder = send(&journal);
+    let mut stored = trickle(&recorder, 1_000);
+    assert_eq!(stored.len(), PARTIAL_RECORDS_MAX + 1);
+    assert!(journal.bytes() > PARTIAL_RECORDS_BYTES_MAX && journal.failure().is_none());
+    assert_eq!(repeat(&stored).err(), Some(Code::NondeterministicRerun));
+    recorder.complete();
+    stored.extend(journal.take_new());
+    assert!(matches!(repeat(&stored), Ok(NextRequest::Recorded(_))));
+}
+
+#[test]
+fn reruns_share_the_limit_on_partial_records() {
+    let mut stored = trickle(&send(&Arc::default()), 1);
+    for _ in 0..PARTIAL_RECORDS_MAX {
+        let Ok(NextRequest::New(NewExchange { recorder, .. })) = repeat(&stored) else {
+            panic!("the request is sent again")
+        };
+        recorder.begin(&large_head());
+        recorder.add(&data(HTTP_RECORDED_BYTES_MAX));
+        let journal = recorder.journal().clone();
+        recorder.complete();
+        stored.extend(journal.take_new());
+    }
+    assert_eq!(repeat(&stored).err(), Some(Code::NondeterministicRerun));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Records the inputs of a run, and gives a later run the same ones.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -47,6 +47,8 @@ struct Inputs {
     new: Vec<Bytes>,
     /// Size of all answers of the turn.
     bytes: usize,
+    /// Size of the answers that this run has got from each other owner, without those that can have a digest.
+    foreign_bytes: HashMap<u64, usize>,
     polls: Polls,
     /// The configuration that this run or an earlier one has read.
     config: Option<ConfigRecord>,
@@ -313,18 +315,29 @@ impl Journal {
     /// Whether the outcome of a method of another owner is to be recorded whole. Otherwise its digest is. So the other owner
     /// cannot use up the limit of [`Self::record`] with large results.
     pub(crate) fn has_room_for_outcome(&self, outcome: &Answer) -> bool {
-        self.has_room(outcome, WHOLE_OUTCOMES_BYTES_MAX)
+        let bytes = outcome.encoded_len();
+        bytes <= SMALL_OUTCOME_BYTES_MAX
+            || self.inputs.lock().bytes + bytes <= WHOLE_OUTCOMES_BYTES_MAX
     }
 
-    /// Whether an answer of another owner that has no digest may be recorded. These leave half of the limit to the turn's own classes.
-    pub(crate) fn has_room_for_foreign(&self, answer: &Answer) -> bool {
-        self.has_room(answer, self.answers_bytes_max / 2)
-    }
-
-    /// Whether `answer` is small, or keeps all answers within `bytes_max`.
-    fn has_room(&self, answer: &Answer, bytes_max: usize) -> bool {
+    /// Counts an answer of another owner that has no digest, and returns whether it may be recorded. `owner` is a share number.
+    /// One owner can use a third of the limit, so it leaves room for a second one. The last quarter is for the turn's own classes.
+    pub(crate) fn admit_foreign(&self, owner: u64, answer: &Answer) -> bool {
         let bytes = answer.encoded_len();
-        bytes <= SMALL_OUTCOME_BYTES_MAX || self.inputs.lock().bytes + bytes <= bytes_max
+        let mut inputs = self.inputs.lock();
+        let is_in_total = inputs.bytes + bytes <= self.answers_bytes_max / 4 * 3;
+        let used = inputs.foreign_bytes.entry(owner).or_default();
+        let is_in_share = *used + bytes <= self.answers_bytes_max / 3;
+        let is_admitted = bytes <= SMALL_OUTCOME_BYTES_MAX || (is_in_total && is_in_share);
+        if is_admitted {
+            *used += bytes;
+        }
+        is_admitted
+    }
+
+    /// Counts an answer that an earlier run has got from another owner, for [`Self::admit_foreign`].
+    pub(crate) fn count_recorded_foreign(&self, owner: u64, answer: &Answer) {
+        *self.inputs.lock().foreign_bytes.entry(owner).or_default() += answer.encoded_len();
     }
 
     /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.

@@ -203,6 +203,24 @@ fn answers_of_a_turn_are_limited_over_all_its_runs() {
 }
 
 #[test]
+fn other_owners_leave_room_for_each_other_and_for_own_classes() {
+    // A tag and a length precede the payload.
+    let answer = |bytes: usize| Answer::Returned(vec![0; bytes - 2].into());
+    let journal = Journal::new(SEED);
+    let third = TURN_ANSWERS_BYTES_MAX / 3;
+    journal.count_recorded_foreign(1, &answer(100));
+    *journal.inputs.lock().foreign_bytes.get_mut(&1).unwrap() += third - 200;
+    assert!(!journal.admit_foreign(1, &answer(101)));
+    assert!(journal.admit_foreign(1, &answer(100)));
+    assert!(!journal.admit_foreign(1, &answer(SMALL_OUTCOME_BYTES_MAX + 1)));
+    assert!(journal.admit_foreign(1, &answer(SMALL_OUTCOME_BYTES_MAX)));
+
+    journal.inputs.lock().bytes = TURN_ANSWERS_BYTES_MAX / 4 * 3 - 100;
+    assert!(!journal.admit_foreign(2, &answer(101)));
+    assert!(journal.admit_foreign(2, &answer(100)));
+}
+
+#[test]
 fn loop_that_waits_for_a_clock_records_few_readings() {
     let journal = Journal::new(SEED);
     let mut now = 0;

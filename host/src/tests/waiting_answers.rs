@@ -23,6 +23,8 @@ use crate::fairness::Shareholder;
 use crate::requests::invoke::invoke;
 
 const RESULT_BYTES: usize = 4 * MIB;
+/// Another team may return this much. It is a multiple of the step in which answers count.
+const ACCEPTED_BYTES: usize = MIB / 2;
 
 /// Answers one call, when the test allows it.
 #[derive(Default)]
@@ -82,11 +84,11 @@ async fn until(condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn answer_counts_until_its_caller_takes_it() {
     let host = TestHost::new().await;
-    let (run, callee) = paused_caller(&host, vec![0; RESULT_BYTES].into()).await;
+    let (run, callee) = paused_caller(&host, vec![0; ACCEPTED_BYTES].into()).await;
     let in_use = || host.runtime.usage().memory_bytes;
     let before = in_use();
     callee.may_answer.cancel();
-    until(|| in_use() >= before + RESULT_BYTES).await;
+    until(|| in_use() >= before + ACCEPTED_BYTES).await;
     run.await.unwrap();
     until(|| in_use() == 0).await;
     host.odgm.shutdown().await;

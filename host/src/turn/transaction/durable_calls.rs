@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use oprc_types::wire::{
     Answer as Reply, EffectState, Invoked, Op, WaitingCaller, WithdrawCall, WithdrawnCall,
     WithdrawnState,
@@ -23,6 +22,7 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::answer_memory::{AnswerShare, RequestError, receive};
+use super::foreign_answers::{answer_of, limit_size, owner_number};
 use super::nested_calls::{CallPlan, OutgoingCall, failure, send, withdrawn};
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Question};
@@ -68,6 +68,12 @@ pub(super) async fn call(
     hold: &TurnHold,
 ) -> Result<CallOutcome, Problem> {
     let subject = &question.callee;
+    let other_owner = match &plan {
+        CallPlan::Send(outgoing) if !outgoing.is_trusted => {
+            Some(owner_number(&client, &outgoing.callee.class))
+        }
+        _ => None,
+    };
     let question = match hold
         .journal()
         .ask(&[b"call", subject.as_bytes(), &question.payload])?
@@ -78,7 +84,12 @@ pub(super) async fn call(
                 .filter(|outcome| answer_of(outcome).digest() == digest)
                 .ok_or_else(|| other_outcome(subject));
         }
-        Asked::Recorded(answer) => return recorded_outcome(answer),
+        Asked::Recorded(answer) => {
+            if let Some(owner) = other_owner {
+                hold.journal().count_recorded_foreign(owner, &answer);
+            }
+            return recorded_outcome(answer);
+        }
         Asked::New(question) => question,
     };
     if let Some(replaced) = replaced
@@ -97,13 +108,9 @@ pub(super) async fn call(
         CallPlan::Send(outgoing) => outgoing,
         CallPlan::Reject(problem) => return record(hold, question, CallOutcome::Failed(problem)),
     };
-    let is_trusted = outgoing.is_trusted;
-    let limited = |outcome| {
-        if is_trusted {
-            outcome
-        } else {
-            limit_size(hold, subject, outcome)
-        }
+    let limited = |outcome| match other_owner {
+        Some(owner) => limit_size(hold, owner, subject, outcome),
+        None => outcome,
     };
     if outgoing.reads_only() {
         hold.before_read(until).await?;
@@ -138,7 +145,7 @@ pub(super) async fn call(
             CallOutcome::Failed(problem) => is_outcome(problem),
         };
         if is_stored {
-            if !is_trusted {
+            if other_owner.is_some() {
                 record_foreign(&client, hold, question, &outcome)?;
             }
             outcome
@@ -365,24 +372,6 @@ fn withdrawal_outcome(
     }
 }
 
-/// Replaces a large outcome of another owner's function or read-only method by an error that the guest can handle. Otherwise that owner could
-/// end the turn after its effects, by the limit on its answers or its memory.
-fn limit_size(hold: &TurnHold, subject: &str, outcome: CallOutcome) -> CallOutcome {
-    let bytes = match &outcome {
-        CallOutcome::Returned(payload) => payload.len(),
-        CallOutcome::Failed(problem) => problem.error.len(),
-    };
-    let limit = if hold.has_effects() && bytes > NESTED_RESULT_BYTES_MAX {
-        format!("after an effect, another team may return {NESTED_RESULT_BYTES_MAX}")
-    } else if hold.journal().has_room_for_foreign(&answer_of(&outcome)) {
-        return outcome;
-    } else {
-        "another team may use only half of the limit on a turn's answers".to_owned()
-    };
-    let detail = format!("the result of {subject} has {bytes} bytes; {limit}");
-    CallOutcome::Failed(Problem::new(Code::PayloadTooLarge, detail))
-}
-
 /// Records an outcome that no callee stores.
 ///
 /// # Errors
@@ -414,13 +403,6 @@ fn record_foreign(
         journal.record(question, Answer::Digest(answer.digest()))
     } else {
         Ok(())
-    }
-}
-
-fn answer_of(outcome: &CallOutcome) -> Answer {
-    match outcome {
-        CallOutcome::Returned(payload) => Answer::Returned(payload.clone()),
-        CallOutcome::Failed(problem) => Answer::Failed(problem.clone()),
     }
 }
 

@@ -14,6 +14,7 @@ use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
 use tokio::time::{Instant, timeout_at};
 
 use super::answer_memory::AnswerShare;
+use super::foreign_answers::{FOREIGN_ANSWERS_LIMIT, owner_number};
 use super::object_queries::check_query;
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Journal, OptionalBytes, Question};
@@ -102,15 +103,32 @@ impl GuestReads {
     }
 
     /// Asks the journal. A recorded answer counts as a step, so that a run that reads more has more steps.
-    fn ask(&self, journal: &Journal, question: &[&[u8]]) -> Result<Asked, Problem> {
+    fn ask(
+        &self,
+        journal: &Journal,
+        class: &ClassName,
+        question: &[&[u8]],
+    ) -> Result<Asked, Problem> {
         let asked = journal.ask(question)?;
-        if matches!(asked, Asked::Recorded(_)) {
+        if let Asked::Recorded(answer) = &asked {
             self.foreign_waits.add_recorded_answer();
+            if let Some(owner) = self.other_owner(class) {
+                journal.count_recorded_foreign(owner, answer);
+            }
         }
         Ok(asked)
     }
 
-    /// Records the answer to a read in `class`. Another owner decides about its size, so one that does not fit counts as refused.
+    /// The owner of `class`, unless that is the owner of the reading class.
+    fn other_owner(&self, class: &ClassName) -> Option<u64> {
+        let is_own = self
+            .access
+            .has_same_owner(self.class.as_str(), class.as_str());
+        (!is_own).then(|| owner_number(&self.client, class))
+    }
+
+    /// Records the answer to a read in `class`. Another owner decides about its size, so one that does not fit into the part of
+    /// the journal for other owners counts as refused.
     fn record(
         &self,
         journal: &Journal,
@@ -118,14 +136,17 @@ impl GuestReads {
         question: Question,
         answer: Answer,
     ) -> Result<(), Problem> {
-        journal.record(question, answer).inspect_err(|_| {
-            if !self
-                .access
-                .has_same_owner(self.class.as_str(), class.as_str())
-            {
-                self.foreign_waits.set_unreadable(class);
-            }
-        })
+        let Some(owner) = self.other_owner(class) else {
+            return journal.record(question, answer);
+        };
+        let recorded = if journal.admit_foreign(owner, &answer) {
+            journal.record(question, answer)
+        } else {
+            let detail =
+                format!("the method has read too much in {class}; {FOREIGN_ANSWERS_LIMIT}");
+            Err(Problem::new(Code::WriteLimit, detail))
+        };
+        recorded.inspect_err(|_| self.foreign_waits.set_unreadable(class))
     }
 
     /// Runs a read in `class`, if it is allowed. `read` is a function, so that this future has only one copy of the read's.
@@ -176,7 +197,7 @@ impl RemoteObjects for GuestReads {
                 return self.read_field(class, object, key, until).await;
             };
             let parts = [class.as_str(), object.as_str(), key.as_str()].map(str::as_bytes);
-            match self.ask(journal, &[b"get", parts[0], parts[1], parts[2]])? {
+            match self.ask(journal, class, &[b"get", parts[0], parts[1], parts[2]])? {
                 Asked::Recorded(Answer::Field(OptionalBytes { value })) => Ok(value),
                 Asked::Recorded(_) => Err(Answer::unexpected()),
                 Asked::New(question) => {
@@ -210,7 +231,7 @@ impl RemoteObjects for GuestReads {
             };
             let parts = [class.as_str(), prefix, after].map(str::as_bytes);
             let question = [b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()];
-            match self.ask(journal, &question)? {
+            match self.ask(journal, class, &question)? {
                 Asked::Recorded(Answer::Objects(ObjectPage { items, more, .. })) => {
                     Ok((items, more))
                 }
@@ -260,7 +281,7 @@ impl RemoteObjects for GuestReads {
                         .chain(&query.fields)
                         .map(String::as_bytes),
                 );
-                self.ask(journal, &question)?
+                self.ask(journal, class, &question)?
             };
             match asked {
                 Asked::Recorded(Answer::Matches(page)) => Ok(page),

@@ -4,6 +4,8 @@
 //! whose effects stand. Such a turn commits without the refused messages, and its own class gets a dead letter. If the receiver
 //! got the dead letters, a sender that it does not accept could fill its storage quota.
 
+use std::collections::BTreeSet;
+
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
@@ -83,8 +85,15 @@ impl ReceiverCheck {
         snapshot: &TurnSnapshot,
         cancels: &mut Vec<String>,
     ) -> Result<(), Problem> {
-        for name in self.dropped_timers.iter().map(FieldKey::as_str) {
-            if snapshot.has_timer(name)? && !cancels.iter().any(|cancelled| cancelled == name) {
+        if self.dropped_timers.is_empty() {
+            return Ok(());
+        }
+        let mut replaced: BTreeSet<_> = self.dropped_timers.iter().map(FieldKey::as_str).collect();
+        for cancelled in &*cancels {
+            replaced.remove(cancelled.as_str());
+        }
+        for name in replaced {
+            if snapshot.has_timer(name)? {
                 cancels.push(name.to_owned());
             }
         }

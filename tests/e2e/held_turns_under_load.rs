@@ -1,6 +1,8 @@
 //! A client cannot make the host give up held turns by keeping their class busy, nor pile up any number of them.
 
+use std::cell::{Cell, RefCell};
 use std::future::ready;
+use std::sync::{Mutex, PoisonError};
 use std::thread::available_parallelism;
 
 use futures::future::join_all;
@@ -9,15 +11,22 @@ use oprc_tests::{Class, Kind, Reply, Server, eventually, guests, run};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::async_invocations::{accepted, decided, later};
+use crate::async_invocations::{accepted, decided, later, read_invocation};
 use crate::authorization::{closed, key};
-use crate::held_turns::held;
+use crate::held_turns::{act, held};
 
 /// About 100 ms of processor time.
 const ROUNDS: u64 = 150_000_000;
 /// Concurrent calls for each processor. This load makes each call exceed `wall_ms`.
 const LOAD_PER_PROCESSOR: usize = 60;
 const LOAD_MAX: usize = 400;
+
+/// Runs a test that keeps all processors busy. Two of these at once would leave too little time for the turns that they wait for.
+fn run_alone(test: impl Future<Output = ()>) {
+    static PROCESSORS: Mutex<()> = Mutex::new(());
+    let _processors = PROCESSORS.lock().unwrap_or_else(PoisonError::into_inner);
+    run(test);
+}
 
 /// Starts a server whose gateway admits all calls.
 async fn start() -> Server {
@@ -43,7 +52,7 @@ fn load(class: &Class) -> JoinSet<()> {
 
 #[test]
 fn turns_with_effects_finish_in_a_busy_class() {
-    run(async {
+    run_alone(async {
         let server = start().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let manifest = "[class.limits]\ncpu_ms = 10000\nwall_ms = 1500";
@@ -89,7 +98,7 @@ fn turns_with_effects_finish_in_a_busy_class() {
 
 #[test]
 fn reruns_whose_callees_compute_do_not_starve_another_client() {
-    run(async {
+    run_alone(async {
         let (server, root) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let manifest = "[class.limits]\ncpu_ms = 10000\nwall_ms = 4000";
@@ -195,5 +204,135 @@ fn asynchronous_calls_with_stuck_turns_delay_no_other_client() {
             "overloaded"
         );
         assert_eq!(decided(&honest, &next).await["state"], "done");
+    });
+}
+
+#[test]
+fn messages_for_an_unfinished_turn_delay_no_others_and_all_run_after_it() {
+    /// More than can wait in memory.
+    const SENDERS: usize = 600;
+    run(async {
+        let server = start().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "readonly = ['peek']\nturns.on_stuck = 'hold'\ngrid = { partitions = 1, replicas = 1 }\nlimits.wall_ms = 60000";
+        let class = Class::deploy(&server, "Held", guests::caller(), manifest).await;
+        let other = Class::deploy(&server, "Other", guests::caller(), "").await;
+        let mailer = Class::deploy(&server, "Mailer", guests::mailer(), "").await;
+        let object = class.object("held");
+        let arguments = json!([other.name, "called", "add", "[1]", 3_600_000]);
+        eventually("the turn is unfinished", || async {
+            let call = object.method("ask-and-linger").json(&arguments);
+            let _ = call.header("x-request-timeout-ms", 1_000).send().await;
+            held(&server, &class).await.pop()
+        })
+        .await;
+
+        let send = async |sender: usize, to: &str| {
+            let sender = mailer.object(sender.to_string());
+            let message = json!([class.name, to, "add", "[1]", 0, null]);
+            sender.invoke("post", message).await.expect(204);
+        };
+        let sends = stream::iter(0..SENDERS).map(|sender| send(sender, "held"));
+        sends.buffer_unordered(20).collect::<()>().await;
+        send(0, "free").await;
+        eventually("the message for another object has run", || async {
+            (class.object("free").get().await.status == 200).then_some(())
+        })
+        .await;
+        let peek = object
+            .method("peek")
+            .json(&json!(["Absent", "o", "get", "[]"]));
+        let peek = accepted(&later(peek).send().await);
+        assert_eq!(decided(&class, &peek).await["state"], "done");
+        let add = accepted(&later(object.method("add").json(&json!([1]))).send().await);
+        eventually("a further call waits on the disk", || async {
+            let waiting = read_invocation(&class, &add).await.to_string();
+            waiting.contains("an earlier turn").then_some(())
+        })
+        .await;
+        let cancel = class.http.post(format!("{add}/cancel"));
+        cancel.send().await.expect(200);
+        assert_eq!(object.get().await.status, 404);
+
+        act(&server, "release", &object, &[]).await;
+        eventually("all messages have run", || async {
+            let has_run = object.get().await.status == 200 && object.fields().await["n"] == SENDERS;
+            has_run.then_some(())
+        })
+        .await;
+    });
+}
+
+#[test]
+fn large_arguments_of_one_client_leave_room_for_the_turns_of_others() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "turns.on_stuck = 'hold'\ngrid = { partitions = 1, replicas = 1 }\nlimits.wall_ms = 60000";
+        let class = Class::deploy(&root, "Large", guests::caller(), manifest).await;
+        let other = Class::deploy(&root, "Other", guests::caller(), "").await;
+        let hostile = class.through(&key(&root, &["call".into()]).await.1);
+        let honest = class.through(&key(&root, &["call".into()]).await.1);
+        let call = |class: &Class, id: usize, ms: u64| {
+            let payload = format!("[1]{}", " ".repeat(1_000_000));
+            let arguments = json!([other.name, id.to_string(), "add", payload, ms]);
+            class
+                .object(id.to_string())
+                .method("ask-and-linger")
+                .json(&arguments)
+        };
+        let next_id = Cell::new(1);
+        eventually("the client has used its room", || async {
+            let call = call(&hostile, next_id.replace(next_id.get() + 1), 3_600_000);
+            let reply = call.header("x-request-timeout-ms", 500).send().await;
+            reply
+                .json()
+                .to_string()
+                .contains("held turns of its client")
+                .then_some(())
+        })
+        .await;
+        call(&honest, 0, 0).send().await.expect(200);
+    });
+}
+
+#[test]
+fn messages_that_call_an_object_with_an_unfinished_turn_are_postponed() {
+    run(async {
+        let server = start().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "grid = { partitions = 1, replicas = 1 }\nlimits.wall_ms = 3000";
+        let class = Class::deploy(&server, "Held", guests::caller(), manifest).await;
+        let slow = "turns.on_stuck = 'hold'\nlimits.wall_ms = 60000";
+        let slow = Class::deploy(&server, "Slow", guests::caller(), slow).await;
+        let linger = json!([slow.name, "called", "add", "[1]", 3_600_000]).to_string();
+        let wait = json!([slow.name, "o", "ask-and-linger", linger]);
+        let submit = async |id: &str, method: &str, arguments: &Value| {
+            let call = class.object(id).method(method).json(arguments);
+            accepted(&later(call).send().await)
+        };
+        submit("held", "ask", &wait).await;
+        eventually("the turn is held", || async {
+            held(&server, &class).await.pop()
+        })
+        .await;
+
+        let calls = RefCell::new(Vec::new());
+        eventually("a call is postponed", || async {
+            let id = calls.borrow().len().to_string();
+            let call = submit(&id, "ask", &json!([class.name, "held", "add", "[1]"])).await;
+            calls.borrow_mut().push(call);
+            let states = calls.borrow().clone();
+            let states = join_all(states.iter().map(|call| read_invocation(&class, call))).await;
+            let is_postponed =
+                |state: &Value| state.to_string().contains("held by an unfinished turn");
+            states.iter().position(is_postponed)
+        })
+        .await;
+        act(&server, "release", &slow.object("o"), &[]).await;
+        let calls = calls.into_inner();
+        for call in &calls {
+            assert_eq!(decided(&class, call).await["state"], "done");
+        }
     });
 }

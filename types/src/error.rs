@@ -162,8 +162,8 @@ pub struct Problem {
     /// The stored error of an earlier call with the same id. The call did not run again.
     #[prost(bool, tag = "11")]
     pub replayed: bool,
-    /// For `call-timeout`: the next attempt would not respond faster, so this one counts as an attempt of the
-    /// message.
+    /// The call itself causes this failure, and not the load of others. A `call-timeout` then counts as an attempt of its message,
+    /// because the next one would not respond faster. A `call-timeout` or `overloaded` ends an asynchronous call from outside.
     #[prost(bool, tag = "12")]
     pub counts_as_attempt: bool,
     /// For `yield`: the object that another turn keeps. The caller waits until it is free, and runs again.

@@ -345,20 +345,35 @@ pub(super) fn may_give_up(turns: &TurnExecutor, message: &Message) -> bool {
     !wants_to_wait && is_free().unwrap_or(false)
 }
 
-/// The unfinished turn that holds the receiver of a message. It can be the message's own.
-pub(super) fn blocking_turn(
-    turns: &TurnExecutor,
-    message: &Message,
-) -> Option<Arc<UnfinishedTurn>> {
+/// The unfinished turn that holds the receiver of a message.
+pub(super) enum BlockingTurn {
+    /// An earlier delivery of the message has begun it.
+    Own(Arc<UnfinishedTurn>),
+    Other(Arc<UnfinishedTurn>),
+}
+
+/// The turn that a message must wait for. Read-only methods wait only for their own.
+pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<BlockingTurn> {
     let name = ClassName::parse(&message.class).ok()?;
     let object = receiver(message).ok()??;
     let location = turns.locator.locate_stored(&name, &object).ok()?;
-    turns.holds.unfinished.get(&HeldObjectKey {
+    let holder = location
+        .partition
+        .held_invocation(location.class, &object)?;
+    let key = HeldObjectKey {
         group: location.partition.group(),
         class: location.class,
         name,
         object,
-    })
+    };
+    if holder == invocation(message) {
+        // A new leader may not have found the turn yet.
+        return Some(BlockingTurn::Own(turns.holds.unfinished.finish(key)));
+    }
+    let is_readonly = receiver_settings(&turns.locator.catalog(), message)
+        .is_some_and(|settings| settings.readonly.contains(&message.method));
+    let turn = turns.holds.unfinished.get(&key).filter(|_| !is_readonly);
+    turn.map(BlockingTurn::Other)
 }
 
 /// The settings of the receiver's class. `None` if it is not deployed.

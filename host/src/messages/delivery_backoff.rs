@@ -1,4 +1,4 @@
-//! The pauses of messages that stay ready after a failed delivery, such as those for a stuck object. Pure.
+//! The pauses of messages that stay ready after a failed delivery, such as those of a class that cannot be loaded. Pure.
 //!
 //! Each delivery reads the whole message, and hashes the arguments of an asynchronous call. So the pause grows if the failure
 //! lasts. It begins anew with each leader.
@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// Most causes, such as a deployment, end within these retries. Each further failure doubles the pause.
 const QUICK_RETRIES: u32 = 5;
 
-/// The failures of the unsettled messages of one partition. The delivery window and the backlog of held turns limit their number.
+/// The failures of the unsettled messages of one partition. The delivery window limits their number.
 #[derive(Default)]
 pub(super) struct DeliveryBackoff(HashMap<ReadyKey, u32>);
 

@@ -20,23 +20,29 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::delivery::{DeliveryOutcome, blocking_turn, deliver, may_give_up, retry_decision};
+use super::delivery::{
+    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, may_give_up, retry_decision,
+};
 use super::delivery_backoff::DeliveryBackoff;
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::stalled_messages::StalledMessages;
-use crate::fairness::{FairPool, PayloadMemory, Shareholder};
+use crate::fairness::{FairPool, PayloadMemory, Share, Shareholder};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::unfinished_turns::UnfinishedTurn;
 use crate::turn::message_retry::settle;
+use crate::turn::problems::still_held;
 
 /// Messages of one partition that run at the same time. Half of them can be of one class or team.
 const PARTITION_RUNNING_MAX: usize = 128;
 /// Messages of all partitions of this host that run at the same time. Half of them can be of one class or team.
 const HOST_RUNNING_MAX: usize = 512;
+/// Messages of one partition that wait in memory for unfinished turns. Half of them can be of one class or team.
+/// Further ones are postponed, and so wait on the disk.
+const PARTITION_BLOCKED_MAX: usize = 1_024;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
 /// The partition's clock may be corrected: it is read again after this time, however far off the next message is.
@@ -62,6 +68,7 @@ pub(crate) async fn run(
             partition,
             term,
             places: places.clone(),
+            blocked: FairPool::new(PARTITION_BLOCKED_MAX),
             memory: memory.clone(),
             views: views.clone(),
             stalled: Mutex::default(),
@@ -82,6 +89,8 @@ struct DeliveryLoop {
     partition: Arc<Partition>,
     term: u64,
     places: FairPool,
+    /// For the messages that wait for an unfinished turn.
+    blocked: FairPool,
     /// For the messages that run on this host.
     memory: PayloadMemory,
     /// Says which classes are read-only, and their teams.
@@ -94,8 +103,14 @@ struct DeliveryLoop {
 /// How a task of the loop ended.
 enum TaskEnd {
     Delivery(DeliveryEnd),
-    /// The message can only run after this turn. That can take long, and one client can cause more such turns than its team has places.
-    Blocked(ReadyEntry, Arc<UnfinishedTurn>),
+    Blocked(ReadyEntry, BlockedMessage),
+}
+
+/// A message that can only run after an unfinished turn. That can take long, so the message gives up its delivery place.
+struct BlockedMessage {
+    turn: Arc<UnfinishedTurn>,
+    /// `None` for the turn's own message, which cannot be postponed. The backlog of held turns limits their number.
+    place: Option<Share>,
 }
 
 impl DeliveryLoop {
@@ -114,9 +129,9 @@ impl DeliveryLoop {
             tokio::select! {
                 Some(end) = deliveries.join_next() => match end {
                     TaskEnd::Delivery(end) => window.done(end),
-                    TaskEnd::Blocked(entry, turn) => {
+                    TaskEnd::Blocked(entry, blocked) => {
                         window.free_place(entry.key);
-                        deliveries.spawn(self.clone().wait_for_turn(entry, turn));
+                        deliveries.spawn(self.clone().wait_for_turn(entry, blocked));
                     }
                 },
                 () = self.partition.wait_for_messages() => {}
@@ -161,29 +176,27 @@ impl DeliveryLoop {
     }
 
     async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> TaskEnd {
-        let mut blocker = None;
-        let delivered = self.deliver(&entry, &mut blocker).await;
-        if let Err(problem) = delivered {
-            tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
-        }
-        if !self.is_unsettled(entry.key) {
-            return self.settled(entry.key);
+        match self.deliver(&entry).await {
+            Ok(Some(blocked)) => return TaskEnd::Blocked(entry, blocked),
+            Ok(None) => {}
+            Err(problem) => {
+                tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
+            }
         }
         // also without an error: the log rejects the settlement of a message whose own turn holds its object
-        if let Some(turn) = blocker {
-            return TaskEnd::Blocked(entry, turn);
+        if !self.is_unsettled(entry.key) {
+            return self.settled(entry.key);
         }
         self.pause(entry.key).await;
         self.end(entry)
     }
 
-    async fn wait_for_turn(
-        self: Arc<Self>,
-        entry: ReadyEntry,
-        turn: Arc<UnfinishedTurn>,
-    ) -> TaskEnd {
-        // The recovery ends at once if this host no longer leads the partition.
-        tokio::join!(turn.ended(), self.pause(entry.key));
+    async fn wait_for_turn(self: Arc<Self>, entry: ReadyEntry, blocked: BlockedMessage) -> TaskEnd {
+        blocked.turn.ended().await;
+        // A turn settles its own message, unless the recovery has stopped. The next delivery would then end at once too.
+        if blocked.place.is_none() && self.is_unsettled(entry.key) {
+            self.pause(entry.key).await;
+        }
         self.end(entry)
     }
 
@@ -209,15 +222,11 @@ impl DeliveryLoop {
         TaskEnd::Delivery(DeliveryEnd::Settled(key))
     }
 
-    /// Runs a message and settles it. After a failed run, sets `blocker` to the turn that holds its object.
+    /// Runs a message and settles it, unless an unfinished turn blocks it.
     ///
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
-    async fn deliver(
-        &self,
-        entry: &ReadyEntry,
-        blocker: &mut Option<Arc<UnfinishedTurn>>,
-    ) -> Result<(), Problem> {
+    async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<BlockedMessage>, Problem> {
         let find_holder = || Shareholder::find(&self.views.borrow(), &entry.class);
         let (holder, _place) = loop {
             let holder = find_holder();
@@ -234,8 +243,11 @@ impl DeliveryLoop {
         };
         let bytes_of = |ready: &ReadyMessage| ready.message.bytes();
         let Some((ready, _memory)) = self.memory.load(&holder, load, bytes_of).await? else {
-            return Ok(());
+            return Ok(None);
         };
+        if let Some(turn) = blocking_turn(&self.turns, &ready.message) {
+            return self.block_or_postpone(&ready, &holder, turn).await;
+        }
         failpoint("before-turn");
         let begun = Instant::now();
         let overdue = self
@@ -257,16 +269,42 @@ impl DeliveryLoop {
                 .await
             }
         };
-        self.stalled
-            .lock()
-            .record(&ready, outcome.as_ref().err(), begun, Instant::now());
-        if outcome.is_err() {
-            *blocker = blocking_turn(&self.turns, &ready.message);
-        }
+        self.stalled.lock().record(
+            &ready,
+            &holder,
+            outcome.as_ref().err(),
+            begun,
+            Instant::now(),
+        );
         failpoint("after-turn");
         let settled = self.settle(&ready, outcome, effects).await;
         notify(&self.invocations, &ready.message);
-        settled
+        settled.map(|()| None)
+    }
+
+    /// Lets a message wait for the turn that holds its object. Returns `None` if it was postponed.
+    async fn block_or_postpone(
+        &self,
+        ready: &ReadyMessage,
+        holder: &Shareholder,
+        turn: BlockingTurn,
+    ) -> Result<Option<BlockedMessage>, Problem> {
+        let turn = match turn {
+            BlockingTurn::Own(turn) => return Ok(Some(BlockedMessage { turn, place: None })),
+            BlockingTurn::Other(turn) => turn,
+        };
+        if let place @ Some(_) = self.blocked.take(holder).ok() {
+            return Ok(Some(BlockedMessage { turn, place }));
+        }
+        let postponement = SettleMessage {
+            retry_at_ms: self.partition.now_ms() + turn.postponement_ms(),
+            // Only with a problem does the record of an asynchronous call get the new key, which its cancellation needs.
+            problem: ready.message.async_invocation.is_some().then(still_held),
+            ..settle(ready.key, SettleAction::Postpone)
+        };
+        self.turns.metrics.record_attempt(AttemptResult::Postponed);
+        self.partition.settle(self.term, postponement).await?;
+        Ok(None)
     }
 
     /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the message. `effects` are those of

@@ -28,7 +28,7 @@ pub(super) struct DeliveryWindow {
     /// A delivery has no place while it waits for a held turn.
     delivering: BTreeMap<ReadyKey, Option<Share>>,
     /// The messages that are still ready after their delivery, with their classes. They get places before the other messages of
-    /// their shareholder, so their number is limited like that of its places and held turns.
+    /// their shareholder, so their number is limited like that of its places and blocked messages.
     unsettled: BTreeMap<ReadyKey, ClassName>,
     /// For some shareholders, a key that none of their waiting messages is before. A class that is held back waits apart from
     /// its team. Otherwise each search for the team would read its messages again.

@@ -11,15 +11,25 @@ use oprc_types::error::Problem;
 use tokio::time::Instant;
 
 use super::delivery::invocation;
+use crate::fairness::{FairPool, Share, Shareholder};
 use crate::turn::foreign_wait_clock::ForeignWaitClock;
 use crate::turn::foreign_waits::{foreign_cause, waited_too_long};
 
 /// A stall is forgotten if it has not ended a run for this time. This is longer than any run.
 const FORGET_AFTER: Duration = Duration::from_mins(5);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The stalled messages of one partition. A delivery queue has at most one at a time.
-#[derive(Default)]
-pub(super) struct StalledMessages(HashMap<Attempt, Stall>);
+/// The stalls of one partition. Half of them can be of one class or team. The time of its further ones counts when it has room again.
+/// A limit is needed, because a stall outlasts a message that ends without a successful delivery.
+const STALLS_MAX: usize = 4_096;
+
+/// The stalled messages of one partition.
+pub(super) struct StalledMessages {
+    stalls: HashMap<Attempt, Stall>,
+    places: FairPool,
+    /// When stalls were last forgotten.
+    pruned: Instant,
+}
 
 #[derive(PartialEq, Eq, Hash)]
 struct Attempt {
@@ -44,6 +54,17 @@ struct Stall {
     clock: ForeignWaitClock,
     last: Instant,
     cause: String,
+    place: Share,
+}
+
+impl Default for StalledMessages {
+    fn default() -> Self {
+        Self {
+            stalls: HashMap::new(),
+            places: FairPool::new(STALLS_MAX),
+            pruned: Instant::now(),
+        }
+    }
 }
 
 impl StalledMessages {
@@ -51,35 +72,43 @@ impl StalledMessages {
     pub(super) fn record(
         &mut self,
         ready: &ReadyMessage,
+        holder: &Shareholder,
         failure: Option<&Problem>,
         begun: Instant,
         now: Instant,
     ) {
         let Some(problem) = failure else {
-            if !self.0.is_empty() {
-                self.0.remove(&Attempt::of(ready));
+            if !self.stalls.is_empty() {
+                self.stalls.remove(&Attempt::of(ready));
             }
             return;
         };
         let attempt = Attempt::of(ready);
         let Some(cause) = foreign_cause(problem) else {
-            if let Some(stall) = self.0.get_mut(&attempt) {
+            if let Some(stall) = self.stalls.get_mut(&attempt) {
                 stall.clock.record(problem, begun, now);
             }
             return;
         };
-        if self.0.len() == self.0.capacity() {
-            self.0.retain(|_, stall| now - stall.last < FORGET_AFTER);
+        if now - self.pruned >= PRUNE_INTERVAL {
+            self.stalls
+                .retain(|_, stall| now - stall.last < FORGET_AFTER);
+            self.pruned = now;
         }
         let known = self.find(&attempt, now);
         let mut clock = known.map(|stall| stall.clock.clone()).unwrap_or_default();
         clock.record(problem, begun, now);
+        let earlier = self.stalls.remove(&attempt).map(|stall| stall.place);
+        let Some(place) = earlier.or_else(|| self.places.take(holder).ok()) else {
+            return;
+        };
         let stall = Stall {
             clock,
             last: now,
             cause: cause.to_owned(),
+            place,
         };
-        self.0.insert(attempt, stall);
+        self.stalls.insert(attempt, stall);
     }
 
     /// The problem for the dead letter of a message that has waited for `limit`.
@@ -89,7 +118,7 @@ impl StalledMessages {
         limit: Duration,
         now: Instant,
     ) -> Option<Problem> {
-        if self.0.is_empty() {
+        if self.stalls.is_empty() {
             return None;
         }
         let stall = self.find(&Attempt::of(ready), now)?;
@@ -100,7 +129,7 @@ impl StalledMessages {
     }
 
     fn find(&self, attempt: &Attempt, now: Instant) -> Option<&Stall> {
-        self.0
+        self.stalls
             .get(attempt)
             .filter(|stall| now - stall.last < FORGET_AFTER)
     }
@@ -126,9 +155,42 @@ mod tests {
         let mut now = start;
         for (second, failure) in runs {
             now = start + Duration::from_secs(*second);
-            stalled.record(&ready, *failure, now - Duration::from_secs(25), now);
+            stalled.record(
+                &ready,
+                &Shareholder::class("A"),
+                *failure,
+                now - Duration::from_secs(25),
+                now,
+            );
         }
         stalled.overdue(&ready, FOREIGN_WAIT_MAX, now).is_some()
+    }
+
+    #[test]
+    fn each_shareholder_has_a_limited_number_of_stalls() {
+        let foreign = caused_by(Problem::new(Code::CallTimeout, "x"), "Pay");
+        let mut stalled = StalledMessages::default();
+        let start = Instant::now();
+        let mut add = |class: &str, id: usize, now| {
+            let message = Message {
+                class: class.into(),
+                id: id.to_string(),
+                ..Message::default()
+            };
+            let ready = ReadyMessage {
+                key: ReadyKey::default(),
+                attempts: 0,
+                message,
+            };
+            stalled.record(&ready, &Shareholder::class(class), Some(&foreign), now, now);
+            stalled.stalls.len()
+        };
+        for id in 1..=STALLS_MAX / 2 {
+            assert_eq!(add("A", id, start), id);
+        }
+        assert_eq!(add("A", 0, start), STALLS_MAX / 2);
+        assert_eq!(add("B", 0, start), STALLS_MAX / 2 + 1);
+        assert_eq!(add("A", 0, start + FORGET_AFTER), 1);
     }
 
     #[test]

@@ -285,6 +285,7 @@ impl TurnExecutor {
                         share: self.locator.share_number(request.class),
                         yields,
                         deadline: request.deadline(),
+                        is_message: request.is_message(),
                     };
                     // boxed, so that the future of other turns stays small
                     Box::pin(turn.wait(&self.guests.objects, request.class, &problem)).await?;
@@ -328,7 +329,8 @@ impl TurnExecutor {
             }
             Ok(())
         };
-        let finished = timeout_at(request.deadline(), location.while_serving(finished)).await;
+        let until = request.held_turn_deadline(is_own);
+        let finished = timeout_at(until, location.while_serving(finished)).await;
         let finished = finished.unwrap_or_else(|_| Err(still_held())).flatten();
         finished.map_err(|problem| {
             if is_own {

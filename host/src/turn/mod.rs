@@ -36,7 +36,7 @@ mod method_events;
 pub(crate) mod object_location;
 pub(crate) mod outcome;
 mod output_gate;
-mod problems;
+pub(crate) mod problems;
 pub(crate) mod read_consistency;
 pub(crate) mod read_only_method;
 mod receiver_check;

@@ -4,6 +4,7 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_odgm::{Message, ReadyKey, ReadyMessage};
 use oprc_types::catalog::CatalogView;
@@ -232,6 +233,16 @@ impl<'a> TurnRequest<'a> {
             TurnBody::FieldExpiry(expiry) => Some(expiry.source),
             TurnBody::Write { .. } => None,
         }
+    }
+
+    /// The end of a wait for the turn that holds the object. `is_own` says whether that is an earlier attempt of this request.
+    pub(super) fn held_turn_deadline(&self, is_own: bool) -> Instant {
+        /// A message keeps a delivery place during this wait. Its next delivery waits without one.
+        const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
+        if is_own || self.source().and_then(TurnSource::delivery).is_none() {
+            return self.deadline();
+        }
+        self.deadline().min(Instant::now() + MESSAGE_WAIT_MAX)
     }
 
     /// The invocation id. `None` if the turn runs no method.

@@ -66,8 +66,9 @@ impl RuntimeLimits {
         call: &CallContext,
         places: u32,
     ) -> Result<Share, Problem> {
+        let is_outermost = || call.chain.iter().all(|caller| caller.object.is_none());
         match self.take_places(call, places) {
-            Err(problem) if call.is_rerun && call.chain.is_empty() => {
+            Err(problem) if call.is_rerun && is_outermost() => {
                 let holder = call.shareholder();
                 let wait = timeout(
                     RERUN_PLACE_WAIT,

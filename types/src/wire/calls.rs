@@ -112,6 +112,9 @@ pub struct AwaitObject {
     /// The [share number](crate::catalog::Class::share_number) of the turn's class; 0 from an older host.
     #[prost(fixed64, tag = "5")]
     pub share: u64,
+    /// The turn can be postponed. If a turn that could not be finished holds the object, the answer is `conflict` at once.
+    #[prost(bool, tag = "6")]
+    pub can_postpone: bool,
 }
 
 /// Makes sure that a nested call never takes effect, because its caller no longer waits for it.

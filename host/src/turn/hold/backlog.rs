@@ -5,13 +5,18 @@
 
 use std::collections::HashMap;
 
-use oprc_types::access::{JWT_CALLER_PREFIX, Team};
+use oprc_odgm::{HeldTurn, HoldChange};
+use oprc_types::access::JWT_CALLER_PREFIX;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::wire::{Invoke, WaitingCaller};
+use oprc_types::wire::Invoke;
 use parking_lot::Mutex;
 
+use super::hold_bytes::{Account, HoldBytes, HoldBytesShare};
+use super::turn_cause::TurnCause;
+use super::unfinished_turns::FinishingRuns;
 use crate::fairness::{RerunGroup, RerunPositions, Shareholder};
+use crate::turn::foreign_waits::foreign_cause;
 use crate::wasm::CallContext;
 
 /// A number of turns, and whose turns it counts.
@@ -35,6 +40,14 @@ const RERUN_FACTOR: usize = 8;
 pub(super) struct Backlog {
     holders: Mutex<HashMap<Shareholder, ShareholderBacklog>>,
     positions: RerunPositions,
+    bytes: HoldBytes,
+}
+
+/// Decides whether a first run may begin its hold, and counts its bytes.
+pub(super) struct HoldAdmission {
+    /// A backlog was full when the run began.
+    refusal: Option<Problem>,
+    bytes: Option<HoldBytesShare>,
 }
 
 #[derive(Default)]
@@ -50,41 +63,13 @@ struct Counts {
     below: HashMap<String, Counts>,
 }
 
-/// Where a turn counts.
-struct TurnCause {
-    /// The client, the class in which the chain of calls began, and the caller.
-    ///
-    /// A client is a key or another team. All subjects of JWTs are one client, because one person can have many. So are all
-    /// messages and anonymous calls.
-    path: [String; 3],
-    /// A method waits for the turn.
-    is_nested: bool,
-}
-
 /// Counts one turn until it is dropped.
 pub(super) struct BacklogEntry<'b> {
     backlog: &'b Backlog,
     holder: Shareholder,
     /// `None` until the turn has been read.
     cause: Option<TurnCause>,
-}
-
-impl TurnCause {
-    /// The cause of a turn of `class`, which belongs to `holder`.
-    fn new(holder: &Shareholder, class: &ClassName, caller: &str, chain: &[WaitingCaller]) -> Self {
-        let first_class = chain.first().map_or(class.as_str(), |first| &first.class);
-        let own_team = holder.team().map_or(0, Team::number);
-        let mut teams = chain.iter().map(|caller| caller.team);
-        let client = match teams.rfind(|team| *team != 0 && *team != own_team) {
-            Some(team) => format!("team:{team}"),
-            None if caller.starts_with(JWT_CALLER_PREFIX) => JWT_CALLER_PREFIX.to_owned(),
-            None => caller.to_owned(),
-        };
-        Self {
-            path: [client, first_class.to_owned(), caller.to_owned()],
-            is_nested: chain.iter().any(|caller| caller.object.is_some()),
-        }
-    }
+    bytes: Option<HoldBytesShare>,
 }
 
 impl Backlog {
@@ -94,6 +79,23 @@ impl Backlog {
             backlog: self,
             holder,
             cause: None,
+            bytes: None,
+        }
+    }
+
+    /// The admission of the first run of `call`, in the partition of `group`.
+    pub(super) fn admission(
+        &self,
+        group: u64,
+        call: &CallContext,
+        is_message: bool,
+    ) -> HoldAdmission {
+        let holder = Shareholder::new(&call.class, call.team);
+        let cause = TurnCause::new(&holder, &call.class, &call.caller, &call.chain);
+        let account = Account::of(group, &holder, &cause, is_message);
+        HoldAdmission {
+            refusal: self.admit(call).err(),
+            bytes: account.map(|account| self.bytes.running(account)),
         }
     }
 
@@ -101,7 +103,7 @@ impl Backlog {
     ///
     /// # Errors
     /// `overloaded`.
-    pub(super) fn admit(&self, call: &CallContext) -> Result<(), Problem> {
+    fn admit(&self, call: &CallContext) -> Result<(), Problem> {
         let holder = Shareholder::new(&call.class, call.team);
         let mut holders = self.holders.lock();
         let Some(own) = holders.get_mut(&holder) else {
@@ -128,11 +130,37 @@ impl Backlog {
             .retry_after_ms(1_000)
             .hint(format!("see `oprc held ls {class}`"));
         // A client could fill its own backlog, and then block the queue of any object with a waiting asynchronous call.
-        let is_own_backlog = limit < limits[0].0 && call.chain.is_empty();
+        // But one subject of a JWT must not fail the calls of others.
+        let own_levels = if cause.path[0] == JWT_CALLER_PREFIX {
+            &limits[3..]
+        } else {
+            &limits[1..]
+        };
+        let is_own_backlog = own_levels.contains(&(limit, whose)) && call.chain.is_empty();
         Err(Problem {
             counts_as_attempt: is_own_backlog,
             ..problem
         })
+    }
+}
+
+impl HoldAdmission {
+    /// Counts a change of the hold before its commit.
+    ///
+    /// # Errors
+    /// `overloaded`, only for the beginning of the hold.
+    pub(super) fn admit(&self, change: &HoldChange) -> Result<(), Problem> {
+        if let (HoldChange::Begin(_), Some(refusal)) = (change, &self.refusal) {
+            return Err(refusal.clone());
+        }
+        match (change, &self.bytes) {
+            (HoldChange::Begin(begin), Some(bytes)) => {
+                bytes.begin(begin.turn.len() + begin.inputs.len())?;
+            }
+            (HoldChange::AddInputs(added), Some(bytes)) => bytes.add(added.inputs.len()),
+            _ => {}
+        }
+        Ok(())
     }
 }
 
@@ -204,6 +232,20 @@ impl BacklogEntry<'_> {
         self.backlog
             .positions
             .group(&self.holder, &[client, caller, method])
+    }
+
+    /// Counts what the turn stores in the partition of `group` now. Call it after [`Self::count`].
+    pub(super) fn count_bytes(&mut self, group: u64, held: &HeldTurn, runs: &FinishingRuns) {
+        let is_own_problem = |problem| foreign_cause(problem).is_none();
+        let is_lasting = runs.failed > 0 && runs.problem.as_ref().is_some_and(is_own_problem);
+        self.bytes = None;
+        let account = |cause| Account::of(group, &self.holder, cause, held.message.is_some());
+        let share = |account| {
+            self.backlog
+                .bytes
+                .unfinished(account, held.bytes as usize, is_lasting)
+        };
+        self.bytes = self.cause.as_ref().and_then(account).map(share);
     }
 }
 

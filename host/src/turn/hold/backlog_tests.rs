@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::access::Team;
 use oprc_types::catalog::ClassSettings;
+use oprc_types::wire::WaitingCaller;
 
 use super::*;
 use crate::wasm::bench;
@@ -123,4 +125,13 @@ fn nested_turns_count_for_their_first_class_or_another_team() {
     let _first = add(&backlog, &first, turns);
     let _second = fill(&backlog, &second, turns, &third);
     backlog.admit(&nested("b", "Red1", "Red*")).unwrap();
+}
+
+#[test]
+fn only_its_own_backlog_fails_the_call_of_a_subject() {
+    let backlog = Backlog::default();
+    let subject = |name: &str| call(&format!("{JWT_CALLER_PREFIX}{name}"), "RedA");
+    let _entries = ["a", "b"].map(|name| add(&backlog, &subject(name), CALLER_MAX));
+    let is_final = |name| backlog.admit(&subject(name)).unwrap_err().counts_as_attempt;
+    assert!(is_final("a") && !is_final("c"));
 }

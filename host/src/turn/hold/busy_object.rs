@@ -25,13 +25,16 @@ pub(in crate::turn) struct YieldedTurn {
     /// See [`AwaitObject::share`].
     pub(in crate::turn) share: u64,
     pub(in crate::turn) deadline: Instant,
+    /// It runs a message, which keeps a delivery place while it waits.
+    pub(in crate::turn) is_message: bool,
 }
 
 impl YieldedTurn {
     /// Waits until the turn, which is one of `class`, may begin anew. `problem` is the `yield` that ended its run.
     ///
     /// # Errors
-    /// `deadline` if an object of another owner is busy for all of the turn's time.
+    /// `deadline` if an object of another owner is busy for all of the turn's time. `overloaded` for a message if an unfinished
+    /// turn of its own team holds the object: that can take half an hour.
     pub(in crate::turn) async fn wait(
         &self,
         objects: &ObjectClient,
@@ -41,8 +44,16 @@ impl YieldedTurn {
         let busy = problem.busy.as_deref();
         let foreign = busy.filter(|busy| is_foreign(objects, class, busy));
         let until = foreign.map_or(self.deadline, |_| wait_deadline(self.deadline));
+        let can_postpone = self.is_message && foreign.is_none();
         let is_free = match busy {
-            Some(busy) => self.wait_for(objects, busy, until).await.is_ok(),
+            Some(busy) => match self.wait_for(objects, busy, can_postpone, until).await {
+                Err(held) if can_postpone && held.kind() == Code::Conflict => {
+                    let problem = Problem::new(Code::Overloaded, held.detail)
+                        .with_execution(Execution::NotRun);
+                    return Err(problem.retry_after_ms(held.retry_after_ms));
+                }
+                answer => answer.is_ok(),
+            },
             None => false,
         };
         if !is_free {
@@ -60,6 +71,7 @@ impl YieldedTurn {
         &self,
         objects: &ObjectClient,
         busy: &BusyObject,
+        can_postpone: bool,
         until: Instant,
     ) -> Result<Answer, Problem> {
         let class = ClassName::parse(&busy.class)?;
@@ -74,6 +86,7 @@ impl YieldedTurn {
             age: self.age,
             yields: self.yields,
             share: self.share,
+            can_postpone,
         });
         objects.send_to_leader(&class, &object, op, until).await
     }

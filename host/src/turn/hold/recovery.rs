@@ -267,6 +267,7 @@ async fn run_again(
         Some(held) => {
             let call = HeldCall::read(&held.turn)?;
             Rerun::join(entry.count(&key.name, &call.invoke));
+            entry.count_bytes(key.group, &held, &unfinished.runs());
             RunNeeds::of(&turns.locator.catalog(), &key.name, &held, &call)
         }
         None => return Ok(RunEnd::Finished),

@@ -7,12 +7,13 @@
 
 use std::time::Duration;
 
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{AwaitObject, TurnAge};
 use tokio::time::timeout;
 
 use super::deadlock_prevention::WAIT_MAX;
+use super::unfinished_turns::HeldObjectKey;
 use crate::turn::executor::TurnExecutor;
 use crate::turn::mailbox::MailboxTicket;
 
@@ -25,7 +26,7 @@ const _: () = assert!(RESERVATION_MAX.as_millis() < WAIT_MAX.as_millis());
 /// Waits until an object is free for a turn that gave way there.
 ///
 /// # Errors
-/// `not-found` for the class; `not-leader`, `no-quorum` or `unavailable`.
+/// `not-found` for the class; `not-leader`, `no-quorum` or `unavailable`; `conflict` for [`AwaitObject::can_postpone`].
 pub(crate) async fn await_object(
     turns: &TurnExecutor,
     request: AwaitObject,
@@ -35,12 +36,26 @@ pub(crate) async fn await_object(
         object,
         age,
         yields,
+        can_postpone,
         ..
     } = request;
     let class = ClassName::parse(&class)?;
     let object = ObjectId::parse(&object)?;
     let location = turns.locator.locate(&class, &object)?;
     location.partition.leader_term()?; // otherwise the turn would wait for nothing
+    if can_postpone && location.partition.has_hold_on(location.class, &object) {
+        let key = HeldObjectKey {
+            group: location.partition.group(),
+            class: location.class,
+            name: class,
+            object: object.clone(),
+        };
+        let unfinished = turns.holds.unfinished.get(&key);
+        if let Some(turn) = unfinished.filter(|turn| turn.runs().failed > 0) {
+            let detail = format!("{}/{object} is held by an unfinished turn", key.name);
+            return Err(Problem::new(Code::Conflict, detail).retry_after_ms(turn.postponement_ms()));
+        }
+    }
     let entering = turns.mailboxes.enter_by_age(location.class, &object, age);
     let ticket = location.while_serving(entering).await??;
     if let Some(time) = reservation_time(yields) {

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
+use super::backlog::HoldAdmission;
 use super::effect_fence::EffectFence;
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
@@ -71,8 +72,8 @@ pub(crate) struct TurnHold {
     pub(in crate::turn) has_team_limits: bool,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
-    /// Why the hold may not begin: a backlog is full.
-    refusal: Option<Problem>,
+    /// `None` for a rerun.
+    admission: Option<HoldAdmission>,
     /// Earlier runs of the turn on this host that used all of their time by themselves.
     pub(super) slow_runs: u32,
     /// The waits of earlier runs on this host for other owners.
@@ -115,7 +116,8 @@ impl TurnHold {
             turn,
             journal,
         );
-        new.refusal = context.backlog.admit(call).err();
+        let group = new.key.group;
+        new.admission = Some(context.backlog.admission(group, call, message.is_some()));
         new.seeds_calls = held_call.seeds_calls;
         new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {
@@ -187,7 +189,7 @@ impl TurnHold {
             key_salt: Bytes::new(),
             has_team_limits: true,
             is_resumed: false,
-            refusal: None,
+            admission: None,
             slow_runs: 0,
             foreign_wait: ForeignWaitClock::default(),
             id: AtomicU64::new(0),
@@ -377,9 +379,8 @@ impl TurnHold {
             self.forget();
             return Err(self.reject(Rejection::Base { current: self.base }));
         }
-        if begins && let Some(refusal) = &self.refusal {
-            self.forget();
-            return Err(refusal.clone());
+        if let Some(admission) = &self.admission {
+            admission.admit(&change).inspect_err(|_| self.forget())?;
         }
         // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects. Older hosts
         // would cancel the timers here, instead of checking that they exist.

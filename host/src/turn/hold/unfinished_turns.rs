@@ -48,6 +48,7 @@ pub(super) struct HeldObjectId {
 /// A held turn that is to be finished.
 pub(crate) struct UnfinishedTurn {
     pub(crate) key: HeldObjectKey,
+    reported: Instant,
     /// Notified when another turn waits for it.
     pub(super) wanted: Notify,
     runs: watch::Sender<FinishingRuns>,
@@ -89,12 +90,18 @@ impl UnfinishedTurn {
         let runs = watch::Sender::new(FinishingRuns::default());
         Self {
             key,
+            reported: Instant::now(),
             wanted: Notify::new(),
             runs,
             waits_for_memory: watch::Sender::new(false),
             done: CancellationToken::new(),
             effects: Mutex::default(),
         }
+    }
+
+    /// The pause of a message that waits for this turn on the disk. It grows with the age of the turn, from a second to a minute.
+    pub(crate) fn postponement_ms(&self) -> u64 {
+        self.reported.elapsed().as_secs().clamp(1, 60) * 1_000
     }
 
     /// Keeps the list of the turn's effects in memory between its runs.

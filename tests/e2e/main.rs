@@ -141,6 +141,7 @@ mod queries_crashes;
 mod queries_scans;
 mod readonly_methods;
 mod refusals_after_effects;
+mod refused_triggers;
 mod remote_components;
 mod restart;
 mod sandbox_isolation;

@@ -36,7 +36,7 @@ pub(super) enum DeliveryOutcome {
     Decided(Box<CommitOutcome>),
     /// Its receiver lives in the partition of this group by now.
     Moved(u64),
-    /// It may never run.
+    /// It becomes a dead letter at once.
     Rejected(Problem),
 }
 
@@ -142,9 +142,8 @@ async fn run(
 ) -> Result<DeliveryOutcome, Problem> {
     let message = &ready.message;
     if message.is_expiry() {
-        return delete_expired(turns, message)
-            .await
-            .map(|()| DeliveryOutcome::Ran);
+        let refusal = delete_expired(turns, message).await?;
+        return Ok(refusal.map_or(DeliveryOutcome::Ran, DeliveryOutcome::Rejected));
     }
     if let Some(key) = message.expired_field() {
         return delete_expired_field(turns, group, ready, &FieldKey::parse(key)?).await;

@@ -255,29 +255,25 @@ impl DeliveryLoop {
             .lock()
             .overdue(&ready, self.foreign_wait_max, begun);
         let overdue = overdue.filter(|_| may_give_up(&self.turns, &ready.message));
-        // Its calls may have taken effect, and a retry gives them new ids. So a retry of all dead letters must leave it out.
-        let effects = overdue.is_some().then(TurnEffects::default);
-        let outcome = match overdue {
-            Some(problem) => Ok(DeliveryOutcome::Rejected(problem)),
-            None => {
-                deliver(
-                    &self.turns,
-                    &self.invocations,
-                    self.partition.group(),
-                    &ready,
-                )
-                .await
-            }
+        let record = |failure: Option<&Problem>| {
+            let mut stalled = self.stalled.lock();
+            stalled.record(&ready, &holder, failure, begun, Instant::now());
         };
-        self.stalled.lock().record(
-            &ready,
-            &holder,
-            outcome.as_ref().err(),
-            begun,
-            Instant::now(),
-        );
-        failpoint("after-turn");
-        let settled = self.settle(&ready, outcome, effects).await;
+        let settled = if let Some(problem) = overdue {
+            // Its calls may have taken effect, and a retry gives them new ids. So a retry of all dead letters must leave it out.
+            let effects = Some(TurnEffects::default());
+            let outcome = Ok(DeliveryOutcome::Rejected(problem));
+            // If the dead letter is refused, the wait must not begin anew.
+            self.settle(&ready, outcome, effects)
+                .await
+                .inspect(|()| record(None))
+        } else {
+            let group = self.partition.group();
+            let outcome = deliver(&self.turns, &self.invocations, group, &ready).await;
+            record(outcome.as_ref().err());
+            failpoint("after-turn");
+            self.settle(&ready, outcome, None).await
+        };
         notify(&self.invocations, &ready.message);
         settled.map(|()| None)
     }

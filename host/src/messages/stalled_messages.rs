@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use oprc_odgm::ReadyMessage;
-use oprc_types::error::Problem;
+use oprc_odgm::{ReadyMessage, shortened_problem};
+use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 
 use super::delivery::invocation;
@@ -54,6 +54,8 @@ struct Stall {
     clock: ForeignWaitClock,
     last: Instant,
     cause: String,
+    /// The detail of the last failure, if that was a lack of disk space.
+    lack_of_space: Option<String>,
     place: Share,
 }
 
@@ -106,6 +108,8 @@ impl StalledMessages {
             clock,
             last: now,
             cause: cause.to_owned(),
+            lack_of_space: (problem.kind() == Code::DiskFull)
+                .then(|| shortened_problem(problem).detail),
             place,
         };
         self.stalls.insert(attempt, stall);
@@ -122,10 +126,13 @@ impl StalledMessages {
             return None;
         }
         let stall = self.find(&Attempt::of(ready), now)?;
-        stall
-            .clock
-            .has_reached(limit)
-            .then(|| waited_too_long(&stall.cause))
+        stall.clock.has_reached(limit).then(|| {
+            let mut problem = waited_too_long(&stall.cause);
+            if let Some(detail) = &stall.lack_of_space {
+                problem.detail = format!("{}. The last attempt failed: {detail}", problem.detail);
+            }
+            problem
+        })
     }
 
     fn find(&self, attempt: &Attempt, now: Instant) -> Option<&Stall> {
@@ -138,7 +145,6 @@ impl StalledMessages {
 #[cfg(test)]
 mod tests {
     use oprc_odgm::{Message, ReadyKey};
-    use oprc_types::error::Code;
 
     use super::*;
     use crate::turn::foreign_waits::{FOREIGN_WAIT_MAX, caused_by};

@@ -5,13 +5,15 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
+use oprc_odgm::{
+    Change, SettleAction, SettleMessage, StoredResult, field_timer, shortened_problem,
+};
 use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{Class, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::wire::{FieldWrite, WriteObject, Written};
+use oprc_types::wire::{FieldWrite, TurnEffects, WriteObject, Written};
 
 use super::atomic::transaction_scope::TransactionScope;
 use super::external_write;
@@ -22,8 +24,9 @@ use super::hold::turn_hold::TurnHold;
 use super::idempotency::IdempotencyKey;
 use super::message_retry::settle;
 use super::outcome::{TurnOutcome, TurnReply};
+use super::problems::expired_without_triggers;
 use super::receiver_check::ReceiverCheck;
-use super::request::{FieldExpiry, MethodCall};
+use super::request::{FieldExpiry, MethodCall, TurnBody, TurnRequest};
 use super::run_result;
 use super::snapshot::TurnSnapshot;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
@@ -173,12 +176,19 @@ impl CompletedRun {
         runtime: &Runtime,
         class: &Weak<Class>,
         write: &WriteObject,
-        key: Option<&IdempotencyKey<'_>>,
+        request: &TurnRequest<'_>,
         snapshot: TurnSnapshot,
     ) -> Self {
         let plan = || {
             let class = class.upgrade().ok_or_else(replaced)?;
-            write_set_of(&class, write, &snapshot)
+            let mut receivers = match request.body {
+                TurnBody::Write {
+                    drops_refused: true,
+                    ..
+                } => ReceiverCheck::for_expiry(),
+                _ => ReceiverCheck::default(),
+            };
+            write_set_of(&class, write, &snapshot, &mut receivers)
         };
         let write_set = reads.read_for_turn(&snapshot.class, plan).await;
         let created = snapshot.head.is_none()
@@ -189,7 +199,7 @@ impl CompletedRun {
         });
         let (reply, write_set) = match write_set {
             Ok(mut write_set) => {
-                if let (Some(write_set), Some(key)) = (&mut write_set, key) {
+                if let (Some(write_set), Some(key)) = (&mut write_set, &request.key) {
                     write_set.outcome =
                         Some(key.outcome(reply.to_stored(), &snapshot.location.limits));
                 }
@@ -342,15 +352,17 @@ fn write_set_of(
     class: &Class,
     write: &WriteObject,
     snapshot: &TurnSnapshot,
+    receivers: &mut ReceiverCheck,
 ) -> Result<Option<WriteSet>, Problem> {
     let Some(change) = external_write::plan(write, snapshot)? else {
         return Ok(None);
     };
     let class = class.serving(CallTarget::Object(&snapshot.object));
-    WriteSet::of_write(class, snapshot, change).map(Some)
+    WriteSet::of_write(class, snapshot, change, receivers).map(Some)
 }
 
-/// Settles the message of the field's timer. Deletes the field, unless it has a new timer by now.
+/// Settles the message of the field's timer. Deletes the field, unless it has a new timer by now. The message becomes a dead letter
+/// if another team refuses a trigger.
 fn write_set_of_expiry(
     class: &Class,
     expiry: FieldExpiry<'_>,
@@ -371,10 +383,18 @@ fn write_set_of_expiry(
         }
     };
     let class = class.serving(CallTarget::Object(&snapshot.object));
-    let mut write_set = WriteSet::of_write(class, snapshot, change)?;
-    write_set.messages.settle = source
-        .delivery()
-        .map(|delivery| settle(delivery.ready, SettleAction::Consumed));
+    let mut receivers = ReceiverCheck::for_expiry();
+    let mut write_set = WriteSet::of_write(class, snapshot, change, &mut receivers)?;
+    let settlement = |ready| match receivers.first_refusal() {
+        None => settle(ready, SettleAction::Consumed),
+        Some(refusal) => SettleMessage {
+            problem: Some(shortened_problem(&expired_without_triggers(refusal))),
+            // A retry of all dead letters must leave it out, because it would delete a later value.
+            effects: Some(TurnEffects::default()),
+            ..settle(ready, SettleAction::Dead)
+        },
+    };
+    write_set.messages.settle = source.delivery().map(|delivery| settlement(delivery.ready));
     Ok(write_set)
 }
 

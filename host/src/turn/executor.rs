@@ -402,8 +402,7 @@ impl TurnExecutor {
             }
             LoadedBody::Write(class, write) => {
                 let reads = &self.guests.objects.reads;
-                let key = request.key.as_ref();
-                CompletedRun::of_write(reads, runtime, &class, write, key, snapshot).await
+                CompletedRun::of_write(reads, runtime, &class, write, request, snapshot).await
             }
             LoadedBody::FieldExpiry(class, due) => {
                 CompletedRun::of_field_expiry(&class, due, snapshot, runtime)

@@ -3,6 +3,8 @@
 //! A refused message fails its turn. But another team can change its `callers` at any time, and must not be able to fail a turn
 //! whose effects stand. Such a turn commits without the refused messages, and its own class gets a dead letter. If the receiver
 //! got the dead letters, a sender that it does not accept could fill its storage quota.
+//!
+//! Another team must not prevent an expiry either. It cannot wait, so it also leaves out messages for a team beyond its quota.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +12,7 @@ use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 
+use super::foreign_waits::foreign_cause;
 use super::problems::purged;
 use super::snapshot::TurnSnapshot;
 use crate::wasm::GuestMessage;
@@ -17,23 +20,46 @@ use crate::wasm::GuestMessage;
 /// The check of all messages of one commit. By default, each refused message is an error.
 #[derive(Default)]
 pub(super) struct ReceiverCheck {
-    has_effects: bool,
+    drops: Drops,
     first_refusal: Option<Problem>,
     dropped: usize,
     /// The names of the timers among the dropped messages.
     dropped_timers: Vec<FieldKey>,
 }
 
+/// Which messages for other teams a commit leaves out.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Drops {
+    #[default]
+    Nothing,
+    Denied,
+    DeniedOrBeyondQuota,
+}
+
 impl ReceiverCheck {
     /// The check for a turn that may have had effects outside its object.
     pub(super) fn new(has_effects: bool) -> Self {
+        let drops = if has_effects {
+            Drops::Denied
+        } else {
+            Drops::Nothing
+        };
         Self {
-            has_effects,
+            drops,
             ..Self::default()
         }
     }
 
-    /// Returns the messages that an object of `class` sends. After effects, those that another team refuses are left out.
+    /// The check for the deletion of a field or object whose time is over.
+    pub(super) fn for_expiry() -> Self {
+        Self {
+            drops: Drops::DeniedOrBeyondQuota,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the messages that an object of `class` sends. After effects and in an expiry, those that another team refuses are
+    /// left out.
     ///
     /// # Errors
     /// `denied` for any other message that the class may not send; `conflict` if its name has the next class by now.
@@ -58,7 +84,10 @@ impl ReceiverCheck {
             let allowed = catalog.check_use(from, access, &sent.class, ClassUse::Call);
             let public = catalog.check_public_for(from, access, &sent.class, object, &sent.method);
             let Err(denied) = allowed.and(public) else {
-                accepted.push(sent);
+                match self.quota_refusal(snapshot, &sent) {
+                    Some(refusal) => self.leave_out(sent, refusal),
+                    None => accepted.push(sent),
+                }
                 continue;
             };
             access.check_use(snapshot.class.as_str(), sent.class.as_str(), ClassUse::Call)?;
@@ -66,14 +95,32 @@ impl ReceiverCheck {
             let mut versions = receiver.into_iter().flat_map(Class::variants);
             let is_of_other_team =
                 versions.any(|version| version.settings.team() != class.settings.team());
-            if !(self.has_effects && is_of_other_team) {
+            if self.drops == Drops::Nothing || !is_of_other_team {
                 return Err(denied);
             }
-            self.first_refusal.get_or_insert(denied);
-            self.dropped += 1;
-            self.dropped_timers.extend(sent.key);
+            self.leave_out(sent, denied);
         }
         Ok(accepted)
+    }
+
+    fn quota_refusal(&self, snapshot: &TurnSnapshot, sent: &GuestMessage) -> Option<Problem> {
+        if self.drops != Drops::DeniedOrBeyondQuota {
+            return None;
+        }
+        let location = &snapshot.location;
+        let receiver = sent.class.as_str();
+        let checked = location
+            .partition
+            .check_receiver_quota(location.class, receiver);
+        checked
+            .err()
+            .filter(|problem| foreign_cause(problem).is_some())
+    }
+
+    fn leave_out(&mut self, sent: GuestMessage, refusal: Problem) {
+        self.first_refusal.get_or_insert(refusal);
+        self.dropped += 1;
+        self.dropped_timers.extend(sent.key);
     }
 
     /// Adds the timers that dropped messages would have replaced to `cancels`. The guest expects that they never fire.
@@ -98,6 +145,11 @@ impl ReceiverCheck {
             }
         }
         Ok(())
+    }
+
+    /// Why the first message was dropped.
+    pub(super) fn first_refusal(&self) -> Option<&Problem> {
+        self.first_refusal.as_ref()
     }
 
     /// The problem for the sender's dead letter. `None` if no message was dropped.

@@ -40,6 +40,8 @@ pub(crate) enum TurnBody<'a> {
     Write {
         write: &'a WriteObject,
         deadline: Instant,
+        /// See [`TurnRequest::without_refused_messages`].
+        drops_refused: bool,
     },
     /// The deletion of a field whose time is over. It needs no guest either.
     FieldExpiry(FieldExpiry<'a>),
@@ -172,10 +174,22 @@ impl<'a> TurnRequest<'a> {
         Self {
             class,
             object,
-            body: TurnBody::Write { write, deadline },
+            body: TurnBody::Write {
+                write,
+                deadline,
+                drops_refused: false,
+            },
             key,
             age,
         }
+    }
+
+    /// Makes a write leave out the messages of its triggers that other teams refuse. The expiry of an object needs this.
+    pub(crate) fn without_refused_messages(mut self) -> Self {
+        if let TurnBody::Write { drops_refused, .. } = &mut self.body {
+            *drops_refused = true;
+        }
+        self
     }
 
     /// A turn that deletes a field whose time is over.

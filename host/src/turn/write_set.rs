@@ -300,18 +300,18 @@ impl WriteSet {
         self.bytes() + overhead + pipelined
     }
 
-    /// The write set of a write from outside.
+    /// The write set of a write from outside, or of an expiry.
     ///
     /// # Errors
-    /// `write-limit` if triggers would send too much.
+    /// `write-limit` if triggers would send too much, `denied` for a message that fails the check of `receivers`.
     pub(super) fn of_write(
         class: &Class,
         snapshot: &TurnSnapshot,
         change: ObjectChange,
+        receivers: &mut ReceiverCheck,
     ) -> Result<Self, Problem> {
         let (events, _) = field_events(class, snapshot, &change, ReadBudget::default())?;
         let mut write_set = Self::of_change(change);
-        let receivers = &mut ReceiverCheck::default();
         write_set.add_triggered(class, snapshot, TurnSource::Caller, &events, receivers)?;
         Ok(write_set)
     }

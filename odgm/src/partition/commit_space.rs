@@ -50,8 +50,17 @@ impl Partition {
     /// # Errors
     /// `disk-full`
     pub fn check_receiver_quotas(&self, commit: &Commit) -> Result<(), Problem> {
-        let sends = &commit.messages.sends;
-        self.check_quotas(|quotas| quotas.check_sends(commit.class, sends, Growth::Data))
+        let sends = commit.messages.sends.iter();
+        let receivers = sends.map(|sent| sent.message.class.as_str());
+        self.check_quotas(|quotas| quotas.check_sends(commit.class, receivers, Growth::Data))
+    }
+
+    /// Checks that the class with the name `receiver` may store a message of the class with the number `sender`.
+    ///
+    /// # Errors
+    /// `disk-full`
+    pub fn check_receiver_quota(&self, sender: u64, receiver: &str) -> Result<(), Problem> {
+        self.check_quotas(|quotas| quotas.check_sends(sender, [receiver], Growth::Data))
     }
 
     /// Returns the size of a commit in the log, with the `other_bytes` of its parts in other partitions.

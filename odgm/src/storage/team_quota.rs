@@ -36,7 +36,6 @@ use super::records::CommitRecord;
 use super::sender_accounts::{SenderBytes, account_of_class};
 use crate::catalog::ClassTeams;
 use crate::state_machine::holds::HoldChange;
-use crate::state_machine::messaging::OutgoingMessage;
 
 /// The report of another host counts for this time, so that a failed host stops no messages.
 pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
@@ -307,17 +306,17 @@ impl QuotaChecks<'_> {
 
     /// Checks that the receivers of the messages of a class may store them, on all hosts. The problem names a receiver of another
     /// team as its cause. A message whose turn is refused then waits only for a limited time.
-    pub(crate) fn check_sends(
+    pub(crate) fn check_sends<'n>(
         &self,
         class: u64,
-        sends: &[OutgoingMessage],
+        receivers: impl IntoIterator<Item = &'n str>,
         growth: Growth,
     ) -> Result<(), Problem> {
-        if sends.is_empty() {
+        let names: BTreeSet<_> = receivers.into_iter().collect();
+        if names.is_empty() {
             return Ok(());
         }
         let account = account_of_class(&self.classes, class);
-        let names: BTreeSet<_> = sends.iter().map(|sent| &sent.message.class).collect();
         let own = self.classes.of(class);
         for usage in self.all_hosts() {
             for name in &names {
@@ -325,7 +324,7 @@ impl QuotaChecks<'_> {
                     continue;
                 };
                 if own.is_some() && own != self.classes.of_name(name) {
-                    let (class, object) = ((*name).clone(), String::new());
+                    let (class, object) = ((*name).to_owned(), String::new());
                     problem.busy = Some(Box::new(BusyObject { class, object }));
                 }
                 return Err(problem);
@@ -373,7 +372,8 @@ impl QuotaChecks<'_> {
             }
             _ => {}
         }
-        self.check_sends(commit.class, &commit.sends, growth)
+        let receivers = commit.sends.iter().map(|sent| sent.message.class.as_str());
+        self.check_sends(commit.class, receivers, growth)
     }
 
     /// `None` for a purged class. It gets no overdraft, because its writes are deleted anyway.

@@ -180,6 +180,19 @@ pub struct BusyObject {
     /// The id of the object. If the problem is no `yield`: how far the run got before it waited for the class.
     #[prost(string, tag = "2")]
     pub object: String,
+    /// For a `yield`: the called class of another owner whose own call has met the object. Otherwise empty.
+    #[prost(string, tag = "3")]
+    pub through: String,
+}
+
+impl BusyObject {
+    /// Names a class without an object: see [`Problem::busy`].
+    pub fn of_class(class: &str) -> Self {
+        Self {
+            class: class.to_owned(),
+            ..Self::default()
+        }
+    }
 }
 
 impl Problem {

@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use super::atomic::coordinator::Coordinator;
 use super::attempt_end::{AttemptEnd, AttemptFinisher};
+use super::attempt_history::AttemptHistory;
 use super::commit_pipeline::SpeculativeState;
 use super::completed_run::{CompletedRun, release_instance};
 use super::duplicate_check::{DuplicateCheck, check_duplicate};
@@ -39,7 +40,6 @@ use super::problems::{
 use super::request::{
     FieldExpiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
 };
-use super::run_result::after_external_effects;
 use super::snapshot::TurnSnapshot;
 use super::span_attributes::partition;
 use super::transaction::buffered_changes::BufferedChanges;
@@ -169,28 +169,23 @@ impl TurnExecutor {
         request: &TurnRequest<'_>,
         queued: QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
-        let mut had_effects = false;
+        let mut history = AttemptHistory::default();
         let team = queued.location.partition.team_of(queued.location.class);
         let work = self.classes.runtime().host_work();
         let outcome = work
-            .run(team, pin!(self.repeat(request, queued, &mut had_effects)))
+            .run(team, pin!(self.repeat(request, queued, &mut history)))
             .await;
         outcome.map_err(|problem| {
-            let problem = if had_effects {
-                after_external_effects(problem)
-            } else {
-                problem
-            };
-            name_busy_object(problem, request.class, request.object)
+            name_busy_object(history.explain(problem), request.class, request.object)
         })
     }
 
-    /// The attempts of a turn. `had_effects` is set once one of them had external effects.
+    /// The attempts of a turn.
     async fn repeat(
         &self,
         request: &TurnRequest<'_>,
         queued: QueuedTurn,
-        had_effects: &mut bool,
+        history: &mut AttemptHistory,
     ) -> Result<TurnOutcome, Problem> {
         let QueuedTurn {
             mut ticket,
@@ -210,7 +205,9 @@ impl TurnExecutor {
             }
             attempts += 1;
             let loaded = self.load(request).await;
-            if (*had_effects || request.is_message()) && self.locator.is_purged(location.class) {
+            if (history.had_effects || request.is_message())
+                && self.locator.is_purged(location.class)
+            {
                 return Err(purged()); // a new class of this name would repeat the effects, or get the message
             }
             let LoadedTurn { body, location: at } = loaded?;
@@ -219,7 +216,7 @@ impl TurnExecutor {
             let snapshot = take_snapshot(request, at, speculative)?;
             let reads = &self.guests.objects.reads;
             match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
-                DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
+                DuplicateCheck::New if history.had_effects => {} // it has begun, so it is finished
                 DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
                 DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
                 DuplicateCheck::Again => continue,
@@ -230,7 +227,7 @@ impl TurnExecutor {
                 .run(pin!(self.run_body(request, body, snapshot)))
                 .await;
             let Some(run) = run else {
-                *had_effects = true;
+                history.had_effects = true;
                 ticket.never_yield();
                 continue; // an operator has decided about the turn
             };
@@ -241,11 +238,12 @@ impl TurnExecutor {
                 hold,
                 ..
             } = run;
-            *had_effects |= run.has_effects;
+            history.had_effects |= run.has_effects;
             if hold.as_ref().is_some_and(|hold| hold.has_effects()) {
                 ticket.never_yield(); // the caller cannot begin anew any longer
             }
             let finisher = self.finisher();
+            let foreign_class = run.scope.as_ref().and_then(|scope| scope.foreign_class());
             let end = match run.scope {
                 Some(scope) => {
                     // boxed, so that the future of other turns stays small
@@ -269,6 +267,7 @@ impl TurnExecutor {
                 AttemptEnd::Done(outcome) => return Ok(release_instance(run.lease, outcome)),
                 AttemptEnd::Rejected(rejection) => {
                     Span::current().event("run again", || []);
+                    history.foreign_class = foreign_class;
                     self.wait_after(rejection, &snapshot, request.deadline())
                         .await?;
                 }
@@ -287,8 +286,9 @@ impl TurnExecutor {
                         deadline: request.deadline(),
                         is_message: request.is_message(),
                     };
+                    let wait = turn.wait(&self.guests.objects, request.class, &problem);
                     // boxed, so that the future of other turns stays small
-                    Box::pin(turn.wait(&self.guests.objects, request.class, &problem)).await?;
+                    history.foreign_class = Box::pin(wait).await?;
                 }
             }
         }

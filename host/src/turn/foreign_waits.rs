@@ -85,12 +85,8 @@ impl ForeignWaits {
 
 /// Names a class of another owner as the cause of `problem`.
 pub(crate) fn caused_by(problem: Problem, class: &str) -> Problem {
-    let busy = BusyObject {
-        class: class.to_owned(),
-        object: String::new(),
-    };
     Problem {
-        busy: Some(Box::new(busy)),
+        busy: Some(Box::new(BusyObject::of_class(class))),
         ..problem
     }
 }

@@ -121,7 +121,14 @@ impl GuestRunner {
 }
 
 /// Names the class of another owner that has made a run late, or has left it without an outcome.
-fn with_cause(problem: Problem, class: &LoadedClass, access: &impl ObjectAccess) -> Problem {
+fn with_cause(mut problem: Problem, class: &LoadedClass, access: &impl ObjectAccess) -> Problem {
+    if problem.kind() == Code::Yield
+        && let Some(busy) = &mut problem.busy
+        && let Some(unanswered) = access.awaited_class(Duration::MAX)
+    {
+        // It can choose which object its own call meets, also one of the caller's team.
+        unanswered.as_str().clone_into(&mut busy.through);
+    }
     let is_timeout = matches!(
         problem.kind(),
         Code::CallTimeout | Code::WallLimit | Code::Deadline

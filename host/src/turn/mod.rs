@@ -14,6 +14,7 @@
 
 pub(crate) mod atomic;
 mod attempt_end;
+mod attempt_history;
 pub(crate) mod commit;
 mod commit_pipeline;
 mod completed_run;

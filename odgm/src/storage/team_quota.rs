@@ -324,8 +324,7 @@ impl QuotaChecks<'_> {
                     continue;
                 };
                 if own.is_some() && own != self.classes.of_name(name) {
-                    let (class, object) = ((*name).to_owned(), String::new());
-                    problem.busy = Some(Box::new(BusyObject { class, object }));
+                    problem.busy = Some(Box::new(BusyObject::of_class(name)));
                 }
                 return Err(problem);
             }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use oprc_types::catalog::{CatalogView, LINKED_COMMITS_VERSION};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::ObjectId;
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ struct UsedBranches {
     /// A call has left, and its branches are not known. A run makes one call at a time.
     awaits_answer: bool,
     /// A called class of another owner.
-    foreign: Option<ClassName>,
+    foreign: Option<String>,
 }
 
 impl UsedBranches {
@@ -159,9 +159,14 @@ impl TransactionScope {
         added
     }
 
-    /// Notes a call of a class that has another owner.
-    pub(crate) fn add_foreign_call(&self, class: &ClassName) {
-        self.used.lock().foreign = Some(class.clone());
+    /// Notes a call of a class that has another owner, also through a class of the own one.
+    pub(crate) fn add_foreign_call(&self, class: &str) {
+        self.used.lock().foreign = Some(class.to_owned());
+    }
+
+    /// The class of the last such call.
+    pub(crate) fn foreign_class(&self) -> Option<String> {
+        self.used.lock().foreign.clone()
     }
 
     /// Names a called class of another owner as the cause of a lack of resources. The transaction needs the shares and the quota
@@ -172,7 +177,7 @@ impl TransactionScope {
             Code::Overloaded | Code::DiskFull | Code::Deadline
         );
         match &self.used.lock().foreign {
-            Some(class) if lacks_resources => caused_by(problem, class.as_str()),
+            Some(class) if lacks_resources => caused_by(problem, class),
             _ => problem,
         }
     }

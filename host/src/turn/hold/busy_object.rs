@@ -31,18 +31,19 @@ pub(in crate::turn) struct YieldedTurn {
 
 impl YieldedTurn {
     /// Waits until the turn, which is one of `class`, may begin anew. `problem` is the `yield` that ended its run.
+    /// Returns the class of another owner that has caused the wait, if there is one.
     ///
     /// # Errors
-    /// `deadline` if an object of another owner is busy for all of the turn's time. `overloaded` for a message if an unfinished
+    /// `deadline` if such a wait takes all of the turn's time. `overloaded` for a message if an unfinished
     /// turn of its own team holds the object: that can take half an hour.
     pub(in crate::turn) async fn wait(
         &self,
         objects: &ObjectClient,
         class: &ClassName,
         problem: &Problem,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<String>, Problem> {
         let busy = problem.busy.as_deref();
-        let foreign = busy.filter(|busy| is_foreign(objects, class, busy));
+        let foreign = busy.and_then(|busy| foreign_cause_of(objects, class, busy));
         let until = foreign.map_or(self.deadline, |_| wait_deadline(self.deadline));
         let can_postpone = self.is_message && foreign.is_none();
         let is_free = match busy {
@@ -59,12 +60,12 @@ impl YieldedTurn {
         if !is_free {
             sleep(pause(self.yields, self.age.number)).await;
         }
-        let Some(busy) = foreign.filter(|_| Instant::now() >= until) else {
-            return Ok(());
+        let Some((busy, cause)) = busy.zip(foreign).filter(|_| Instant::now() >= until) else {
+            return Ok(foreign.map(str::to_owned));
         };
         let detail = format!("{}/{} was busy until the deadline", busy.class, busy.object);
         let late = Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun);
-        Err(caused_by(late, &busy.class))
+        Err(caused_by(late, cause))
     }
 
     async fn wait_for(
@@ -76,13 +77,9 @@ impl YieldedTurn {
     ) -> Result<Answer, Problem> {
         let class = ClassName::parse(&busy.class)?;
         let object = ObjectId::parse(&busy.object)?;
-        let BusyObject {
-            class: name,
-            object: id,
-        } = busy.clone();
         let op = Op::AwaitObject(AwaitObject {
-            class: name,
-            object: id,
+            class: busy.class.clone(),
+            object: busy.object.clone(),
             age: self.age,
             yields: self.yields,
             share: self.share,
@@ -92,13 +89,17 @@ impl YieldedTurn {
     }
 }
 
-/// Whether the busy object has another owner than `class`.
-fn is_foreign(objects: &ObjectClient, class: &ClassName, busy: &BusyObject) -> bool {
-    objects
-        .catalog()
-        .class(class.as_str())
-        .and_then(|own| own.settings.access.as_ref())
-        .is_some_and(|access| !access.has_same_owner(class.as_str(), &busy.class))
+/// The class with another owner than `class` that has the busy object, or whose call has met it.
+fn foreign_cause_of<'b>(
+    objects: &ObjectClient,
+    class: &ClassName,
+    busy: &'b BusyObject,
+) -> Option<&'b str> {
+    let catalog = objects.catalog();
+    let access = catalog.class(class.as_str())?.settings.access.as_ref()?;
+    [busy.class.as_str(), busy.through.as_str()]
+        .into_iter()
+        .find(|other| !other.is_empty() && !access.has_same_owner(class.as_str(), other))
 }
 
 /// The pause of a turn that gave way for the `nth` time. `seed` makes two turns wait differently.

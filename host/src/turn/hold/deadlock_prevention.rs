@@ -169,8 +169,8 @@ pub(in crate::turn) fn name_busy_object(
         return problem;
     }
     let busy = BusyObject {
-        class: class.as_str().to_owned(),
         object: object.as_str().to_owned(),
+        ..BusyObject::of_class(class.as_str())
     };
     Problem {
         busy: Some(Box::new(busy)),

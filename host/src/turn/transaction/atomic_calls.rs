@@ -29,13 +29,14 @@ pub(super) async fn call(
 ) -> Result<CallOutcome, Problem> {
     scope.before_call(&client.catalog())?;
     if !outgoing.has_same_owner {
-        scope.add_foreign_call(&outgoing.callee.class);
+        scope.add_foreign_call(outgoing.callee.class.as_str());
     }
     let until = until.min(outgoing.caller_limit); // a timeout ends the run
     let OutgoingCall {
         callee,
         invoke,
         answer_share,
+        has_same_owner,
         ..
     } = outgoing;
     let invoke = Invoke {
@@ -82,6 +83,9 @@ pub(super) async fn call(
             }
             Err(RequestError::Failed(problem)) => return failure(&subject, problem),
         };
+        if has_same_owner && !called.foreign_class.is_empty() {
+            scope.add_foreign_call(&called.foreign_class);
+        }
         scope.add_call(&called)?;
         let CalledInTransaction {
             invoked, problem, ..

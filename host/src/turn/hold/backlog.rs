@@ -12,7 +12,7 @@ use oprc_types::id::ClassName;
 use oprc_types::wire::Invoke;
 use parking_lot::Mutex;
 
-use super::hold_bytes::{Account, HoldBytes, HoldBytesShare};
+use super::hold_bytes::{Account, Arrival, HoldBytes, HoldBytesShare};
 use super::turn_cause::TurnCause;
 use super::unfinished_turns::FinishingRuns;
 use crate::fairness::{RerunGroup, RerunPositions, Shareholder};
@@ -88,11 +88,11 @@ impl Backlog {
         &self,
         group: u64,
         call: &CallContext,
-        is_message: bool,
+        arrival: Arrival,
     ) -> HoldAdmission {
         let holder = Shareholder::new(&call.class, call.team);
         let cause = TurnCause::new(&holder, &call.class, &call.caller, &call.chain);
-        let account = Account::of(group, &holder, &cause, is_message);
+        let account = Account::of(group, &holder, &cause, arrival);
         HoldAdmission {
             refusal: self.admit(call).err(),
             bytes: account.map(|account| self.bytes.running(account)),
@@ -235,11 +235,17 @@ impl BacklogEntry<'_> {
     }
 
     /// Counts what the turn stores in the partition of `group` now. Call it after [`Self::count`].
-    pub(super) fn count_bytes(&mut self, group: u64, held: &HeldTurn, runs: &FinishingRuns) {
+    pub(super) fn count_bytes(
+        &mut self,
+        group: u64,
+        held: &HeldTurn,
+        arrival: Arrival,
+        runs: &FinishingRuns,
+    ) {
         let is_own_problem = |problem| foreign_cause(problem).is_none();
         let is_lasting = runs.failed > 0 && runs.problem.as_ref().is_some_and(is_own_problem);
         self.bytes = None;
-        let account = |cause| Account::of(group, &self.holder, cause, held.message.is_some());
+        let account = |cause| Account::of(group, &self.holder, cause, arrival);
         let share = |account| {
             self.backlog
                 .bytes

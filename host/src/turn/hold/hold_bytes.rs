@@ -8,12 +8,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use oprc_types::access::JWT_CALLER_PREFIX;
+use oprc_types::access::{JWT_CALLER_PREFIX, Team};
+use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{KIB, MIB};
 use parking_lot::Mutex;
 
-use super::turn_cause::TurnCause;
+use super::turn_cause::{TurnCause, team_client};
 use crate::fairness::Shareholder;
 
 /// No further hold of an [`Account`] begins once it has this many bytes.
@@ -31,10 +32,32 @@ pub(super) struct HoldBytes(Arc<Mutex<HashMap<Account, Usage>>>);
 pub(super) struct Account {
     group: u64,
     holder: Shareholder,
-    /// A key, the subject of a JWT, another team, or the class that receives a message.
+    /// A key, the subject of a JWT, another team, or the class that receives a message of its own team.
     client: String,
     /// Each level of nested calls has its own limit. Otherwise turns could take all room from the callees that they wait for.
     depth: usize,
+}
+
+/// How a turn has reached its object.
+#[derive(Clone, Copy)]
+pub(super) enum Arrival {
+    Call,
+    /// With the team of the class that has sent it.
+    Message(Option<Team>),
+}
+
+impl Arrival {
+    /// `sender` is the class that has made the call or sent the message; empty for a client.
+    pub(super) fn new(is_message: bool, sender: &str, catalog: &CatalogView) -> Self {
+        if !is_message {
+            return Self::Call;
+        }
+        Self::Message(
+            catalog
+                .class(sender)
+                .and_then(|class| class.settings.team()),
+        )
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -59,19 +82,22 @@ impl Account {
         group: u64,
         holder: &Shareholder,
         cause: &TurnCause,
-        is_message: bool,
+        arrival: Arrival,
     ) -> Option<Self> {
         let [client, first_class, caller] = &cause.path;
-        let client = match client.as_str() {
-            "" if is_message => first_class,
-            "" => return None,
-            JWT_CALLER_PREFIX => caller,
-            _ => client,
+        let client = match (client.as_str(), arrival) {
+            ("", Arrival::Message(Some(team))) if holder.team() != Some(team) => {
+                team_client(team.number())
+            }
+            ("", Arrival::Message(_)) => first_class.clone(),
+            ("", Arrival::Call) => return None,
+            (JWT_CALLER_PREFIX, _) => caller.clone(),
+            _ => client.clone(),
         };
         Some(Self {
             group,
             holder: holder.clone(),
-            client: client.clone(),
+            client,
             depth: cause.depth,
         })
     }
@@ -171,21 +197,22 @@ impl Drop for HoldBytesShare {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::catalog::ClassSettings;
     use oprc_types::id::ClassName;
     use oprc_types::wire::WaitingCaller;
 
     use super::*;
 
-    fn account(caller: &str, class: &str, is_message: bool) -> Option<Account> {
+    fn account(caller: &str, class: &str, arrival: Arrival) -> Option<Account> {
         let holder = Shareholder::class("A");
         let cause = TurnCause::new(&holder, &ClassName::parse(class).unwrap(), caller, &[]);
-        Account::of(1, &holder, &cause, is_message)
+        Account::of(1, &holder, &cause, arrival)
     }
 
     fn key(depth: usize) -> Account {
         Account {
             depth,
-            ..account("key:a", "A", false).unwrap()
+            ..account("key:a", "A", Arrival::Call).unwrap()
         }
     }
 
@@ -223,14 +250,16 @@ mod tests {
 
     #[test]
     fn keys_subjects_and_the_messages_of_classes_have_their_own_accounts() {
-        let client = |caller, class, is_message| {
-            account(caller, class, is_message).map(|account| account.client)
-        };
+        let client =
+            |caller, class, arrival| account(caller, class, arrival).map(|account| account.client);
         let subject = format!("{JWT_CALLER_PREFIX}ann");
-        assert_eq!(client("key:a", "B", true).unwrap(), "key:a");
-        assert_eq!(client(&subject, "B", false).unwrap(), subject);
-        assert_eq!(client("", "B", true).unwrap(), "B");
-        assert_eq!(client("", "B", false), None);
+        assert_eq!(
+            client("key:a", "B", Arrival::Message(None)).unwrap(),
+            "key:a"
+        );
+        assert_eq!(client(&subject, "B", Arrival::Call).unwrap(), subject);
+        assert_eq!(client("", "B", Arrival::Message(None)).unwrap(), "B");
+        assert_eq!(client("", "B", Arrival::Call), None);
     }
 
     #[test]
@@ -243,9 +272,21 @@ mod tests {
             };
             let chain: Vec<_> = teams.iter().map(caller).collect();
             let cause = TurnCause::new(&holder, &ClassName::parse("A").unwrap(), "key:a", &chain);
-            Account::of(1, &holder, &cause, false).unwrap().depth
+            Account::of(1, &holder, &cause, Arrival::Call)
+                .unwrap()
+                .depth
         };
         assert_eq!([of(&[7]), of(&[7, 7, 7]), of(&[7, 0])], [0, 0, 1]);
+        assert_eq!([of(&[7, 0, 7]), of(&[7, 0, 7, 0, 7, 0])], [0, 1]);
+    }
+
+    #[test]
+    fn messages_of_another_team_have_the_account_of_its_calls() {
+        let team = ClassSettings::of_team("B*").team().unwrap();
+        for class in ["A", "C"] {
+            let account = account("", class, Arrival::Message(Some(team))).unwrap();
+            assert_eq!(account.client, team_client(team.number()));
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use super::backlog::BacklogEntry;
 use super::given_up_turn::{give_up, may_log, request_and_snapshot};
 use super::held_call::HeldCall;
+use super::hold_bytes::Arrival;
 use super::lazy_hold::TurnDurability;
 use super::run_places::{GrantedMemory, RunNeeds, inputs_bytes};
 use super::turn_hold::TurnHold;
@@ -267,8 +268,11 @@ async fn run_again(
         Some(held) => {
             let call = HeldCall::read(&held.turn)?;
             Rerun::join(entry.count(&key.name, &call.invoke));
-            entry.count_bytes(key.group, &held, &unfinished.runs());
-            RunNeeds::of(&turns.locator.catalog(), &key.name, &held, &call)
+            let catalog = turns.locator.catalog();
+            let arrival =
+                Arrival::new(held.message.is_some(), &call.invoke.sending_class, &catalog);
+            entry.count_bytes(key.group, &held, arrival, &unfinished.runs());
+            RunNeeds::of(&catalog, &key.name, &held, &call)
         }
         None => return Ok(RunEnd::Finished),
     };

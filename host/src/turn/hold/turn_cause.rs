@@ -15,7 +15,8 @@ pub(super) struct TurnCause {
     pub(super) path: [String; 3],
     /// A method waits for the turn.
     pub(super) is_nested: bool,
-    /// The number of methods and functions of its own team that wait for it. Another team could choose any number.
+    /// The number of methods and functions of its own team that wait for it, since the last call from another team. That team could
+    /// choose any number of earlier ones.
     pub(super) depth: usize,
 }
 
@@ -31,7 +32,7 @@ impl TurnCause {
         let own_team = holder.team().map_or(0, Team::number);
         let mut teams = chain.iter().map(|caller| caller.team);
         let client = match teams.rfind(|team| *team != 0 && *team != own_team) {
-            Some(team) => format!("team:{team}"),
+            Some(team) => team_client(team),
             None if caller.starts_with(JWT_CALLER_PREFIX) => JWT_CALLER_PREFIX.to_owned(),
             None => caller.to_owned(),
         };
@@ -40,8 +41,15 @@ impl TurnCause {
             is_nested: chain.iter().any(|caller| caller.object.is_some()),
             depth: chain
                 .iter()
+                .rev()
+                .take_while(|caller| caller.team == own_team || caller.team == 0)
                 .filter(|caller| caller.team == own_team)
                 .count(),
         }
     }
+}
+
+/// The name of another team as a client.
+pub(super) fn team_client(team: u64) -> String {
+    format!("team:{team}")
 }

@@ -21,6 +21,7 @@ use super::backlog::HoldAdmission;
 use super::effect_fence::EffectFence;
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
+use super::hold_bytes::Arrival;
 use super::hold_context::{HoldContext, late, lost_inputs, new_hold_id, too_many_holds};
 use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
@@ -103,8 +104,9 @@ impl TurnHold {
         journal: Arc<Journal>,
     ) -> Self {
         let seed = journal.seed();
+        let catalog = snapshot.location.catalog();
         let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &seed)
-            .for_version(snapshot.location.catalog().log_version());
+            .for_version(catalog.log_version());
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();
         let mut new = Self::with(
@@ -116,8 +118,8 @@ impl TurnHold {
             turn,
             journal,
         );
-        let group = new.key.group;
-        new.admission = Some(context.backlog.admission(group, call, message.is_some()));
+        let arrival = Arrival::new(message.is_some(), &held_call.invoke.sending_class, &catalog);
+        new.admission = Some(context.backlog.admission(new.key.group, call, arrival));
         new.seeds_calls = held_call.seeds_calls;
         new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {

@@ -416,6 +416,12 @@ impl Share {
         &self.holder
     }
 
+    /// The most shared units that its class can have, if no other class uses the pool.
+    pub(crate) fn class_units_max(&self) -> usize {
+        let PoolSize { shared, factor, .. } = self.pool.0.size;
+        shared.saturating_add(1).saturating_mul(factor) / (factor + 1)
+    }
+
     /// The units that the share has.
     pub(crate) fn units(&self) -> usize {
         self.shared + self.nested

@@ -37,9 +37,11 @@ impl ArgumentMemory {
         }
     }
 
-    /// Also counts the arguments for an empty `share`, `copies` times.
+    /// Also counts the arguments for an empty `share`, `copies` times. They may take half of what its class can get, and the rest
+    /// is for the instance. Otherwise an asynchronous call could wait forever for memory, and block the later ones of its object.
     pub(crate) fn with_share(self, share: Share, copies: usize) -> Self {
         Self {
+            bytes_max: self.bytes_max.min(share.class_units_max() / 2 / copies),
             share: Some(share),
             copies,
             ..self
@@ -78,5 +80,22 @@ impl ArgumentMemory {
     #[cfg(test)]
     pub(super) fn reserved(&self) -> usize {
         self.reserved
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fairness::{FairPool, Shareholder};
+
+    #[test]
+    fn arguments_take_at_most_half_of_the_largest_share() {
+        for (copies, bytes_max) in [(1, 16 * MIB), (2, 8 * MIB)] {
+            let share = FairPool::new(64 * MIB).share(Shareholder::class("A"), 0);
+            let mut memory = ArgumentMemory::new(usize::MAX).with_share(share, copies);
+            assert!(memory.reserve(bytes_max).is_ok());
+            assert!(memory.reserve(1).is_err());
+            assert!(memory.is_exceeded() && memory.exhausted.is_none());
+        }
     }
 }

@@ -77,10 +77,13 @@ impl Signature {
         };
         match arguments {
             Ok(arguments) => Ok(arguments),
-            Err(error) if memory.is_exceeded() => {
-                Err(Problem::new(Code::PayloadTooLarge, error.to_string())
-                    .hint("send less at once, or raise memory_mib in the manifest"))
-            }
+            Err(error) if memory.is_exceeded() => Err(Problem::new(
+                Code::PayloadTooLarge,
+                error.to_string(),
+            )
+            .hint(
+                "send less at once, or raise memory_mib in the manifest and the memory of the host",
+            )),
             Err(error) => Err(self.invalid(&error)),
         }
     }

@@ -10,11 +10,14 @@ use futures::future::{BoxFuture, ready};
 use oprc_mesh::OperationHandler;
 use oprc_odgm::NewRevision;
 use oprc_types::catalog::ClassSettings;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{BusyObject, Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
-use oprc_types::wire::{Answer, ChangeDeadLetters, Invoke, Invoked, Op, Submit};
+use oprc_types::wire::{
+    Answer, CalledInTransaction, ChangeDeadLetters, Invoke, Invoked, Op, Submit, TransactionResult,
+    TransactionStepResult, TurnAge,
+};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -42,6 +45,15 @@ impl OperationHandler for SilentCallee {
             _ => Err(Problem::new(Code::CallTimeout, "the index is being built")),
         };
         ready(answer).boxed()
+    }
+}
+
+/// Gives the same answer to each request.
+struct RepeatingCallee(Result<Answer, Problem>);
+
+impl OperationHandler for RepeatingCallee {
+    fn handle(&self, _: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        ready(self.0.clone()).boxed()
     }
 }
 
@@ -75,13 +87,8 @@ pub(super) async fn deploy_caller(host: &TestHost, atomic: &[&str]) {
     deploy_revision(&host.odgm, revision).await;
 }
 
-async fn failure_of(
-    host: &TestHost,
-    object: Option<&str>,
-    method: &str,
-    payload: &'static str,
-) -> Problem {
-    let call = Invoke {
+fn call_of(host: &TestHost, object: Option<&str>, method: &str, payload: &'static str) -> Invoke {
+    Invoke {
         class: "A".into(),
         object: object.map(Into::into),
         method: method.into(),
@@ -90,7 +97,16 @@ async fn failure_of(
         keyed: true,
         revision: host.turns.locator.catalog().class("A").unwrap().revision,
         ..Invoke::default()
-    };
+    }
+}
+
+async fn failure_of(
+    host: &TestHost,
+    object: Option<&str>,
+    method: &str,
+    payload: &'static str,
+) -> Problem {
+    let call = call_of(host, object, method, payload);
     invoke(&host.turns, call, soon()).await.unwrap_err()
 }
 
@@ -138,6 +154,53 @@ async fn run_without_a_hold_names_the_class_that_does_not_answer() {
         assert_eq!(foreign_cause(&problem), Some("C"));
         host.odgm.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn atomic_method_names_the_class_that_makes_each_attempt_fail() {
+    let host = TestHost::new().await;
+    let called = CalledInTransaction {
+        must_roll_back: true,
+        ..CalledInTransaction::default()
+    };
+    let answer = Answer::Transaction(TransactionResult {
+        result: Some(TransactionStepResult::Called(called)),
+    });
+    let callee = Arc::new(RepeatingCallee(Ok(answer)));
+    host.mesh.serve(callee).await.unwrap();
+    deploy_caller(&host, &["call-all"]).await;
+    let problem = failure_of(&host, Some("o"), "call-all", "put x ").await;
+    assert_eq!(problem.kind(), Code::Unavailable, "{problem}");
+    assert_eq!(foreign_cause(&problem), Some("C"));
+    host.odgm.shutdown().await;
+}
+
+/// `C` calls a busy object of the caller's team. A message would otherwise be postponed without a limit.
+#[tokio::test(flavor = "multi_thread")]
+async fn yield_names_the_class_whose_call_has_met_the_busy_object() {
+    let host = TestHost::new().await;
+    let busy = BusyObject {
+        object: "held".into(),
+        ..BusyObject::of_class("A")
+    };
+    let gave_way = Problem {
+        busy: Some(Box::new(busy)),
+        ..Problem::new(Code::Yield, "busy").with_execution(Execution::NotRun)
+    };
+    let callee = Arc::new(RepeatingCallee(Err(gave_way)));
+    host.mesh.serve(callee).await.unwrap();
+    deploy_caller(&host, &[]).await;
+    // As a nested call, it passes the yield on.
+    let call = Invoke {
+        age: Some(TurnAge::default()),
+        may_yield: true,
+        ..call_of(&host, Some("o"), "call-all", "put x ")
+    };
+    let problem = invoke(&host.turns, call, soon()).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::Yield, "{problem}");
+    let busy = problem.busy.unwrap();
+    assert_eq!([busy.class, busy.object, busy.through], ["A", "held", "C"]);
+    host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

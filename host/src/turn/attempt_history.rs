@@ -1,23 +1,36 @@
 //! What the earlier attempts of a turn add to its failure.
 
+use std::time::Duration;
+
 use oprc_types::error::{Code, Problem};
+use tokio::time::Instant;
 
 use super::foreign_waits::caused_by;
 use super::run_result::after_external_effects;
+
+/// A later failure has another cause, such as a wait in the mailbox.
+const CAUSE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// What a turn remembers of its attempts.
 #[derive(Default)]
 pub(super) struct AttemptHistory {
     /// One of them had external effects.
     pub(super) had_effects: bool,
-    /// A class of another owner that the last repeated attempt has called or waited for. That owner can make each attempt fail.
-    pub(super) foreign_class: Option<String>,
+    /// See [`Self::repeat_after`], with its time.
+    foreign_class: Option<(String, Instant)>,
 }
 
 impl AttemptHistory {
+    /// Notes that the turn runs again. `foreign_class` is a class of another owner that the last attempt has called or waited for.
+    /// That owner can make each attempt fail.
+    pub(super) fn repeat_after(&mut self, foreign_class: Option<String>) {
+        self.foreign_class = foreign_class.map(|class| (class, Instant::now()));
+    }
+
     /// Completes the failure of the turn. If the turn has run out of attempts or time, this names the other owner as the cause.
     pub(super) fn explain(&self, mut problem: Problem) -> Problem {
-        if let Some(class) = &self.foreign_class
+        if let Some((class, at)) = &self.foreign_class
+            && at.elapsed() < CAUSE_LIFETIME
             && problem.busy.is_none()
             && matches!(problem.kind(), Code::Unavailable | Code::Deadline)
         {

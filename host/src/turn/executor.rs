@@ -267,7 +267,7 @@ impl TurnExecutor {
                 AttemptEnd::Done(outcome) => return Ok(release_instance(run.lease, outcome)),
                 AttemptEnd::Rejected(rejection) => {
                     Span::current().event("run again", || []);
-                    history.foreign_class = foreign_class;
+                    history.repeat_after(foreign_class);
                     self.wait_after(rejection, &snapshot, request.deadline())
                         .await?;
                 }
@@ -279,16 +279,11 @@ impl TurnExecutor {
                     yields += 1;
                     ticket.release_turn();
                     self.metrics.yields.increment();
-                    let turn = YieldedTurn {
-                        age: request.age,
-                        share: self.locator.share_number(request.class),
-                        yields,
-                        deadline: request.deadline(),
-                        is_message: request.is_message(),
-                    };
+                    let share = self.locator.share_number(request.class);
+                    let turn = YieldedTurn::new(request, share, yields);
                     let wait = turn.wait(&self.guests.objects, request.class, &problem);
                     // boxed, so that the future of other turns stays small
-                    history.foreign_class = Box::pin(wait).await?;
+                    history.repeat_after(Box::pin(wait).await?);
                 }
             }
         }

@@ -25,7 +25,8 @@ pub(crate) fn expired_without_triggers(refusal: &Problem) -> Problem {
         "the expiry took effect, but the host has dropped messages of its triggers: {}",
         refusal.detail
     );
-    Problem::new(refusal.kind(), detail).hint("a retry does not send them; delete this dead letter")
+    Problem::new(refusal.kind(), detail)
+        .hint("delete this dead letter: a retry does not send them, and can delete a later value")
 }
 
 /// Another turn holds the object for too long.

@@ -37,14 +37,20 @@ impl ArgumentMemory {
         }
     }
 
-    /// Also counts the arguments for an empty `share`, `copies` times. They may take half of what its class can get, and the rest
-    /// is for the instance. Otherwise an asynchronous call could wait forever for memory, and block the later ones of its object.
+    /// Also counts the arguments for an empty `share`, `copies` times.
     pub(crate) fn with_share(self, share: Share, copies: usize) -> Self {
         Self {
-            bytes_max: self.bytes_max.min(share.class_units_max() / 2 / copies),
             share: Some(share),
             copies,
             ..self
+        }
+    }
+
+    /// Lowers the limit to half of the memory that the class can ever get. The rest is for its instance.
+    pub(crate) fn limit_to_half_of_share(&mut self) {
+        if let Some(share) = &self.share {
+            let half = share.class_units_max() / 2;
+            self.bytes_max = self.bytes_max.min(half / self.copies);
         }
     }
 
@@ -93,6 +99,7 @@ mod tests {
         for (copies, bytes_max) in [(1, 16 * MIB), (2, 8 * MIB)] {
             let share = FairPool::new(64 * MIB).share(Shareholder::class("A"), 0);
             let mut memory = ArgumentMemory::new(usize::MAX).with_share(share, copies);
+            memory.limit_to_half_of_share();
             assert!(memory.reserve(bytes_max).is_ok());
             assert!(memory.reserve(1).is_err());
             assert!(memory.is_exceeded() && memory.exhausted.is_none());

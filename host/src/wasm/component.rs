@@ -258,6 +258,10 @@ impl LoadedComponent {
         let copies = 1 + usize::from(self.engine.get_concurrency_support());
         let mut memory =
             ArgumentMemory::new(bytes_max).with_share(self.limits.memory_share(call), copies);
+        // A message waits for memory without a limit, and blocks its queue meanwhile. A held turn must be finished.
+        if call.attempts > 0 && !call.is_rerun {
+            memory.limit_to_half_of_share();
+        }
         let arguments = export
             .signature
             .decode_arguments(&call.payload, call.form, &mut memory)

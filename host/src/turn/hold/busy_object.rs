@@ -11,6 +11,7 @@ use oprc_types::wire::{Answer, AwaitObject, Op, TurnAge};
 use tokio::time::{Instant, sleep};
 
 use crate::turn::foreign_waits::{caused_by, wait_deadline};
+use crate::turn::request::TurnRequest;
 use crate::turn::transaction::remote_objects::ObjectClient;
 
 /// The longest pause before a turn begins anew if no host can tell when the object is free.
@@ -19,17 +20,27 @@ const PAUSE_MS_MAX: u64 = 64;
 /// A turn that has given way, and holds nothing.
 pub(in crate::turn) struct YieldedTurn {
     /// That of its outermost caller.
-    pub(in crate::turn) age: TurnAge,
+    age: TurnAge,
     /// How often it has given way.
-    pub(in crate::turn) yields: u32,
+    yields: u32,
     /// See [`AwaitObject::share`].
-    pub(in crate::turn) share: u64,
-    pub(in crate::turn) deadline: Instant,
+    share: u64,
+    deadline: Instant,
     /// It runs a message, which keeps a delivery place while it waits.
-    pub(in crate::turn) is_message: bool,
+    is_message: bool,
 }
 
 impl YieldedTurn {
+    pub(in crate::turn) fn new(request: &TurnRequest<'_>, share: u64, yields: u32) -> Self {
+        Self {
+            age: request.age,
+            yields,
+            share,
+            deadline: request.deadline(),
+            is_message: request.is_message(),
+        }
+    }
+
     /// Waits until the turn, which is one of `class`, may begin anew. `problem` is the `yield` that ended its run.
     /// Returns the class of another owner that has caused the wait, if there is one.
     ///

@@ -44,6 +44,8 @@ pub(super) enum Arrival {
     Call,
     /// With the team of the class that has sent it.
     Message(Option<Team>),
+    /// A team could remove its senders to hide whose messages they are.
+    MessageOfRemovedClass,
 }
 
 impl Arrival {
@@ -52,11 +54,11 @@ impl Arrival {
         if !is_message {
             return Self::Call;
         }
-        Self::Message(
-            catalog
-                .class(sender)
-                .and_then(|class| class.settings.team()),
-        )
+        match catalog.class(sender) {
+            Some(class) => Self::Message(class.settings.team()),
+            None if sender.is_empty() => Self::Message(None),
+            None => Self::MessageOfRemovedClass,
+        }
     }
 }
 
@@ -90,6 +92,7 @@ impl Account {
                 team_client(team.number())
             }
             ("", Arrival::Message(_)) => first_class.clone(),
+            ("", Arrival::MessageOfRemovedClass) => "removed classes".to_owned(),
             ("", Arrival::Call) => return None,
             (JWT_CALLER_PREFIX, _) => caller.clone(),
             _ => client.clone(),
@@ -277,7 +280,7 @@ mod tests {
                 .depth
         };
         assert_eq!([of(&[7]), of(&[7, 7, 7]), of(&[7, 0])], [0, 0, 1]);
-        assert_eq!([of(&[7, 0, 7]), of(&[7, 0, 7, 0, 7, 0])], [0, 1]);
+        assert_eq!([of(&[7, 0, 7]), of(&[7, 0, 7, 0, 7, 0])], [1, 1]);
     }
 
     #[test]

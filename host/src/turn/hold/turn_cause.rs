@@ -16,7 +16,7 @@ pub(super) struct TurnCause {
     /// A method waits for the turn.
     pub(super) is_nested: bool,
     /// The number of methods and functions of its own team that wait for it, since the last call from another team. That team could
-    /// choose any number of earlier ones.
+    /// choose any number of earlier ones, so these count as one at most.
     pub(super) depth: usize,
 }
 
@@ -36,15 +36,17 @@ impl TurnCause {
             None if caller.starts_with(JWT_CALLER_PREFIX) => JWT_CALLER_PREFIX.to_owned(),
             None => caller.to_owned(),
         };
+        let is_own = |caller: &WaitingCaller| caller.team == own_team;
+        let own_callers = chain
+            .iter()
+            .rev()
+            .take_while(|caller| is_own(caller) || caller.team == 0)
+            .filter(|caller| is_own(caller))
+            .count();
         Self {
             path: [client, first_class.to_owned(), caller.to_owned()],
             is_nested: chain.iter().any(|caller| caller.object.is_some()),
-            depth: chain
-                .iter()
-                .rev()
-                .take_while(|caller| caller.team == own_team || caller.team == 0)
-                .filter(|caller| caller.team == own_team)
-                .count(),
+            depth: own_callers.max(usize::from(chain.iter().any(is_own))),
         }
     }
 }

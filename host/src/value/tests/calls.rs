@@ -192,9 +192,7 @@ fn decoder_stops_at_the_share_of_the_class() {
         option(WitType::U8),
     )]));
     let signature = signature(&[("v", WitType::List(Box::new(record)))], None);
-    let pool = FairPool::new(32 * MIB);
-    let mut other_calls = pool.share(Shareholder::class("A"), 0);
-    other_calls.grow(12 * MIB).unwrap();
+    let pool = FairPool::new(8 * MIB);
     let decode = |items| {
         let share = pool.share(Shareholder::class("A"), 0);
         let mut memory = ArgumentMemory::new(usize::MAX).with_share(share, 1);
@@ -204,7 +202,7 @@ fn decoder_stops_at_the_share_of_the_class() {
         memory
     };
     let small = decode(1);
-    assert!(small.exhausted.is_none() && pool.usage().in_use == 12 * MIB);
+    assert!(small.exhausted.is_none() && pool.usage().in_use == 0);
     let large = decode(30_000);
     assert!(large.exhausted.is_some());
     assert!((3 * MIB..5 * MIB).contains(&large.reserved()), "{large:?}");

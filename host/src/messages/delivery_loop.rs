@@ -250,14 +250,12 @@ impl DeliveryLoop {
         }
         failpoint("before-turn");
         let begun = Instant::now();
-        let overdue = self
-            .stalled
-            .lock()
-            .overdue(&ready, self.foreign_wait_max, begun);
+        let overdue = self.stalled.lock().overdue(&ready, self.foreign_wait_max);
         let overdue = overdue.filter(|_| may_give_up(&self.turns, &ready.message));
         let record = |failure: Option<&Problem>| {
+            let now_ms = self.partition.now_ms();
             let mut stalled = self.stalled.lock();
-            stalled.record(&ready, &holder, failure, begun, Instant::now());
+            stalled.record(&ready, &holder, failure, begun, Instant::now(), now_ms);
         };
         let settled = if let Some(problem) = overdue {
             // Its calls may have taken effect, and a retry gives them new ids. So a retry of all dead letters must leave it out.

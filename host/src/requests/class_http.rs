@@ -154,6 +154,7 @@ fn context(
         limits: class.class.settings.limits,
         deadline,
         keyed: false,
+        is_message: false,
         attempts: 0,
         is_rerun: false,
         chain: Vec::new(),

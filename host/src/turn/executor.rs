@@ -169,7 +169,7 @@ impl TurnExecutor {
         request: &TurnRequest<'_>,
         queued: QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
-        let mut history = AttemptHistory::default();
+        let mut history = AttemptHistory::begin();
         let team = queued.location.partition.team_of(queued.location.class);
         let work = self.classes.runtime().host_work();
         let outcome = work

@@ -188,6 +188,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         limits: class.class.settings.limits,
         deadline,
         keyed: invoke.keyed || attempt.is_some(),
+        is_message: attempt.is_some(),
         attempts: attempt.unwrap_or_default(),
         is_rerun: false,
         chain: invoke.chain.clone(),

@@ -51,6 +51,8 @@ pub(crate) struct CallContext {
     pub(crate) deadline: Instant,
     /// The call has an idempotency key, so a retry may arrive hours later.
     pub(crate) keyed: bool,
+    /// The call delivers a message, or runs an asynchronous call.
+    pub(crate) is_message: bool,
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
     pub(crate) attempts: u64,
     /// The run finishes a held turn.
@@ -102,6 +104,7 @@ impl CallContext {
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
             deadline: Instant::now(),
             keyed: false,
+            is_message: false,
             attempts: 0,
             is_rerun: false,
             chain: Vec::new(),

@@ -259,7 +259,7 @@ impl LoadedComponent {
         let mut memory =
             ArgumentMemory::new(bytes_max).with_share(self.limits.memory_share(call), copies);
         // A message waits for memory without a limit, and blocks its queue meanwhile. A held turn must be finished.
-        if call.attempts > 0 && !call.is_rerun {
+        if call.is_message && !call.is_rerun {
             memory.limit_to_half_of_share();
         }
         let arguments = export

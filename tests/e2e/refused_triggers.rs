@@ -1,9 +1,10 @@
-//! The receiver of a trigger cannot prevent the expiry of another team's fields and objects.
+//! The receiver of a trigger cannot prevent the expiry of another team's fields and objects, or the other triggers of a failed method.
 
 use std::time::Duration;
 
 use oprc_tests::values::large_fields;
 use oprc_tests::{Class, Kind, Server, eventually, guests, run};
+use oprc_types::error::Code;
 use serde_json::json;
 
 use crate::authorization::close;
@@ -12,7 +13,7 @@ use crate::tenant_isolation::team_key;
 
 const QUOTA_MIB: usize = 4;
 
-/// A team whose classes tell the class `receiver` of another team, and their own class `audit`, about deletions.
+/// A team whose classes tell the class `receiver` of another team, and their own class `audit`, about deletions and errors.
 struct Teams {
     server: Server,
     receiver: Class,
@@ -34,7 +35,10 @@ impl Teams {
         let audit = Class::deploy(&red, "Red", guests::mailer(), "").await;
         let triggers = [&receiver, &audit].map(|Class { name, .. }| {
             let call = format!("{{ class = {name:?}, object = \"log\", method = \"record\" }}");
-            format!("[[class.trigger]]\non = [\"delete\"]\nfield = \"n\"\ncall = {call}\n")
+            format!(
+                "[[class.trigger]]\non = [\"delete\"]\nfield = \"n\"\ncall = {call}\n\
+                 [[class.trigger]]\non = [\"error\"]\nmethod = \"send-and-fail\"\ncall = {call}\n"
+            )
         });
         let triggers = triggers.concat();
         let token = Class::deploy(&red, "Red", guests::mailer(), &triggers).await;
@@ -67,10 +71,16 @@ impl Teams {
         expect_dead_letter(&self.token, code).await;
     }
 
-    async fn expect_audited(&self, deletions: u64) {
+    async fn fail_method(&self) {
+        let (object, arguments) = (self.token.object("b"), json!([self.audit.name, "other"]));
+        let failed = object.invoke("send-and-fail", arguments).await;
+        failed.problem(Code::FunctionError);
+    }
+
+    async fn expect_audited(&self, events: u64) {
         eventually("the accepted triggers have run", || async {
             let log = self.audit.object("log").get().await;
-            (log.status == 200 && log.json()["fields"]["count"] == deletions).then_some(())
+            (log.status == 200 && log.json()["fields"]["count"] == events).then_some(())
         })
         .await;
     }
@@ -84,7 +94,7 @@ async fn expect_dead_letter(class: &Class, code: &str) {
 }
 
 #[test]
-fn fields_and_objects_expire_without_a_denied_trigger() {
+fn expiry_and_errors_go_without_a_denied_trigger() {
     run(async {
         let teams = Teams::new().await;
         let _logs_on_panic = teams.server.show_logs_on_panic();
@@ -97,13 +107,14 @@ fn fields_and_objects_expire_without_a_denied_trigger() {
         teams.server.restart_ahead(Duration::from_hours(3)).await;
         expect_dead_letter(&teams.session, "denied").await;
         teams.session.object("a").get().await.expect(404);
-        teams.expect_audited(2).await;
+        teams.fail_method().await;
+        teams.expect_audited(3).await;
         teams.receiver.object("log").get().await.expect(404);
     });
 }
 
 #[test]
-fn field_expires_without_the_trigger_for_a_full_team() {
+fn expiry_and_errors_go_without_the_trigger_for_a_full_team() {
     run(async {
         let teams = Teams::new().await;
         let _logs_on_panic = teams.server.show_logs_on_panic();
@@ -121,6 +132,7 @@ fn field_expires_without_the_trigger_for_a_full_team() {
         })
         .await;
         teams.expire_field("disk-full").await;
-        teams.expect_audited(1).await;
+        teams.fail_method().await;
+        teams.expect_audited(2).await;
     });
 }

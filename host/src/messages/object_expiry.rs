@@ -1,6 +1,7 @@
 //! Deletes an object of a class with `expire_after_hours` when its timer has fired.
 
 use oprc_odgm::{EXPIRY_TIMER, Message};
+use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
@@ -8,9 +9,9 @@ use oprc_types::wire::{Precondition, WriteMode, WriteObject};
 
 use super::purged_receivers::check_receiver;
 use crate::turn::TurnExecutor;
-use crate::turn::foreign_waits::foreign_cause;
 use crate::turn::message_retry::attempt_deadline;
 use crate::turn::problems::expired_without_triggers;
+use crate::turn::receiver_check::is_quota_of_other_team;
 use crate::turn::request::TurnRequest;
 
 /// How long an object waits if other messages are to run on it first.
@@ -73,10 +74,11 @@ pub(super) async fn delete_expired(
         ..WriteObject::default()
     };
     let deadline = attempt_deadline(&settings.limits);
+    let team = settings.team();
     drop(catalog);
     let request = TurnRequest::write(&name, &object, &write, deadline);
     let refusal = match delete(turns, &request).await {
-        Err(problem) if is_refused_trigger(&problem) => problem,
+        Err(problem) if is_refused_trigger(team, &problem) => problem,
         deleted => return deleted.map(|_| None),
     };
     let is_deleted = delete(turns, &request.without_refused_messages()).await?;
@@ -94,10 +96,10 @@ async fn delete(turns: &TurnExecutor, request: &TurnRequest<'_>) -> Result<bool,
     }
 }
 
-fn is_refused_trigger(problem: &Problem) -> bool {
+fn is_refused_trigger(team: Option<Team>, problem: &Problem) -> bool {
     match problem.kind() {
         Code::Denied => true,
-        Code::DiskFull => foreign_cause(problem).is_some(),
+        Code::DiskFull => is_quota_of_other_team(team, problem),
         _ => false,
     }
 }

@@ -109,7 +109,10 @@ impl CompletedRun {
                 reply_memory: None,
             };
         }
-        let mut receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
+        let mut receivers = match (&result, hold_id) {
+            (Err(_), None) => ReceiverCheck::lenient(),
+            _ => ReceiverCheck::new(has_effects && hold_id.is_some()),
+        };
         let write_set = WriteSet::of_method(
             reads,
             &class.class,
@@ -185,7 +188,7 @@ impl CompletedRun {
                 TurnBody::Write {
                     drops_refused: true,
                     ..
-                } => ReceiverCheck::for_expiry(),
+                } => ReceiverCheck::lenient(),
                 _ => ReceiverCheck::default(),
             };
             write_set_of(&class, write, &snapshot, &mut receivers)
@@ -383,7 +386,7 @@ fn write_set_of_expiry(
         }
     };
     let class = class.serving(CallTarget::Object(&snapshot.object));
-    let mut receivers = ReceiverCheck::for_expiry();
+    let mut receivers = ReceiverCheck::lenient();
     let mut write_set = WriteSet::of_write(class, snapshot, change, &mut receivers)?;
     let settlement = |ready| match receivers.first_refusal() {
         None => settle(ready, SettleAction::Consumed),

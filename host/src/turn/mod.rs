@@ -40,7 +40,7 @@ mod output_gate;
 pub(crate) mod problems;
 pub(crate) mod read_consistency;
 pub(crate) mod read_only_method;
-mod receiver_check;
+pub(crate) mod receiver_check;
 pub(crate) mod request;
 mod request_memory;
 mod run_result;

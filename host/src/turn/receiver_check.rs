@@ -4,10 +4,12 @@
 //! whose effects stand. Such a turn commits without the refused messages, and its own class gets a dead letter. If the receiver
 //! got the dead letters, a sender that it does not accept could fill its storage quota.
 //!
-//! Another team must not prevent an expiry either. It cannot wait, so it also leaves out messages for a team beyond its quota.
+//! Another team must not prevent an expiry either, or the other triggers of a failed method. These also leave out messages for a team
+//! beyond its quota.
 
 use std::collections::BTreeSet;
 
+use oprc_types::access::Team;
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
@@ -50,16 +52,15 @@ impl ReceiverCheck {
         }
     }
 
-    /// The check for the deletion of a field or object whose time is over.
-    pub(super) fn for_expiry() -> Self {
+    /// The check for triggers of what happens anyway: an expiry, or the failure of a method.
+    pub(super) fn lenient() -> Self {
         Self {
             drops: Drops::DeniedOrBeyondQuota,
             ..Self::default()
         }
     }
 
-    /// Returns the messages that an object of `class` sends. After effects and in an expiry, those that another team refuses are
-    /// left out.
+    /// Returns the messages that an object of `class` sends. Those that another team refuses are left out, if this check allows it.
     ///
     /// # Errors
     /// `denied` for any other message that the class may not send; `conflict` if its name has the next class by now.
@@ -84,7 +85,7 @@ impl ReceiverCheck {
             let allowed = catalog.check_use(from, access, &sent.class, ClassUse::Call);
             let public = catalog.check_public_for(from, access, &sent.class, object, &sent.method);
             let Err(denied) = allowed.and(public) else {
-                match self.quota_refusal(snapshot, &sent) {
+                match self.quota_refusal(class, snapshot, &sent) {
                     Some(refusal) => self.leave_out(sent, refusal),
                     None => accepted.push(sent),
                 }
@@ -103,7 +104,12 @@ impl ReceiverCheck {
         Ok(accepted)
     }
 
-    fn quota_refusal(&self, snapshot: &TurnSnapshot, sent: &GuestMessage) -> Option<Problem> {
+    fn quota_refusal(
+        &self,
+        class: &Class,
+        snapshot: &TurnSnapshot,
+        sent: &GuestMessage,
+    ) -> Option<Problem> {
         if self.drops != Drops::DeniedOrBeyondQuota {
             return None;
         }
@@ -114,7 +120,7 @@ impl ReceiverCheck {
             .check_receiver_quota(location.class, receiver);
         checked
             .err()
-            .filter(|problem| foreign_cause(problem).is_some())
+            .filter(|problem| is_quota_of_other_team(class.settings.team(), problem))
     }
 
     fn leave_out(&mut self, sent: GuestMessage, refusal: Problem) {
@@ -162,4 +168,9 @@ impl ReceiverCheck {
         // The code tells a partition without space that the turn was not released, so that it keeps the other messages.
         Some(Problem::new(Code::Denied, detail).hint(refusal.hint))
     }
+}
+
+/// Whether a `disk-full` for the commit of a class of `team` can be due to another team. A class without a team has no quota.
+pub(crate) fn is_quota_of_other_team(team: Option<Team>, problem: &Problem) -> bool {
+    foreign_cause(problem).is_some() || team.is_none()
 }

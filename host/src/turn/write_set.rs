@@ -214,7 +214,7 @@ impl WriteSet {
         let class = find_class(&catalog, request.class)?;
         check_class(snapshot.location.class, class.id)?;
         let class = class.serving(CallTarget::Object(request.object));
-        let receivers = &mut ReceiverCheck::default();
+        let receivers = &mut ReceiverCheck::lenient();
         let mut write_set = Self::without_changes(class, snapshot, call, problem, receivers);
         write_set.store_failure(snapshot, call, request.key.as_ref(), problem);
         Ok(Some(write_set))

@@ -26,6 +26,8 @@ use crate::http::request::authority::authority;
 /// How the page that sent the request is related to the gateway (Fetch Metadata). Pages cannot change it. Browsers send it
 /// only to HTTPS URLs and to this machine.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// Marks a request that the browser sends in advance, such as for the speculation rules of a page. Pages cannot change it.
+const SEC_PURPOSE: HeaderName = HeaderName::from_static("sec-purpose");
 /// Error messages show this much of an unknown host.
 const HOST_CHARS_SHOWN_MAX: usize = 80;
 
@@ -93,8 +95,12 @@ fn is_own_or_allowed(allowed: &CorsOrigins, headers: &HeaderMap, authority: Opti
         return true;
     }
     let site = headers.get(SEC_FETCH_SITE).map(HeaderValue::as_bytes);
-    // `none`: the user has entered the address, or opened a bookmark
-    let is_own_site = matches!(site, None | Some(b"same-origin" | b"none"));
+    let is_own_site = match site {
+        Some(b"same-origin") => true,
+        // `none`: the user has entered the address, or opened a bookmark. Chromium also says so for the prefetches of any page.
+        None | Some(b"none") => !headers.contains_key(SEC_PURPOSE),
+        Some(_) => false,
+    };
     let mut origins = headers.get_all(ORIGIN).iter();
     match (origins.next(), origins.next()) {
         (None, _) => is_own_site,
@@ -229,6 +235,17 @@ mod tests {
                 status(config, &[("host", "localhost"), ("host", "localhost")]),
                 400
             );
+        }
+    }
+
+    #[test]
+    fn prefetches_are_rejected_unless_they_are_of_the_same_origin() {
+        for purpose in ["prefetch", "prefetch;prerender"] {
+            let prefetch = [("host", "localhost"), ("sec-purpose", purpose)];
+            let from = |site| [&prefetch[..], &[("sec-fetch-site", site)]].concat();
+            assert_eq!(status(&config(&[]), &prefetch), 403);
+            assert_eq!(status(&config(&[]), &from("none")), 403);
+            assert_eq!(status(&config(&[]), &from("same-origin")), 200);
         }
     }
 

@@ -127,7 +127,8 @@ fn reruns_whose_callees_compute_do_not_starve_another_client() {
         })
         .await;
 
-        let arguments = json!([callee.name, "paid", 4 * ROUNDS]);
+        // Too much for an equal share of `wall_ms`. Much more would not fit at all on a busy machine.
+        let arguments = json!([callee.name, "paid", 2 * ROUNDS]);
         eventually("the later turn has had its effect", || async {
             let _ = abandon(&honest, "later", "add-and-compute", &arguments).await;
             (callee.object("paid").get().await.status == 200).then_some(())

@@ -2,6 +2,7 @@
 //! need no permission, event streams, WebSockets, another port of the same machine, and a host name that points to the
 //! server (DNS rebinding). Pages that the operator allows can. The same holds for the pages that a class serves.
 
+use oprc_tests::metrics::Metrics;
 use oprc_tests::{Browser, Class, Kind, PageServer, Server, eventually, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -93,5 +94,33 @@ fn pages_reach_only_a_server_that_allows_them() {
         let (host, object) = at_page("trusted.example");
         assert_eq!(reports[&host], json!({ "storage": "secret", "read": 200 }));
         assert!(class.object(object).version().await >= 1);
+    });
+}
+
+/// Chromium marks such a request like one for an address that the user has entered.
+#[test]
+fn prefetch_of_a_page_is_rejected() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        server.launch().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let rules =
+            json!({ "prefetch": [{ "urls": ["http://127.0.0.1:GATEWAY_PORT/api/v1/classes"] }] });
+        let page = format!("<!doctype html><script type=\"speculationrules\">{rules}</script>");
+        let pages = PageServer::new(&page, server.http().address()).await;
+        let denied = async || {
+            let metrics = Metrics::of_host(&server).await;
+            metrics.sum("oprc_gateway_requests_total", &[("outcome", "denied")])
+        };
+        let before = denied().await;
+        let url = format!("http://evil.example:{}/page", pages.port());
+        let Some(_browser) = Browser::open(&url, "MAP evil.example 127.0.0.1, EXCLUDE 127.0.0.1")
+        else {
+            return;
+        };
+        eventually("the gateway has rejected the prefetch", || async {
+            (denied().await > before).then_some(())
+        })
+        .await;
     });
 }

@@ -166,8 +166,8 @@ async fn atomic_method_names_the_class_that_makes_each_attempt_fail() {
     let answer = Answer::Transaction(TransactionResult {
         result: Some(TransactionStepResult::Called(called)),
     });
-    let callee = Arc::new(RepeatingCallee(Ok(answer)));
-    host.mesh.serve(callee).await.unwrap();
+    let handler = Arc::new(RepeatingCallee(Ok(answer)));
+    host.mesh.serve(handler).await.unwrap();
     deploy_caller(&host, &["call-all"]).await;
     let problem = failure_of(&host, Some("o"), "call-all", "put x ").await;
     assert_eq!(problem.kind(), Code::Unavailable, "{problem}");

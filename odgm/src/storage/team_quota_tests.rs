@@ -12,7 +12,7 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::{Change, CommitOutcome, StoredResult};
 use crate::state_machine::holds::{BeginHold, HoldChange, NewInputs};
-use crate::state_machine::messaging::{OutgoingMessage, SettleAction, SettleMessage};
+use crate::state_machine::messaging::{OutgoingMessage, SettleMessage};
 use crate::storage::sender_accounts::team_account;
 use crate::testing::commit;
 

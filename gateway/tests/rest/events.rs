@@ -16,7 +16,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::fake_host::{FakeHost, PARTITIONS, settings};
-use crate::test_gateway::{TestGateway, problem, start, start_with, until};
+use crate::test_gateway::{
+    TestGateway, eventually, problem, start, start_with, until, until_accepted,
+};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -151,11 +153,11 @@ async fn reader_stops_with_its_last_stream() {
     until("the partition is read", || reads(&server) == 1).await;
     drop(stream);
     // the hub stops with its last stream, and the next stream starts a new one
-    let start = Instant::now();
-    while reads(&server) < 2 {
-        assert!(start.elapsed() < TIMEOUT);
+    eventually("the partition is read again", || async {
         drop(EventStream::open(&server, &path(&object)).await);
-    }
+        reads(&server) >= 2
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -170,13 +172,10 @@ async fn streams_past_the_limit_are_rejected() {
     let _second = EventStream::open(&server, &path(&object)).await;
     problem(server.get(&path(&object)), 429, "overloaded").await;
     drop(first);
-    let start = Instant::now();
-    while server.get(&path(&object)).send().await.unwrap().status() != 200 {
-        assert!(
-            start.elapsed() < TIMEOUT,
-            "a closed stream no longer counts"
-        );
-    }
+    until_accepted("a closed stream no longer counts", || {
+        server.get(&path(&object))
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -192,13 +191,10 @@ async fn partitions_past_the_limit_are_rejected() {
     let with_shared_reader = EventStream::open(&server, &path(&object())).await;
     problem(server.get(&with_values), 429, "overloaded").await;
     drop((of_class, with_shared_reader));
-    let start = Instant::now();
-    while server.get(&with_values).send().await.unwrap().status() != 200 {
-        assert!(
-            start.elapsed() < TIMEOUT,
-            "the readers of a stopped hub no longer count"
-        );
-    }
+    until_accepted("the readers of a stopped hub no longer count", || {
+        server.get(&with_values)
+    })
+    .await;
 }
 
 /// The host does not answer these reads until it has a later event.
@@ -425,10 +421,19 @@ async fn connection_of_a_stalled_client_is_closed() {
     fast.expect(r#""version":121,"#).await;
 }
 
+/// Starts a gateway whose drain timeout outlasts the test, so that it stops only if its streams end by themselves.
+async fn start_with_endless_drain() -> TestGateway {
+    start_with(GatewayConfig {
+        drain_ms: 3_600_000,
+        ..GatewayConfig::default()
+    })
+    .await
+}
+
 /// The stream waits for a partition that does not reach its position.
 #[tokio::test]
 async fn shutdown_ends_replaying_streams() {
-    let server = start().await;
+    let server = start_with_endless_drain().await;
     let ahead = EventCursor::single(server.host.view().classes.iter().next().unwrap().id, 1, 999);
     let mut stream = EventStream::open(
         &server,
@@ -437,20 +442,14 @@ async fn shutdown_ends_replaying_streams() {
     .await;
     server.stop.cancel();
     stream.expect(r#"{"reason":"stopping""#).await;
-    timeout(Duration::from_secs(10), server.done)
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(TIMEOUT, server.done).await.unwrap().unwrap();
 }
 
 #[tokio::test]
 async fn shutdown_ends_streams_with_a_reason() {
-    let server = start().await;
+    let server = start_with_endless_drain().await;
     let mut stream = EventStream::open(&server, "/classes/Counter/events").await;
     server.stop.cancel();
     stream.expect(r#"{"reason":"stopping""#).await;
-    timeout(Duration::from_secs(10), server.done)
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(TIMEOUT, server.done).await.unwrap().unwrap();
 }

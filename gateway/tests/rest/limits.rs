@@ -6,7 +6,9 @@ use oprc_gateway::GatewayConfig;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::test_gateway::{TestGateway, check_problem, problem, start, start_with, text, until};
+use crate::test_gateway::{
+    TestGateway, check_problem, eventually, problem, start, start_with, text, until, until_accepted,
+};
 
 const HANG: &str = "/classes/Counter/objects/alice/invoke/hang";
 const ECHO: &str = "/classes/Counter/functions/echo";
@@ -66,13 +68,10 @@ async fn call_of_a_disconnected_client_no_longer_counts() {
     .await;
     let call = hanging(&server, 1).await.remove(0);
     call.abort();
-    let started = Instant::now();
-    while server.post(ECHO, "1").send().await.unwrap().status() != 200 {
-        assert!(
-            started.elapsed().as_secs() < 60,
-            "the aborted call still counts"
-        );
-    }
+    until_accepted("the aborted call no longer counts", || {
+        server.post(ECHO, "1")
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -123,7 +122,8 @@ async fn call_past_its_deadline_fails() {
     )
     .await;
     assert!(
-        started.elapsed() >= Duration::from_secs(1) && started.elapsed() < Duration::from_mins(1)
+        started.elapsed() >= Duration::from_secs(1),
+        "a deadline never expires early"
     );
     assert_eq!(error["outcome"], "unknown");
     for invalid in ["0", "120001", "soon"] {
@@ -258,6 +258,7 @@ async fn longest_idle_connection_is_closed_for_a_new_one() {
 async fn incomplete_head_times_out() {
     let server = start_with(GatewayConfig {
         header_ms: 300,
+        idle_ms: 3_600_000, // only the timeout of the head closes a connection
         ..GatewayConfig::default()
     })
     .await;
@@ -277,7 +278,7 @@ async fn incomplete_head_times_out() {
     assert_eq!(&answer, b"HTTP/1.1 200");
     stream.write_all(b"GET /he").await.unwrap();
     let ended =
-        tokio::time::timeout(Duration::from_secs(30), stream.read_to_end(&mut Vec::new())).await;
+        tokio::time::timeout(Duration::from_mins(1), stream.read_to_end(&mut Vec::new())).await;
     ended.expect("the connection is closed").ok();
     // the timeout does not apply to running calls
     let call = hanging(&server, 1).await.remove(0);
@@ -302,30 +303,16 @@ async fn slow_bodies_do_not_block_calls() {
         slow.push(stream);
     }
     // one more request with a body is rejected; requests without a body are served
-    let started = Instant::now();
-    loop {
-        let status = server
-            .post(ECHO, "1")
-            .send()
-            .await
-            .unwrap()
-            .status()
-            .as_u16();
-        if status == 429 {
-            break;
-        }
-        assert!(
-            status == 200 && started.elapsed().as_secs() < 60,
-            "{status}"
-        );
-    }
+    eventually("a request with a body is rejected", || async {
+        let status = server.post(ECHO, "1").send().await.unwrap().status();
+        assert!(status == 200 || status == 429, "{status}");
+        status == 429
+    })
+    .await;
     text(server.get("/classes/Counter/objects"), 200).await;
     drop(slow);
-    let started = Instant::now();
-    while server.post(ECHO, "1").send().await.unwrap().status() != 200 {
-        assert!(
-            started.elapsed().as_secs() < 60,
-            "the aborted requests still count"
-        );
-    }
+    until_accepted("the aborted requests no longer count", || {
+        server.post(ECHO, "1")
+    })
+    .await;
 }

@@ -1,19 +1,15 @@
 //! Live queries: errors before the stream begins, and the limit for all of them together.
 
-use std::time::{Duration, Instant};
-
 use oprc_types::catalog::{ClassSettings, Index};
 use oprc_types::id::Digest;
 use reqwest::Response;
-use tokio::time::sleep;
 
 use crate::fake_host::settings;
-use crate::test_gateway::{TestGateway, check_problem, problem, start};
+use crate::test_gateway::{TestGateway, check_problem, problem, start, until_accepted};
 
 /// Queries of a class with up to 16 partitions; see `LIVE_QUERY_PARTITIONS_MAX` of the gateway.
 const LIVE_QUERIES_MAX: usize = 64;
 const PATH: &str = "/classes/Order/live-query?where=status%3Dopen";
-const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A gateway with a class that has two indexes. That of `due` is being built.
 async fn start_with_indexes() -> TestGateway {
@@ -67,12 +63,5 @@ async fn live_queries_past_the_limit_are_rejected() {
     }
     check_problem(server.get(PATH).send().await.unwrap(), 429, "overloaded").await;
     streams.pop();
-    let start = Instant::now();
-    while server.get(PATH).send().await.unwrap().status() != 200 {
-        assert!(
-            start.elapsed() < TIMEOUT,
-            "a closed stream no longer counts"
-        );
-        sleep(Duration::from_millis(5)).await;
-    }
+    until_accepted("a closed stream no longer counts", || server.get(PATH)).await;
 }

@@ -1,7 +1,6 @@
 //! Log lines: reads from hosts, and the limits on reads and log streams.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use oprc_gateway::{Access, GatewayConfig};
@@ -10,16 +9,14 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Op, ReadLogs};
 use reqwest::{RequestBuilder, Response};
 
-use tokio::time::sleep;
-
-use crate::test_gateway::{TestGateway, check_problem, json, problem, start, start_with};
+use crate::test_gateway::{
+    TestGateway, check_problem, eventually, json, problem, start, start_with, until_accepted,
+};
 
 /// The gateway's limits.
 const LOG_READS_MAX: usize = 64;
 const LOG_STREAMS_MAX: usize = 128;
 
-const TIMEOUT: Duration = Duration::from_mins(1);
-const PAUSE: Duration = Duration::from_millis(20);
 const PATH: &str = "/classes/Counter/logs";
 
 fn log_stream(server: &TestGateway) -> RequestBuilder {
@@ -111,32 +108,25 @@ async fn log_streams_past_the_limit_are_rejected() {
     check_problem(log_stream(&server).send().await.unwrap(), 429, "overloaded").await;
     json(server.get(PATH), 200).await; // the limit applies only to streams
     streams.pop();
-    let start = Instant::now();
-    while log_stream(&server).send().await.unwrap().status() != 200 {
-        assert!(
-            start.elapsed() < TIMEOUT,
-            "a closed stream no longer counts"
-        );
-        sleep(PAUSE).await;
-    }
+    until_accepted("a closed stream no longer counts", || log_stream(&server)).await;
 }
 
 #[tokio::test]
 async fn reads_past_the_limit_are_rejected() {
     let server = start().await;
     let path = format!("{PATH}?object=hang");
-    let start = Instant::now();
     // on a slow machine, the first read can time out before the last one arrives
-    loop {
+    eventually("a read is rejected", || async {
         let reads = (0..=LOG_READS_MAX).map(|_| server.get(&path).send());
         let responses = join_all(reads).await.into_iter().map(Result::unwrap);
         let mut rejected: Vec<_> = responses.filter(|read| read.status() != 200).collect();
-        if let Some(response) = rejected.pop() {
-            assert!(rejected.is_empty(), "reads up to the limit succeed");
-            check_problem(response, 429, "overloaded").await;
-            break;
-        }
-        assert!(start.elapsed() < TIMEOUT, "no read is rejected");
-    }
+        let Some(response) = rejected.pop() else {
+            return false;
+        };
+        assert!(rejected.is_empty(), "reads up to the limit succeed");
+        check_problem(response, 429, "overloaded").await;
+        true
+    })
+    .await;
     json(server.get(PATH), 200).await;
 }

@@ -1,7 +1,9 @@
 //! A running gateway with a fake host, and helpers to send requests and to check responses.
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_gateway::{Gateway, GatewayConfig};
 use oprc_mesh::{Mesh, MeshConfig};
@@ -12,6 +14,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::fake_host::{FakeHost, NODE, PARTITIONS, settings};
@@ -155,12 +158,27 @@ pub(crate) async fn check_problem(response: Response, status: u16, code: &str) -
 
 /// Waits up to a minute for a condition.
 pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    let started = std::time::Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed().as_secs() < 60,
-            "timed out waiting until {what}"
-        );
-        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
-    }
+    eventually(what, move || ready(condition())).await;
+}
+
+/// Like [`until`], for a condition that must be awaited.
+pub(crate) async fn eventually<F: Future<Output = bool>>(
+    what: &str,
+    mut condition: impl FnMut() -> F,
+) {
+    let met = async {
+        while !condition().await {
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let met = timeout(Duration::from_mins(1), met).await;
+    assert!(met.is_ok(), "timed out waiting until {what}");
+}
+
+/// Repeats a request until its status is 200, for up to a minute.
+pub(crate) async fn until_accepted(what: &str, request: impl Fn() -> RequestBuilder) {
+    eventually(what, || async {
+        request().send().await.unwrap().status() == 200
+    })
+    .await;
 }

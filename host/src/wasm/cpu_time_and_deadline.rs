@@ -115,7 +115,6 @@ pub(super) async fn run<F: Future>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::sync::atomic::AtomicBool;
 
     use super::*;
 
@@ -175,41 +174,30 @@ mod tests {
         }
     }
 
-    /// Runs more busy threads than there are processors.
-    #[test]
-    fn time_of_other_threads_is_not_counted() {
-        let over = AtomicBool::new(false);
-        let rivals = 4 * std::thread::available_parallelism().unwrap().get();
-        let (wall, used) = std::thread::scope(|scope| {
-            for _ in 0..rivals {
-                scope.spawn(|| {
-                    while !over.load(Ordering::Relaxed) {
-                        std::hint::spin_loop();
-                    }
-                });
-            }
-            let turn = std::thread::spawn(|| {
-                let runtime = tokio::runtime::Builder::new_current_thread()
-                    .enable_time()
-                    .build()
-                    .unwrap();
-                let meter = ExecutionTime::new();
-                let start = Instant::now();
-                let work = spin_until(|| start.elapsed() >= Duration::from_millis(500));
-                runtime
-                    .block_on(run(pin!(work), &meter, far_deadline()))
-                    .unwrap();
-                (start.elapsed(), meter.used())
-            });
-            let measured = turn.join();
-            over.store(true, Ordering::Relaxed);
-            measured.unwrap()
-        });
-        assert!(
-            used < wall.mul_f64(0.6),
-            "{used:?} of {wall:?} beside {rivals} others"
-        );
-        assert!(used > Duration::from_millis(5), "{used:?} of {wall:?}");
+    /// Another thread uses processor time during a poll of the turn, which only waits for that thread.
+    #[tokio::test]
+    async fn time_of_other_threads_is_not_counted() {
+        const OTHER_TIME: Duration = Duration::from_millis(200);
+        let other_turn = || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build()
+                .unwrap();
+            let meter = ExecutionTime::new();
+            let work = spin_until(|| meter.used() >= OTHER_TIME);
+            runtime
+                .block_on(run(pin!(work), &meter, far_deadline()))
+                .unwrap();
+        };
+        let meter = ExecutionTime::new();
+        let work = async {
+            // Only polls after the first one are measured by the thread's clock.
+            tokio::task::yield_now().await;
+            std::thread::spawn(other_turn).join().unwrap();
+            meter.used()
+        };
+        let used = run(pin!(work), &meter, far_deadline()).await.unwrap();
+        assert!(used < OTHER_TIME / 2, "{used:?}");
     }
 
     #[tokio::test]

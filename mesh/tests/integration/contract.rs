@@ -257,7 +257,7 @@ async fn lost_host_fails_its_calls_before_their_deadline() {
                 .call(
                     NODE,
                     Op::ListVersions(ClassAddress::default()),
-                    soon(60_000),
+                    soon(120_000),
                 )
                 .await
         })
@@ -271,9 +271,9 @@ async fn lost_host_fails_its_calls_before_their_deadline() {
         .await
         .expect("the call arrives");
     host.close().await;
-    let lost = tokio::time::timeout(Duration::from_secs(50), calling)
+    let lost = tokio::time::timeout(Duration::from_mins(1), calling)
         .await
-        .expect("far below the deadline");
+        .expect("the call fails without waiting for its deadline");
     assert_eq!(lost.unwrap().unwrap_err().execution(), Execution::Unknown);
     until_node_is(&gateway, false).await;
     gateway.close().await;

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 use std::os::fd::AsRawFd as _;
-use std::time::Instant;
 
 use super::super::config::{CompileLimits, LoadPurpose};
 use super::super::memory_budget::MemoryBudget;
@@ -157,10 +156,11 @@ async fn compiler_is_killed_past_the_memory_budget() {
 
 #[tokio::test]
 async fn compiler_that_waits_is_killed_past_its_wall_time() {
-    let start = Instant::now();
-    let ended = compile_with("sleep 1000", 0).await;
+    let compiling = Box::pin(compile_with("sleep 1000", 0));
+    let ended = tokio::time::timeout(Duration::from_mins(1), compiling)
+        .await
+        .expect("the compiler is killed");
     assert_eq!(ended, Err(CompileError::GivenUp(GiveUpReason::Interrupted)));
-    assert!(start.elapsed() < Duration::from_mins(1));
 }
 
 #[tokio::test]

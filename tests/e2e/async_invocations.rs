@@ -2,9 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use oprc_tests::{Call, Class, Object, Reply, Server, both, eventually, guests};
+use oprc_tests::{Call, Class, Object, PATIENCE, Reply, Server, both, eventually, guests};
 use oprc_types::error::Code;
+use oprc_types::limits::INVOCATION_WAIT_MS_MAX;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 both!(
     outcome_equals_that_of_a_synchronous_call,
@@ -296,10 +298,10 @@ async fn call_is_pending_behind_a_running_turn(server: Server) {
         call.header("x-request-timeout-ms", 60_000)
     })
     .await;
-    let begin = Instant::now();
     let location = accepted(&later(add(&object, 2)).send().await);
     assert_eq!(read_invocation(class, &location).await["state"], "pending");
     // a wait that is too short returns the state, after its full time
+    let begin = Instant::now();
     let reply = class
         .http
         .get(format!("{location}?wait=300ms"))
@@ -308,17 +310,12 @@ async fn call_is_pending_behind_a_running_turn(server: Server) {
         .expect(200);
     assert_eq!(reply.json()["state"], "pending", "it waits for its turn");
     assert!(begin.elapsed() >= Duration::from_millis(300));
-    let reply = class
-        .http
-        .get(format!("{location}?wait=30s"))
-        .send()
+    // The longest wait outlasts the patience of the test, so only the end of the call can end it in time.
+    let longest = format!("{location}?wait={INVOCATION_WAIT_MS_MAX}ms");
+    let reply = timeout(PATIENCE, class.http.get(longest).send())
         .await
-        .expect(200);
-    assert_eq!(reply.json()["result"], 2);
-    assert!(
-        begin.elapsed() < Duration::from_secs(20),
-        "it is answered once it is done"
-    );
+        .expect("the wait ends when the call is done");
+    assert_eq!(reply.expect(200).json()["result"], 2);
     napping.await.unwrap().expect(204);
     // the first call is running, and the next one waits
     let napping = nap(&server, &object, 5_000, later).await.await.unwrap();

@@ -14,6 +14,8 @@ use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
+use crate::shutdown::assert_drained;
+
 /// The endless component needs hours; the guests of the tests need a tenth of this.
 const CPU_TIME: (&str, &str) = ("OPRC_COMPILE_CPU_TIME", "1s");
 
@@ -218,7 +220,6 @@ fn server_stops_soon_while_a_component_compiles() {
             let _logs_on_panic = server.show_logs_on_panic();
             let (deployment, compiler) = compiling(&server).await;
             let mut host = server.take_host();
-            let start = Instant::now();
             host.terminate();
             let problem: Value = deployment.await.unwrap().problem(Code::Unavailable);
             assert!(
@@ -231,12 +232,7 @@ fn server_stops_soon_while_a_component_compiles() {
                 "{}",
                 host.log()
             );
-            // the gateway would wait for 15 s for any other request
-            assert!(
-                start.elapsed() < Duration::from_secs(12),
-                "it took {:?}",
-                start.elapsed()
-            );
+            assert_drained(&host.log());
             compiler_gone(compiler).await;
         });
     }

@@ -1,7 +1,7 @@
 //! The deadline of a call applies while it runs, waits for its object, or is in transit. A call whose deadline expires
 //! in the queue never runs.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oprc_tests::{Class, Object, Server, both, guests};
 use oprc_types::error::Code;
@@ -29,22 +29,18 @@ async fn sleepy(server: &Server) -> Object {
 
 async fn while_running(server: Server) {
     let object = sleepy(&server).await;
-    let begin = Instant::now();
+    // Without the deadline, only the wall time limit would end this nap, with another code.
     let nap = object
         .method("nap")
-        .json(&json!({ "ms": 30_000 }))
+        .json(&json!({ "ms": 3_600_000 }))
         .header("x-request-timeout-ms", 300);
     nap.send().await.problem(Code::Deadline);
-    assert!(
-        begin.elapsed() < Duration::from_secs(25),
-        "it did not wait for the nap"
-    );
-    // the turn has ended: it wrote nothing, and the object is free
+    // The turn has ended: it wrote nothing, and the object is free before the wall time limit would free it.
     object.get().await.problem(Code::NotFound);
     let add = object
         .method("add")
         .json(&json!({ "by": 1 }))
-        .header("x-request-timeout-ms", 60_000);
+        .header("x-request-timeout-ms", 45_000);
     assert_eq!(add.send().await.expect(200).version(), 1);
 }
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use oprc_tests::{Class, Object, Reply, Server, both, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -177,7 +177,8 @@ async fn not_a_number(server: Server) {
     }
 }
 
-/// More guests loop than there are cores. Each ends at its limit, and other calls get their share meanwhile.
+/// More guests loop than there are cores. Each ends at its limit, and other calls are answered meanwhile: the loops
+/// start again until then, so these calls cannot succeed by waiting for the last loop.
 async fn many_endless_loops(server: Server) {
     let class = Class::deploy(
         &server,
@@ -187,21 +188,27 @@ async fn many_endless_loops(server: Server) {
     )
     .await;
     let bystander = Bystander::start(class.object("bystander")).await;
-    let mut loops = tokio::task::JoinSet::new();
-    let begin = Instant::now();
-    for n in 0..16 {
-        loops.spawn(
-            class
-                .object(format!("o{n}"))
-                .method("spin")
-                .header("x-request-timeout-ms", 60_000)
-                .send(),
-        );
-    }
-    for reply in loops.join_all().await {
-        reply.problem(Code::CpuLimit);
-    }
-    bystander.stop(begin.elapsed()).await;
+    let answered = AtomicBool::new(false);
+    let loops = (0..16).map(|n| {
+        let (object, answered) = (class.object(format!("o{n}")), &answered);
+        async move {
+            while !answered.load(Ordering::SeqCst) {
+                let burn = object.method("burn").json(&json!({ "ms": 3_600_000 }));
+                let reply = burn.header("x-request-timeout-ms", 60_000).send().await;
+                reply.problem(Code::CpuLimit);
+            }
+        }
+    });
+    let other_calls = async {
+        server.logged(&["burning", &class.name]).await;
+        let other = class.object("other");
+        for _ in 0..3 {
+            other.invoke("add", json!({ "by": 1 })).await.expect(200);
+        }
+        answered.store(true, Ordering::SeqCst);
+    };
+    tokio::join!(join_all(loops), other_calls);
+    bystander.stop().await;
 }
 
 async fn fails(server: &Server, method: &str, arguments: Value, code: Code) -> Value {
@@ -235,12 +242,10 @@ async fn fails_under(
             .header("x-request-timeout-ms", 60_000)
             .send()
     };
-    let begin = Instant::now();
     let (hit, missed) = tokio::join!(call(&object), call(&absent));
-    let took = begin.elapsed();
     let problem = hit.problem(code);
     missed.problem(code);
-    bystander.stop(took).await;
+    bystander.stop().await;
 
     assert_eq!(
         problem["subject"],
@@ -270,7 +275,7 @@ fn assert_unchanged(before: &Reply, after: &Reply) {
 /// A client of an unaffected object. All its calls must succeed.
 struct Bystander {
     over: Arc<AtomicBool>,
-    task: JoinHandle<u64>,
+    task: JoinHandle<()>,
 }
 
 impl Bystander {
@@ -285,20 +290,14 @@ impl Bystander {
                 calls += 1;
             }
             assert_eq!(object.version().await, calls + 1);
-            calls
         });
         Self { over, task }
     }
 
-    async fn stop(self, took: Duration) {
+    async fn stop(self) {
         self.over.store(true, Ordering::SeqCst);
-        let calls = self
-            .task
+        self.task
             .await
             .expect("the other object answered all the while");
-        assert!(
-            took < Duration::from_secs(1) || calls >= 3,
-            "only {calls} calls answered in {took:?}"
-        );
     }
 }

@@ -1,14 +1,14 @@
 //! gRPC event streams have the same events and ids as REST, so a subscriber can switch protocols without a gap. Streams
 //! end with a reason, also when the gateway stops.
 
-use std::time::Duration;
-
 use oprc_tests::grpc::Grpc;
 use oprc_tests::grpc::pb::{self, watch_request::Scope, watch_response::Content};
 use oprc_tests::{Class, Events, Kind, PATIENCE, Server, both, guests, run};
 use serde_json::json;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
+
+use crate::shutdown::assert_drained;
 
 both!(
     of_an_object,
@@ -288,8 +288,8 @@ fn a_gateway_that_stops_ends_its_streams() {
                 }
             });
             assert_eq!(end.await.expect("it ends").code(), Code::Unavailable);
-            // less than the drain timeout, which a remaining request would use up
-            assert!(gateway.ended(Duration::from_secs(12)).await.success());
+            assert!(gateway.ended(PATIENCE).await.success());
+            assert_drained(&gateway.log());
         });
     }
 }

@@ -1,9 +1,8 @@
 //! Turns that are not finished: an operator sees them, runs them again, continues them with newer code, or gives them up.
 
-use std::time::{Duration, Instant};
-
 use oprc_tests::{Class, HttpOrigin, Kind, Object, Server, both, eventually, guests, run};
 use oprc_types::error::Code;
+use oprc_types::limits::DEADLINE_MS_MAX;
 use serde_json::{Value, json};
 
 both!(
@@ -116,7 +115,6 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
         shown.contains("ask-and-linger") && shown.contains("running"),
         "{shown}"
     );
-    let begin = Instant::now();
     let released = act(&server, "release", &a, &[]).await;
     assert!(released.contains("ask-and-linger"), "{released}");
     let problem = waiting.await.unwrap().problem(Code::Conflict);
@@ -139,10 +137,8 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
         json!({ "n": 6 }),
         "the turn's own writes are dropped"
     );
-    assert!(
-        begin.elapsed() < Duration::from_millis(LONG_MS),
-        "nobody has waited for the end of the run"
-    );
+    // Nobody has waited for the end of the run: the method that it called creates `b` when it ends.
+    b.get().await.problem(Code::NotFound);
     assert!(
         held(&server, &class)
             .await
@@ -249,18 +245,16 @@ async fn stuck_turn_is_held_until_newer_code_finishes_it(server: Server) {
     let turn = held_in_state(&server, &a, "stuck").await;
     assert_eq!(turn["problem"]["code"], "wall-limit");
     // Writes fail at once, and reads go on.
-    let begin = Instant::now();
-    let rejected = a
-        .invoke("add", json!({ "by": 1 }))
-        .await
-        .problem(Code::Unavailable);
+    let reply = a.invoke("add", json!({ "by": 1 })).await;
+    let rejected = reply.problem(Code::Unavailable);
     assert!(
         rejected["detail"].as_str().unwrap().contains("oprc held"),
         "{rejected}"
     );
-    assert!(
-        begin.elapsed() < Duration::from_secs(4),
-        "the gateway does not try again"
+    assert_eq!(
+        reply.header("retry-after"),
+        Some((DEADLINE_MS_MAX / 1_000).to_string().as_str()),
+        "no deadline leaves the gateway time to try again"
     );
     assert_eq!(a.invoke("value", json!({})).await.expect(200).json(), 5);
     assert_eq!(a.fields().await, json!({ "n": 5 }));

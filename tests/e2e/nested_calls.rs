@@ -1,7 +1,5 @@
 //! Nested calls: the results that a turn gets, what it may call, and the limits of a chain of calls.
 
-use std::time::{Duration, Instant};
-
 use oprc_tests::{Class, Object, Server, both, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -283,7 +281,7 @@ async fn reentrancy_is_rejected(server: Server) {
     let class = deploy(&server, "[class.limits]\nwall_ms = 60000").await;
     let a = class.object("a");
     let b = class.object("b");
-    let begun = Instant::now();
+    // A call that waited for its own chain would end with a timeout instead.
     assert_eq!(
         ask(&a, &a, "add", json!({ "by": 1 })).await,
         "reentrant-call"
@@ -294,10 +292,6 @@ async fn reentrancy_is_rejected(server: Server) {
     assert_eq!(
         a.invoke("walk", around).await.expect(200).json(),
         "reentrant-call"
-    );
-    assert!(
-        begun.elapsed() < Duration::from_secs(9),
-        "no call waited for its deadline"
     );
     // consecutive calls of one object are not a chain, and all objects are free afterwards
     assert_eq!(

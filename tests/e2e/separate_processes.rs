@@ -1,10 +1,14 @@
 //! Gateways and a host in separate processes: several gateways for one host, and a host that dies with calls in flight.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use oprc_tests::{Class, Http, Kind, Process, Server, eventually, free_port, guests, run};
+use oprc_tests::{
+    Class, Http, Kind, PATIENCE, Process, Server, eventually, free_port, guests, run,
+};
+use oprc_types::limits::DEADLINE_MS_MAX;
 use serde_json::json;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 /// Starts another gateway for the server's host.
 pub(crate) async fn second_gateway(server: &Server) -> (Process, Http) {
@@ -149,7 +153,7 @@ fn host_dies_with_calls_in_flight() {
             let nap = object
                 .method("nap")
                 .json(&json!({ "ms": 50_000 }))
-                .header("x-request-timeout-ms", 60_000);
+                .header("x-request-timeout-ms", DEADLINE_MS_MAX);
             naps.spawn(nap.send());
         }
         for n in 0..5 {
@@ -157,17 +161,15 @@ fn host_dies_with_calls_in_flight() {
                 .logged(&["napping for 50000 ms", &format!("o{n}")])
                 .await;
         }
-        let begin = Instant::now();
         server.kill_host();
-        for reply in naps.join_all().await {
+        // The deadlines outlast the patience of the test.
+        let replies = timeout(PATIENCE, naps.join_all())
+            .await
+            .expect("the calls fail without waiting for their deadlines");
+        for reply in replies {
             let problem = reply.problem(oprc_types::error::Code::Unavailable);
             assert_eq!(problem["outcome"], "unknown", "{problem}");
         }
-        assert!(
-            begin.elapsed() < Duration::from_secs(40),
-            "it took {:?}",
-            begin.elapsed()
-        );
         server.launch().await;
         for n in 0..5 {
             class.object(format!("o{n}")).get().await.expect(404);

@@ -4,6 +4,12 @@ use oprc_tests::{Class, Kind, STOP_PATIENCE, Server, guests, run};
 use serde_json::json;
 use tokio::task::JoinSet;
 
+/// Checks in the log of a stopped process that its gateway did not wait for a request or connection until the drain timeout.
+#[track_caller]
+pub(crate) fn assert_drained(log: &str) {
+    assert!(!log.contains("drain timeout expired"), "{log}");
+}
+
 #[test]
 fn calls_in_flight_finish() {
     for kind in [Kind::Embedded, Kind::Apart] {
@@ -136,13 +142,9 @@ fn idle_connections_do_not_delay_shutdown() {
             http.get("/healthz").send().await.expect(200);
             let multiplexed = http.multiplexed().await;
             multiplexed.get("/healthz").send().await.expect(200);
-            let begin = std::time::Instant::now();
             assert_eq!(server.stop().await.code(), Some(0));
-            assert!(
-                begin.elapsed() < std::time::Duration::from_secs(25),
-                "it took {:?}",
-                begin.elapsed()
-            );
+            assert_drained(&server.gateway_log());
+            assert_drained(&server.host_log());
         });
     }
 }

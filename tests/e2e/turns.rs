@@ -1,7 +1,5 @@
 //! The programming model of a turn, as a guest sees it.
 
-use std::time::Duration;
-
 use oprc_tests::{Class, Server, both, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -268,18 +266,12 @@ async fn call_context(server: Server) {
             .to_string()
             .contains("s3cret")
     );
-    // the deadline that the guest sees is enforced
+    // the deadline that the guest sees is enforced; without it, the nap would end with `wall-limit`
     let nap = object
         .method("nap")
         .json(&json!({ "ms": 60_000 }))
         .header("x-request-timeout-ms", 200);
-    let begin = std::time::Instant::now();
-    let reply = nap.send().await;
-    assert_eq!(reply.status, 504, "{reply:?}");
-    assert!(
-        begin.elapsed() < Duration::from_secs(25),
-        "it does not wait for the guest"
-    );
+    nap.send().await.problem(Code::Deadline);
     // and the object is free again
     eventually("the object answers", || async {
         let call = object

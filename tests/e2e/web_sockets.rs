@@ -1,8 +1,6 @@
 //! One WebSocket carries many subscriptions and calls. They have the permissions and limits of REST, and web pages of other
 //! origins cannot open one.
 
-use std::time::Duration;
-
 use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{Class, Events, Http, Kind, PATIENCE, Server, both, guests, run};
 use oprc_types::error::Code;
@@ -16,6 +14,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 use crate::authorization::{closed, key};
 use crate::queries::{built, index};
+use crate::shutdown::assert_drained;
 
 both!(
     subscriptions_and_calls_share_a_socket,
@@ -370,7 +369,7 @@ fn gateway_that_stops_closes_its_sockets() {
         let mut gateway = server.take_gateway();
         gateway.terminate();
         while socket.try_next().await.is_some() {}
-        // less than the gateway waits for requests in progress
-        assert!(gateway.ended(Duration::from_secs(12)).await.success());
+        assert!(gateway.ended(PATIENCE).await.success());
+        assert_drained(&gateway.log());
     });
 }

@@ -1,11 +1,10 @@
 //! The key space `oprc/api/...` for clients that speak Zenoh, and its access control.
 
-use std::time::Instant;
-
 use oprc_mesh::testing::{ForeignClient, ForeignQuery, LinkOptions};
 use oprc_tests::zenoh_client::ZenohClient;
 use oprc_tests::{Class, Cli, Events, Kind, PATIENCE, Server, both_kinds, eventually, guests, run};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::authorization::{close, key};
 
@@ -421,20 +420,22 @@ fn behind_a_router() {
             .unwrap();
         let key = format!("oprc/api/{}/objects/o/invokes/add", class.name);
         let mut answers = 0;
-        let begun = Instant::now();
-        while answers == 0 || stranger.try_next().is_none() {
-            assert!(
-                begun.elapsed() < PATIENCE,
-                "{answers} replies, and no event was received"
-            );
-            let query = ForeignQuery {
-                payload: b"[1]".into(),
-                ..ForeignQuery::default()
-            };
-            let heard = stranger.query(&key, query).await.unwrap();
-            assert!(heard.len() <= 1, "one gateway answers: {heard:?}");
-            answers += usize::from(heard.iter().any(|heard| heard.is_ok));
-        }
+        let event_received = async {
+            while answers == 0 || stranger.try_next().is_none() {
+                let query = ForeignQuery {
+                    payload: b"[1]".into(),
+                    ..ForeignQuery::default()
+                };
+                let heard = stranger.query(&key, query).await.unwrap();
+                assert!(heard.len() <= 1, "one gateway answers: {heard:?}");
+                answers += usize::from(heard.iter().any(|heard| heard.is_ok));
+            }
+        };
+        let received = timeout(PATIENCE, event_received).await;
+        assert!(
+            received.is_ok(),
+            "{answers} replies, and no event was received"
+        );
         assert_eq!(
             class.object("o").fields().await,
             json!({ "n": answers }),

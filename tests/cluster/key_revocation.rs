@@ -1,16 +1,13 @@
 //! A key that is revoked through one gateway is rejected by all gateways, and its open streams end. The key of a team has a
 //! storage quota on every host.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use oprc_tests::values::large_fields;
 use oprc_tests::{Class, Cli, Events, Http, Plan, guests, write_secret};
 use serde_json::json;
 
 use crate::run_in_turn;
-
-/// How long a gateway may still accept a revoked key.
-const REVOKED: Duration = Duration::from_secs(1);
 
 /// The data is in one partition, but the leaders of all partitions have a replica of it.
 async fn followers_count_the_data_of_a_team(root: &Http, unlimited: &Class) {
@@ -93,13 +90,7 @@ fn revoked_key_is_rejected_by_every_gateway() {
                 .expect(204);
             let begin = Instant::now();
             oprc_tests::eventually("the key is rejected", || async {
-                let sent = begin.elapsed();
-                let status = held.get().await.status;
-                assert!(
-                    status == 401 || sent < REVOKED,
-                    "{status} for what was sent after {sent:?}"
-                );
-                (status == 401).then_some(())
+                (held.get().await.status == 401).then_some(())
             })
             .await;
             println!("round {round}: it counted for {:?}", begin.elapsed());

@@ -1,35 +1,29 @@
-//! Without two of three hosts, writes are rejected quickly with a reason, and none is falsely acknowledged. The cluster
-//! recovers when the hosts return.
+//! Without two of three hosts, writes are rejected before their deadline with a reason, and none is falsely acknowledged.
+//! The cluster recovers when the hosts return.
 
-use std::time::{Duration, Instant};
-
-use oprc_tests::{Cluster, Ledger, Party, Plan};
+use oprc_tests::{Cluster, Ledger, PATIENCE, Party, Plan};
 use oprc_types::error::Code;
+use oprc_types::limits::DEADLINE_MS_MAX;
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::run_in_turn;
 
-/// Well below the deadline of these calls, also on a busy machine.
-const SOON: Duration = Duration::from_secs(20);
-const DEADLINE_MS: u64 = 60_000;
-
-/// Checks that every write is rejected quickly, and that the error says whether it ran.
+/// Checks that every write is rejected before its deadline, which outlasts the patience of the test, and that the error
+/// says whether it ran.
 async fn writes_are_refused(ledger: &Ledger) {
     for number in 0..12 {
-        let begin = Instant::now();
         let object = ledger.class.object(format!("refused{number}"));
         let call = object.method("append").json(&json!({ "token": "never" }));
-        let reply = call
-            .header("x-request-timeout-ms", DEADLINE_MS)
-            .send()
-            .await;
-        let took = begin.elapsed();
+        let call = call.header("x-request-timeout-ms", DEADLINE_MS_MAX);
+        let reply = timeout(PATIENCE, call.send())
+            .await
+            .expect("the write is rejected without waiting for its deadline");
         let code = reply.json()["code"].as_str().unwrap_or_default().to_owned();
         let code = [Code::NoQuorum, Code::Unavailable]
             .into_iter()
             .find(|known| known.as_str() == code);
-        let problem = reply.problem(code.unwrap_or(Code::NoQuorum));
-        assert!(took < SOON, "it took {took:?}: {problem}");
+        reply.problem(code.unwrap_or(Code::NoQuorum));
     }
 }
 

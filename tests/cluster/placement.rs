@@ -3,16 +3,14 @@
 //! partition are in different zones if there are enough zones.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use oprc_tests::{Class, Cluster, ClusterStatus, Ledger, Party, Plan, guests, seed, within};
+use oprc_tests::{Class, Cluster, ClusterStatus, Ledger, Party, Plan, eventually, guests, seed};
 use rand::Rng as _;
 use serde_json::json;
 
 use crate::run_in_turn;
 
-/// The target is 3 s on an idle machine. This bound allows for a busy one.
-const FAILOVER_MAX: Duration = Duration::from_secs(10);
 /// Tolerated imbalance: a leadership is transferred back at the earliest 30 s after an election elsewhere.
 const BALANCE_SLACK: usize = 2;
 
@@ -56,6 +54,7 @@ fn three_hosts_a_router_and_a_gateway() {
 }
 
 /// `OPRC_FAILOVER_KILLS` sets the number of kills. The test prints the median and the maximum failover time.
+/// Their target is 3 s on an idle machine, which `scripts/bench-compare failover` measures.
 #[test]
 fn calls_resume_soon_after_a_kill() {
     run_in_turn(async {
@@ -75,7 +74,7 @@ fn calls_resume_soon_after_a_kill() {
             let leader = cluster.leader_of(&class.name, &object.id).await;
             cluster.kill(Party::Host(leader));
             let begin = Instant::now();
-            within(Duration::from_mins(1), "a call succeeds", || async {
+            eventually("a call succeeds", || async {
                 let call = object.method("increment").json(&json!({ "by": 1 }));
                 let reply = call
                     .header("x-request-timeout-ms", 5_000)
@@ -97,7 +96,6 @@ fn calls_resume_soon_after_a_kill() {
         let median = times[times.len() / 2];
         let worst = times[times.len() - 1];
         println!("failover over {kills} kills: median {median:?}, worst {worst:?}");
-        assert!(worst < FAILOVER_MAX, "{times:?}");
     });
 }
 

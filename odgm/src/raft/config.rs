@@ -1,39 +1,55 @@
 //! Timeouts and limits of openraft, the same for all groups.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 
 use crate::error::OdgmError;
 
-const HEARTBEAT_MS: u64 = 200;
-const ELECTION_MIN_MS: u64 = 600;
-const ELECTION_MAX_MS: u64 = 1_000;
+const DEFAULT_LEASE: Duration = Duration::from_secs(1);
 /// openraft's default of 200 ms would abort all but the smallest snapshots.
 const INSTALL_SNAPSHOT_MS: u64 = 60_000;
 /// Entries that remain after a checkpoint, so that a follower that is slightly behind needs no snapshot.
 const PURGED_LOG_KEPT_ENTRIES: u64 = 1_024;
 const PAYLOAD_ENTRIES_MAX: u64 = 256;
 
-/// How long a replica votes for no other candidate after a heartbeat of its leader.
-pub(super) const LEASE_MS: u64 = ELECTION_MAX_MS;
-/// How long the leader relies on that promise. The difference allows for clocks that run at different rates.
-pub(super) const LEASE_USED_MS: u64 = LEASE_MS * 8 / 10;
+/// How long a replica votes for no other candidate after a heartbeat of its leader. The other times of heartbeats and elections are
+/// fractions or multiples of it.
+///
+/// A test shortens it for all hosts of its cluster with the environment variable `OPRC_TEST_LEASE_MS`. Only in builds with debug
+/// assertions.
+pub(super) fn lease() -> Duration {
+    static LEASE: LazyLock<Duration> = LazyLock::new(|| {
+        std::env::var("OPRC_TEST_LEASE_MS")
+            .ok()
+            .filter(|_| cfg!(debug_assertions))
+            .and_then(|ms| ms.parse().ok())
+            .map_or(DEFAULT_LEASE, Duration::from_millis)
+    });
+    *LEASE
+}
+
+/// How long the leader relies on a [`lease`]. The difference allows for clocks that run at different rates.
+pub(super) fn used_lease() -> Duration {
+    lease() * 8 / 10
+}
 
 /// A leader without contact to a majority for this long rejects new entries: another replica may lead by now,
 /// and if none does, no entry can be committed.
-pub(super) const QUORUM_LOST_MS: u64 = 2 * LEASE_MS;
-
-const _: () = assert!(HEARTBEAT_MS * 2 < ELECTION_MIN_MS && ELECTION_MIN_MS < ELECTION_MAX_MS);
-const _: () = assert!(LEASE_USED_MS < LEASE_MS && LEASE_MS < QUORUM_LOST_MS);
+pub(super) fn quorum_timeout() -> Duration {
+    2 * lease()
+}
 
 /// openraft's settings for a group.
 pub(super) fn config(group: u64) -> Result<Arc<Config>, OdgmError> {
+    let lease_ms = lease().as_millis() as u64;
     let config = Config {
         cluster_name: format!("oprc/{group}"),
-        heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MIN_MS,
-        election_timeout_max: ELECTION_MAX_MS,
+        heartbeat_interval: lease_ms / 5,
+        election_timeout_min: lease_ms * 3 / 5,
+        // openraft uses this as the lease
+        election_timeout_max: lease_ms,
         install_snapshot_timeout: INSTALL_SNAPSHOT_MS,
         max_payload_entries: PAYLOAD_ENTRIES_MAX,
         // checkpoints trigger snapshots: one flush serves all groups

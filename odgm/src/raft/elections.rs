@@ -16,19 +16,11 @@ use openraft::type_config::alias::WatchReceiverOf;
 use oprc_types::id::NodeId;
 use tokio::time::Instant;
 
-use super::config::LEASE_MS;
+use super::config::lease;
 use super::entry_applier::EntryApplier;
 use super::host_heartbeats::HostHeartbeats;
 use super::types::TypeConfig;
 
-/// Replicas that restart together wait up to this much longer than necessary, each for another time, so that
-/// they do not all start an election at once.
-const ELECTION_SPREAD_MS: u64 = 500;
-/// A leader is missing when its host was silent for this long.
-const SILENCE: Duration = Duration::from_millis(LEASE_MS);
-/// Each follower waits this much longer than the one before it, so that they do not all start an election at once. It is more than
-/// the interval at which they look for their leader.
-const STAGGER: Duration = Duration::from_millis(300);
 /// If there is no new leader after this silence, a majority is probably missing. Then only openraft tries again, less often.
 const EARLY_SILENCE_MAX: Duration = Duration::from_secs(10);
 
@@ -55,23 +47,27 @@ impl Elections {
         self.raft.runtime_config().elect(is_enabled);
     }
 
-    /// Enables elections after `delay` and a part of [`ELECTION_SPREAD_MS`] that depends on `seed`.
+    /// Enables elections after `delay` and up to half a lease more, which depends on `seed`. So replicas that restart together do not
+    /// all start an election at once.
     pub(super) async fn enable_after(self: Arc<Self>, delay: Duration, seed: u64) {
-        let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % ELECTION_SPREAD_MS;
+        let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % (lease() / 2).as_millis() as u64;
         tokio::time::sleep(delay + Duration::from_millis(spread)).await;
         self.set_enabled(true);
     }
 
-    /// Whether this replica knows no leader, or follows one whose host is silent.
+    /// Whether this replica knows no leader, or follows one whose host has been silent for a lease.
     pub(super) fn misses_leader(&self, heartbeats: &HostHeartbeats, now: Instant) -> bool {
         let Some(leader) = self.leader() else {
             return true;
         };
         let silence = heartbeats.silence(leader, now);
+        // Each follower waits this much longer than the one before it, so that they do not all start an election at once. It is more
+        // than the interval at which they look for their leader.
+        let stagger = lease() * 3 / 10;
         // The second comparison avoids `rank`: this runs for thousands of groups, several times a second.
         leader != self.node
-            && silence >= SILENCE
-            && silence >= SILENCE + STAGGER * self.rank(leader)
+            && silence >= lease()
+            && silence >= lease() + stagger * self.rank(leader)
     }
 
     /// Whether this replica may replace a missing leader at once, because its host has just left the `live` ones.

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::bounded_staleness::Staleness;
-use super::config::{LEASE_MS, QUORUM_LOST_MS, config};
+use super::config::{config, lease, quorum_timeout};
 use super::elections::{Elections, is_sole_voter};
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::entry_parts::PartBuffer;
@@ -132,7 +132,7 @@ impl Group {
         let vote_delay = if is_pristine || is_new || is_sole_voter {
             Duration::ZERO
         } else {
-            Duration::from_millis(LEASE_MS)
+            lease()
         };
         let quorum_contact = quorum_contact
             .get_or_init(|| QuorumContact::new(node, &raft, peers.clone()))
@@ -332,7 +332,7 @@ impl Group {
 
     /// Whether this leader has lost contact to the majority, so that it cannot commit entries.
     pub(crate) fn has_lost_quorum(&self) -> bool {
-        let limit = Duration::from_millis(QUORUM_LOST_MS);
+        let limit = quorum_timeout();
         // a hibernating leader has no contact, and one that has just woken had no time for it
         self.quorum_contact
             .since_last_ack()

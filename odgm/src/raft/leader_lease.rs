@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::config::LEASE_USED_MS;
+use super::config::used_lease;
 
 /// The least difference between `CLOCK_BOOTTIME`, which counts suspends, and `CLOCK_MONOTONIC` that is taken
 /// for a suspend. The drift between the two clocks is far smaller.
@@ -67,7 +67,7 @@ impl SuspendDetector {
                 awake_since: now,
             };
         }
-        acked >= self.awake_since && now < acked + Duration::from_millis(LEASE_USED_MS)
+        acked >= self.awake_since && now < acked + used_lease()
     }
 }
 
@@ -85,7 +85,7 @@ mod tests {
             suspended: Duration::ZERO,
             awake_since: start,
         };
-        let used = Duration::from_millis(LEASE_USED_MS);
+        let used = used_lease();
         assert!(detector.is_valid(start, Duration::ZERO, start + used.saturating_sub(MS)));
         assert!(!detector.is_valid(start, Duration::ZERO, start + used));
         assert!(

@@ -7,7 +7,7 @@ use oprc_types::limits::TEAM_WRITE_KIB_DEFAULT;
 use oprc_types::wire::Consistency;
 use tokio_util::sync::CancellationToken;
 
-use super::super::config::LEASE_MS;
+use super::super::config::lease;
 use super::super::log_codec::vote_record;
 use super::*;
 use crate::catalog::SharedCatalog;
@@ -358,7 +358,7 @@ async fn commit_after_hibernation_renews_the_lease() {
     for _ in 0..10 * ROUNDS {
         let old = hibernated(&all).await;
         let partition = ready(old).await;
-        let expired = Duration::from_millis(2 * LEASE_MS);
+        let expired = 2 * lease();
         // On a busy machine, a late heartbeat of a host can wake the group.
         let has_expired = until("the lease has expired, or the group is awake", || {
             let has_expired = old.group.since_quorum_ack() > Some(expired);

@@ -11,7 +11,7 @@ use openraft::impls::EmptyNode;
 use openraft::metrics::SerdeInstant;
 use tokio::time::{Instant, sleep};
 
-use super::config::QUORUM_LOST_MS;
+use super::config::quorum_timeout;
 use super::group::Group;
 use super::types::TypeConfig;
 
@@ -86,7 +86,7 @@ impl Group {
                 .flatten()
                 .map(SerdeInstant::into_inner);
             // while the group hibernates, neither of the two times changes
-            let limit = Duration::from_millis(QUORUM_LOST_MS);
+            let limit = quorum_timeout();
             at.is_some_and(|at| quorum.is_none_or(|quorum| at + limit >= quorum))
         };
         let can_lead = |node: &u64| is_responsive(node) && !self.peers().is_quarantined(*node);

@@ -6,12 +6,11 @@
 //! run its turn again.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
 
-use super::config::LEASE_USED_MS;
+use super::config::used_lease;
 use super::group::Group;
 use super::types::{Command, Completion, ProposalError, ReadError, Reply, TypeConfig};
 
@@ -35,7 +34,7 @@ impl Group {
         // Renewing the lease here keeps the order of the entries.
         let is_expiring = self
             .since_quorum_ack()
-            .is_some_and(|elapsed| elapsed >= Duration::from_millis(LEASE_USED_MS));
+            .is_some_and(|elapsed| elapsed >= used_lease());
         if is_expiring && let Err(error) = self.confirm_leadership().await {
             done(Err(error.into()));
             return Ok(());

@@ -8,7 +8,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, Raft};
 use tokio::time::Instant;
 
-use super::config::QUORUM_LOST_MS;
+use super::config::quorum_timeout;
 use super::entry_applier::EntryApplier;
 use super::host_heartbeats::HostHeartbeats;
 use super::peer_states::{PeerStates, is_majority};
@@ -65,10 +65,8 @@ impl QuorumContact {
             return true;
         }
         let now = Instant::now();
-        let has_space = |node| {
-            !full.contains(&node)
-                && heartbeats.silence(node, now) <= Duration::from_millis(QUORUM_LOST_MS)
-        };
+        let has_space =
+            |node| !full.contains(&node) && heartbeats.silence(node, now) <= quorum_timeout();
         let server = self.server.borrow_watched();
         let voters = server.membership_config.membership().get_joint_config();
         is_majority(voters, self.node, has_space)

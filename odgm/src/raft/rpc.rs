@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_mesh::{DatagramReceiver, PeerNetwork, Priority};
@@ -19,6 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use super::append_flow_control::AppendFlowControl;
 use super::archive_pin::ArchivePin;
+use super::config::lease;
 use super::old_copy_detector::OldCopyDetector;
 use super::request_handler::RequestHandler;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
@@ -27,8 +27,8 @@ use super::snapshot_sender::SnapshotSenders;
 use crate::clock::HostClock;
 use crate::load_statistics::MachineLoads;
 
-/// The interval of the heartbeats between hosts.
-const HEARTBEAT: Duration = Duration::from_millis(250);
+/// A host sends each other host this many heartbeats in one lease.
+const HEARTBEATS_PER_LEASE: u32 = 4;
 /// Idle groups are looked for once in this many heartbeats.
 const HEARTBEATS_PER_IDLE_CHECK: u32 = 4;
 /// The group number of messages between hosts that concern no group.
@@ -237,7 +237,7 @@ impl RaftRpc {
         let mut nodes = self.peers().watch_live_nodes();
         let mut count: u32 = 0;
         while stop
-            .run_until_cancelled(tokio::time::sleep(HEARTBEAT))
+            .run_until_cancelled(tokio::time::sleep(lease() / HEARTBEATS_PER_LEASE))
             .await
             .is_some()
         {

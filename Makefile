@@ -1,14 +1,15 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop cluster cluster-stop test fuzz soak lint fmt dist bench bench-compare docs deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop cluster cluster-stop test test-all fuzz soak lint fmt dist bench bench-compare docs deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
 	@echo 'make demo-stop      stop that server'
 	@echo 'make cluster        the same with three hosts, a router and a gateway (OPRC_HOSTS=4 adds one)'
 	@echo 'make cluster-stop   stop that cluster'
-	@echo 'make test           install missing tools, build, and run all tests'
+	@echo 'make test           build, and run the quick suite: unit, crate, end-to-end and essential cluster tests'
+	@echo 'make test-all       also run the long suite: browsers, guest languages, S3, the guide, more clusters, fuzzing'
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
 	@echo 'make soak           test clusters for 5 minutes with random faults, and for 5 with a mixed load (OPRC_SOAK_SECONDS=3600)'
 	@echo 'make build          build target/oprc'
@@ -47,6 +48,9 @@ cluster-stop:
 
 test:
 	@scripts/test
+
+test-all:
+	@scripts/test --all
 
 fuzz: setup
 	@scripts/fuzz

@@ -6,6 +6,8 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # The scripts publish target/oprc and target/guests/*.wasm. .cargo/config.toml says where everything else is built.
 unset CARGO_TARGET_DIR
 out=$root/target
+# Tools, and the build folder of guests. All clones share them.
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/oprc
 
 # rustup installs its programs here; a shell that was opened before the installation does not have it in PATH.
 [[ ! -d $HOME/.cargo/bin ]] || PATH=$PATH:$HOME/.cargo/bin
@@ -29,16 +31,6 @@ show() {
   done
   printf '\n$%s\n' "$line"
   "$@"
-}
-
-# Waits until the output of `cargo test` in file $1 shows that tests run, so that Cargo has released its build directory. Then runs the other
-# arguments as a command that gets only processor time that nothing else wants. It does not run if this script has ended before.
-in_idle_time() {
-  until grep -qsE '^ +Running |^error' "$1"; do
-    kill -0 $$ 2>/dev/null || return 1
-    sleep 1
-  done
-  chrt --idle 0 "${@:2}" </dev/null
 }
 
 # Installs npm package $2, which names its version, into folder $1 unless it is there.
@@ -135,7 +127,7 @@ build_demo() {
     ln -sfn "$OPRC_BINARY" "$out/oprc"
   else
     "$root/scripts/setup"
-    say "building oprc (the first build compiles RocksDB and Cranelift: about 20 minutes on two cores)"
+    say "building oprc (the first build compiles RocksDB and Cranelift: 30 to 45 minutes on two cores)"
     "$root/scripts/build"
   fi
   say "building guest-examples/counter"

@@ -123,15 +123,19 @@ fn blocks_stay_intact() {
     });
 }
 
-#[test]
-fn freed_memory_is_used_again_or_returned() {
-    idle_threads_keep_no_freed_blocks();
+mod long_suite {
+    use super::*;
 
-    let before = resident_bytes();
-    limit_fragmentation(1_024 * MIB).unwrap();
-    let kept = [fragment(), fragment_best_fit()];
-    wait_for_at_most(before + 200 * MIB);
-    blocks_stay_intact();
-    drop(kept);
-    wait_for_at_most(before + 100 * MIB);
+    #[test]
+    fn freed_memory_is_used_again_or_returned() {
+        idle_threads_keep_no_freed_blocks();
+
+        let before = resident_bytes();
+        limit_fragmentation(1_024 * MIB).unwrap();
+        let kept = [fragment(), fragment_best_fit()];
+        wait_for_at_most(before + 200 * MIB);
+        blocks_stay_intact();
+        drop(kept);
+        wait_for_at_most(before + 100 * MIB);
+    }
 }

@@ -5,7 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a bench stops at the first failure")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use bytes::Bytes;
@@ -18,30 +18,14 @@ const EMPTY: &str = r#"(component
     (core instance $i (instantiate $m))
     (func (export "noop") (canon lift (core func $i "f"))))"#;
 
-/// Builds the guests, and returns the component with this file name.
+/// Builds the guest in `host/tests/guests/<name>`, and returns its component.
 fn rust_guest(name: &str) -> Vec<u8> {
-    let target: PathBuf = std::env::current_exe()
-        .unwrap()
-        .ancestors()
-        .nth(3)
-        .unwrap()
-        .join("guests");
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/Cargo.toml");
-    let status = Command::new("cargo")
-        .args([
-            "build",
-            "--release",
-            "--locked",
-            "--target",
-            "wasm32-wasip2",
-            "--manifest-path",
-            manifest,
-        ])
-        .arg("--target-dir")
-        .arg(&target)
+    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    let status = Command::new(root.join("scripts/guests"))
+        .arg(format!("host/tests/guests/{name}"))
         .status();
-    assert!(status.unwrap().success(), "the guests do not build");
-    std::fs::read(target.join("wasm32-wasip2/release").join(name)).unwrap()
+    assert!(status.unwrap().success(), "the guest does not build");
+    std::fs::read(root.join(format!("target/guests/guest_{name}.wasm"))).unwrap()
 }
 
 /// A call that is measured.
@@ -105,7 +89,7 @@ fn turns(criterion: &mut Criterion) {
         &wat::parse_str(empty).unwrap(),
         &[json("empty in the async engine: noop", "noop", "")],
     );
-    let rust = rust_guest("guest_empty.wasm");
+    let rust = rust_guest("empty");
     let cases = [
         json("rust: noop", "noop", ""),
         json("rust: add by name", "add", "{\"a\":40,\"b\":2}"),
@@ -126,7 +110,7 @@ fn turns(criterion: &mut Criterion) {
         json("rust: 1000 fields.get", "reads", "[1000]"),
     ];
     measure(criterion, &runtime, &dir.path().join("rust"), &rust, &cases);
-    let large = rust_guest("guest_types.wasm");
+    let large = rust_guest("types");
     measure(
         criterion,
         &runtime,

@@ -16,6 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-allocator", &[]),
     ("oprc-types", &[]),
     ("oprc-tls", &[]),
+    ("oprc-test-runner", &[]),
     ("oprc-telemetry", &["oprc-allocator", "oprc-types"]),
     (
         "oprc-mesh",

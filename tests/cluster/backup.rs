@@ -1,57 +1,66 @@
 //! A backup of a busy cluster is one state, and a new cluster continues with it: no money is lost or made, although accounts in
 //! different partitions pay each other all the time. The same holds for a mark of the archive.
 
-use oprc_tests::{Bank, Class, Cluster, Party, Plan, TransferKind, eventually, guests, seed};
+use oprc_tests::{Bank, Class, Cluster, Party, Plan, TransferKind, eventually, guests, run, seed};
 use oprc_types::id::Digest;
-
-use crate::run_in_turn;
 
 const HOSTS: usize = 3;
 
 #[test]
 fn new_cluster_continues_with_a_backup() {
-    run_in_turn(async {
-        let mut rng = seed::rng("new_cluster_continues_with_a_backup");
-        let cluster = Plan::of(HOSTS).logs("3").start().await;
-        let _logs_on_panic = cluster.show_logs_on_panic();
-        // This creates a backup without the banks, so all of them are replayed for the mark.
-        archive(&cluster).await;
-        let mut banks = Vec::new();
-        let mut loads = Vec::new();
-        for kind in TransferKind::ALL {
-            let bank = Bank::open(&cluster, kind).await;
-            loads.push(
-                bank.load(&cluster.gateways(), Bank::LANES / 2, &mut rng)
-                    .await,
-            );
-            banks.push(bank);
-        }
-        for bank in &banks {
-            bank.progress(100).await;
-        }
-        let mark = archive(&cluster).await;
-        cluster.cli(&["backup", "create", "backups"]).await.ok();
-        for load in loads {
-            load.stop().await;
-        }
+    run(continue_with_a_backup(Plan::of(HOSTS)));
+}
 
-        (1..HOSTS).for_each(|host| cluster.kill(Party::Host(host)));
-        (1..HOSTS).for_each(|host| cluster.wipe(host));
-        restore_first_host(&cluster, &["--at", &mark], &banks).await;
-        restore_first_host(&cluster, &[], &banks).await;
-        for host in 1..HOSTS {
-            cluster.start_host(host).await;
-        }
-        cluster.settled(HOSTS).await;
-        for bank in &banks {
-            bank.check_money().await;
-        }
-    });
+mod long_suite {
+    use super::{HOSTS, Plan, continue_with_a_backup, run};
+
+    #[test]
+    fn new_cluster_continues_with_a_backup_of_several_logs() {
+        run(continue_with_a_backup(Plan::of(HOSTS).logs("3")));
+    }
+}
+
+async fn continue_with_a_backup(plan: Plan) {
+    let mut rng = seed::rng("new_cluster_continues_with_a_backup");
+    let cluster = plan.start().await;
+    let _logs_on_panic = cluster.show_logs_on_panic();
+    // This creates a backup without the banks, so all of them are replayed for the mark.
+    archive(&cluster).await;
+    let mut banks = Vec::new();
+    let mut loads = Vec::new();
+    for kind in TransferKind::ALL {
+        let bank = Bank::open(&cluster, kind).await;
+        loads.push(
+            bank.load(&cluster.gateways(), Bank::LANES / 2, &mut rng)
+                .await,
+        );
+        banks.push(bank);
+    }
+    for bank in &banks {
+        bank.progress(100).await;
+    }
+    let mark = archive(&cluster).await;
+    cluster.cli(&["backup", "create", "backups"]).await.ok();
+    for load in loads {
+        load.stop().await;
+    }
+
+    (1..HOSTS).for_each(|host| cluster.kill(Party::Host(host)));
+    (1..HOSTS).for_each(|host| cluster.wipe(host));
+    restore_first_host(&cluster, &["--at", &mark], &banks).await;
+    restore_first_host(&cluster, &[], &banks).await;
+    for host in 1..HOSTS {
+        cluster.start_host(host).await;
+    }
+    cluster.settled(HOSTS).await;
+    for bank in &banks {
+        bank.check_money().await;
+    }
 }
 
 #[test]
 fn new_host_and_backup_get_the_component_of_an_earlier_version() {
-    run_in_turn(async {
+    run(async {
         let cluster = Plan::of(HOSTS).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Replaced", guests::echo(), "").await;

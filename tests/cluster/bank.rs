@@ -1,14 +1,10 @@
 //! Accounts pay each other on three hosts while clients disconnect, the class is deployed, and leaders are killed: no
 //! money is lost or made, and each transfer has one answer.
 
-use std::time::Duration;
-
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Bank, Party, Plan, TransferKind, seed};
+use oprc_tests::{Bank, Party, Plan, TransferKind, run, seed};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
-
-use crate::run_in_turn;
 
 const HOSTS: usize = 3;
 /// Deaths of leaders.
@@ -18,24 +14,32 @@ const TRANSFERS: usize = 300;
 
 #[test]
 fn durable_transfers() {
-    run_in_turn(transfers_through_leader_kills(
-        "durable_transfers",
-        TransferKind::Durable,
-    ));
+    run(transfers(TransferKind::Durable, Plan::of(HOSTS)));
 }
 
 #[test]
 fn atomic_transfers() {
-    run_in_turn(transfers_through_leader_kills(
-        "atomic_transfers",
-        TransferKind::Atomic,
-    ));
+    run(transfers(TransferKind::Atomic, Plan::of(HOSTS)));
 }
 
-async fn transfers_through_leader_kills(name: &str, kind: TransferKind) {
-    let mut rng = seed::rng(name);
-    // Some pairs of partitions share a log, and others do not.
-    let cluster = Plan::of(HOSTS).logs("3").gateways(2).start().await;
+/// With three logs, some pairs of partitions share a log, and others do not.
+mod long_suite {
+    use super::{HOSTS, Plan, TransferKind, run, transfers};
+
+    #[test]
+    fn durable_transfers_between_logs() {
+        run(transfers(TransferKind::Durable, Plan::of(HOSTS).logs("3")));
+    }
+
+    #[test]
+    fn atomic_transfers_between_logs() {
+        run(transfers(TransferKind::Atomic, Plan::of(HOSTS).logs("3")));
+    }
+}
+
+async fn transfers(kind: TransferKind, plan: Plan) {
+    let mut rng = seed::rng("bank");
+    let cluster = plan.short_lease().gateways(2).start().await;
     let _logs_on_panic = cluster.show_logs_on_panic();
     let bank = Bank::open(&cluster, kind).await;
     let load = bank.load(&cluster.gateways(), Bank::LANES, &mut rng).await;
@@ -52,7 +56,7 @@ async fn transfers_through_leader_kills(name: &str, kind: TransferKind) {
             .unwrap();
         cluster.kill(Party::Host(leader));
         // Shorter and longer than an election takes.
-        tokio::time::sleep(Duration::from_millis(rng.random_range(0..2_000))).await;
+        tokio::time::sleep(cluster.past_the_lease().mul_f64(rng.random())).await;
         cluster.start_host(leader).await;
     }
     bank.progress(TRANSFERS).await;

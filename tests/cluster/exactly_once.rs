@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use oprc_tests::{Class, Cluster, Object, Party, Plan, guests, seed, within};
+use oprc_tests::{Class, Cluster, Object, Party, Plan, guests, run, seed, within};
 use rand::Rng as _;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-use crate::run_in_turn;
 
 const CLIENTS: usize = 12;
 const OBJECTS: usize = 5;
@@ -40,19 +39,23 @@ async fn add(object: &Object, key: &str) -> Value {
 
 async fn kill_leaders_while_clients_call(name: &str, calls: usize, kills: usize) {
     let mut rng = seed::rng(name);
-    let cluster = Plan::of(3).gateways(2).start().await;
+    let cluster = Plan::of(3).short_lease().gateways(2).start().await;
     let _logs_on_panic = cluster.show_logs_on_panic();
     let class = Class::deploy(&cluster, "Once", guests::prober(), "").await;
     let answers = Answers::default();
     let answered = Arc::new(AtomicUsize::new(0));
+    // Clients send only the calls below this number, so that some are in flight at each kill.
+    let allowed = watch::Sender::new(0);
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
         let class = class.through(&cluster.gateways()[client % 2]);
         let answers = answers.clone();
         let answered = answered.clone();
+        let mut allowed = allowed.subscribe();
         clients.spawn(async move {
             class.known().await;
             for number in (client..calls).step_by(CLIENTS) {
+                drop(allowed.wait_for(|allowed| number < *allowed).await.unwrap());
                 let place = number % OBJECTS;
                 let key = format!("call-{number}");
                 let answer = add(&class.object(format!("o{place}")), &key).await;
@@ -62,16 +65,17 @@ async fn kill_leaders_while_clients_call(name: &str, calls: usize, kills: usize)
         });
     }
     for kill in 1..=kills {
-        let due = calls * kill / (kills + 1);
+        let host = cluster
+            .leader_of(&class.name, &format!("o{}", rng.random_range(0..OBJECTS)))
+            .await;
+        allowed.send_replace(calls * kill / kills);
+        let due = calls * kill / kills - calls / kills / 2;
         within(PATIENCE, "calls make progress", || async {
             (answered.load(Ordering::SeqCst) >= due).then_some(())
         })
         .await;
-        let host = cluster
-            .leader_of(&class.name, &format!("o{}", rng.random_range(0..OBJECTS)))
-            .await;
         cluster.kill(Party::Host(host));
-        tokio::time::sleep(Duration::from_millis(rng.random_range(0..2_000))).await;
+        tokio::time::sleep(cluster.past_the_lease().mul_f64(rng.random())).await;
         cluster.start_host(host).await;
         cluster.settled(3).await;
     }
@@ -107,7 +111,7 @@ async fn check(cluster: &Cluster, class: &Class, answers: &BTreeMap<(usize, Stri
 
 #[test]
 fn calls_run_once_despite_leader_kills() {
-    run_in_turn(kill_leaders_while_clients_call(
+    run(kill_leaders_while_clients_call(
         "calls_run_once_despite_leader_kills",
         1_500,
         3,
@@ -117,7 +121,7 @@ fn calls_run_once_despite_leader_kills() {
 #[test]
 #[ignore = "make soak runs it"]
 fn ten_thousand_calls_run_once_despite_leader_kills() {
-    run_in_turn(kill_leaders_while_clients_call(
+    run(kill_leaders_while_clients_call(
         "ten_thousand_calls",
         10_000,
         20,

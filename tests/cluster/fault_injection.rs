@@ -7,8 +7,6 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-use crate::PAST_THE_LEASE;
-
 /// One fault. Its numbers are indexes of hosts, unless stated otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -181,7 +179,8 @@ fn others(hosts: &[Party], host: usize) -> impl Iterator<Item = Party> {
         .filter(move |party| *party != Party::Host(host))
 }
 
-/// The duration of a partition in the short tests: long enough for lease expiry, elections and link timeouts.
-pub(crate) fn hold(rng: &mut StdRng) -> Duration {
-    PAST_THE_LEASE + Duration::from_millis(rng.random_range(0..1_500))
+/// The duration of a fault in the short tests: long enough for the lease to expire and for an election. With the default lease, links
+/// time out too.
+pub(crate) fn hold(cluster: &Cluster, rng: &mut StdRng) -> Duration {
+    cluster.past_the_lease().mul_f64(rng.random_range(1.0..1.6))
 }

@@ -1,12 +1,11 @@
 //! Concurrent reads, additions and compare-and-sets through several gateways are linearizable under host and network
 //! faults. Afterwards the cluster recovers without an operator.
 
-use oprc_tests::{Cluster, Consistency, Plan, Registers, seed};
+use oprc_tests::{Cluster, Consistency, Plan, Registers, run, seed};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 
 use crate::fault_injection::{Fault, hold};
-use crate::{PAST_THE_LEASE, run_in_turn};
 
 const HOSTS: usize = 3;
 const GATEWAYS: usize = 2;
@@ -50,44 +49,59 @@ async fn host(cluster: &Cluster, registers: &Registers, leads: bool, rng: &mut S
     }
 }
 
+async fn kill_hosts(cluster: Cluster, registers: Registers, mut rng: StdRng) {
+    for leads in [true, false, true] {
+        let host = host(&cluster, &registers, leads, &mut rng).await;
+        let gone = cluster.past_the_lease().mul_f64(rng.random_range(0.0..1.6));
+        Fault::Kill(vec![host], gone).strike(&cluster, gone).await;
+        registers.progress(100).await;
+        cluster.settled(HOSTS).await;
+    }
+    // all hosts at once, as in a power failure
+    Fault::Kill((0..HOSTS).collect(), cluster.past_the_lease())
+        .strike(&cluster, cluster.past_the_lease())
+        .await;
+    registers.progress(100).await;
+}
+
 #[test]
 fn under_sigkill() {
-    run_in_turn(under(
+    run(under(
         "under_sigkill",
-        Plan::of(HOSTS).logs("3"),
-        async |cluster, registers, mut rng| {
-            for leads in [true, false, true] {
-                let host = host(&cluster, &registers, leads, &mut rng).await;
-                let gone = std::time::Duration::from_millis(rng.random_range(0..4_000));
-                Fault::Kill(vec![host], gone).strike(&cluster, gone).await;
-                registers.progress(100).await;
-                cluster.settled(HOSTS).await;
-            }
-            // all hosts at once, as in a power failure
-            Fault::Kill((0..HOSTS).collect(), PAST_THE_LEASE)
-                .strike(&cluster, PAST_THE_LEASE)
-                .await;
-            registers.progress(100).await;
-        },
+        Plan::of(HOSTS).short_lease(),
+        kill_hosts,
     ));
+}
+
+mod long_suite {
+    use super::{HOSTS, Plan, kill_hosts, run, under};
+
+    #[test]
+    fn under_sigkill_with_several_logs() {
+        run(under(
+            "under_sigkill",
+            Plan::of(HOSTS).logs("3"),
+            kill_hosts,
+        ));
+    }
 }
 
 #[test]
 fn under_pauses_longer_than_the_lease() {
-    run_in_turn(under(
+    run(under(
         "under_pauses",
-        Plan::of(HOSTS).default_logs(),
+        Plan::of(HOSTS).short_lease(),
         async |cluster, registers, mut rng| {
             for leads in [true, true, false] {
                 let host = host(&cluster, &registers, leads, &mut rng).await;
-                let pause = hold(&mut rng);
+                let pause = hold(&cluster, &mut rng);
                 Fault::Pause(vec![host], pause)
                     .strike(&cluster, pause)
                     .await;
                 registers.progress(100).await;
             }
-            Fault::Pause((0..HOSTS).collect(), PAST_THE_LEASE)
-                .strike(&cluster, PAST_THE_LEASE)
+            Fault::Pause((0..HOSTS).collect(), cluster.past_the_lease())
+                .strike(&cluster, cluster.past_the_lease())
                 .await;
             registers.progress(100).await;
         },
@@ -97,7 +111,7 @@ fn under_pauses_longer_than_the_lease() {
 #[test]
 fn under_partitions_of_every_shape() {
     let plan = Plan::of(HOSTS).cuttable();
-    run_in_turn(under(
+    run(under(
         "under_partitions",
         plan,
         async |cluster, registers, mut rng| {
@@ -105,7 +119,7 @@ fn under_partitions_of_every_shape() {
                 let leader = host(&cluster, &registers, true, &mut rng).await;
                 let fault = Fault::cuts_of(leader, HOSTS, GATEWAYS).swap_remove(shape);
                 println!("{fault:?}");
-                fault.strike(&cluster, hold(&mut rng)).await;
+                fault.strike(&cluster, hold(&cluster, &mut rng)).await;
                 registers.progress(100).await;
             }
         },

@@ -1,9 +1,7 @@
 //! A cluster grows under load from 1 to 3 and 5 hosts, and shrinks to 3. The founder is among the removed hosts. No
 //! write is lost or duplicated, and reads stay in order.
 
-use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, eventually, seed};
-
-use crate::run_in_turn;
+use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, eventually, run, seed};
 
 /// Removes a host as an operator does: drain, wait, stop, remove.
 async fn drain_and_remove(cluster: &Cluster, host: usize) {
@@ -34,39 +32,51 @@ async fn drain_and_remove(cluster: &Cluster, host: usize) {
 
 #[test]
 fn cluster_grows_and_shrinks_under_load() {
-    run_in_turn(async {
-        let mut rng = seed::rng("cluster_grows_and_shrinks_under_load");
-        let cluster = Plan::of(1).start().await;
-        let _logs_on_panic = cluster.show_logs_on_panic();
-        let ledger = Ledger::open(&cluster).await;
-        let registers = Registers::open(&cluster, 3).await;
-        let appends = ledger.load(&cluster.gateways()[0], 4);
-        let load = registers.load(&cluster.gateways(), 6, &mut rng).await;
-        for hosts in [3, 5] {
-            registers.progress(100).await;
-            cluster.add_host().await;
-            cluster.add_host().await;
-            let status = cluster.settled(hosts).await;
-            println!("{hosts} hosts hold and lead: {:?}", status.shares());
-            ledger.progress(100).await;
-        }
-        for host in [0, 3] {
-            drain_and_remove(&cluster, host).await;
-            ledger.progress(100).await;
-        }
-        cluster.settled(3).await;
+    run(grow_and_shrink(Plan::of(1)));
+}
+
+mod long_suite {
+    use super::{Plan, grow_and_shrink, run};
+
+    /// With several logs, replicas also move to the fourth and the fifth host.
+    #[test]
+    fn cluster_with_several_logs_grows_and_shrinks() {
+        run(grow_and_shrink(Plan::of(1).logs("8")));
+    }
+}
+
+async fn grow_and_shrink(plan: Plan) {
+    let mut rng = seed::rng("cluster_grows_and_shrinks_under_load");
+    let cluster = plan.start().await;
+    let _logs_on_panic = cluster.show_logs_on_panic();
+    let ledger = Ledger::open(&cluster).await;
+    let registers = Registers::open(&cluster, 3).await;
+    let appends = ledger.load(&cluster.gateways()[0], 4);
+    let load = registers.load(&cluster.gateways(), 6, &mut rng).await;
+    for hosts in [3, 5] {
         registers.progress(100).await;
-        appends.stop().await;
-        load.stop().await;
-        registers.check().await;
-        ledger.check().await;
-    });
+        cluster.add_host().await;
+        cluster.add_host().await;
+        let status = cluster.settled(hosts).await;
+        println!("{hosts} hosts hold and lead: {:?}", status.shares());
+        ledger.progress(100).await;
+    }
+    for host in [0, 3] {
+        drain_and_remove(&cluster, host).await;
+        ledger.progress(100).await;
+    }
+    cluster.settled(3).await;
+    registers.progress(100).await;
+    appends.stop().await;
+    load.stop().await;
+    registers.check().await;
+    ledger.check().await;
 }
 
 /// A removed host cannot rejoin with its old data directory.
 #[test]
 fn removed_host_cannot_rejoin() {
-    run_in_turn(async {
+    run(async {
         let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await;

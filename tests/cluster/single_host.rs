@@ -2,15 +2,13 @@
 
 use std::fs;
 
-use oprc_tests::{Cluster, Ledger, Party, Registers, seed};
-
-use crate::run_in_turn;
+use oprc_tests::{Ledger, Party, Plan, Registers, run, seed};
 
 /// Zenoh names each thread after its runtime.
 #[test]
 fn zenoh_receives_in_one_runtime_and_sends_in_another() {
-    run_in_turn(async {
-        let cluster = Cluster::start(1, false).await;
+    run(async {
+        let cluster = Plan::of(1).start().await;
         let pid = cluster
             .with_process(Party::Host(0), |host| host.pid())
             .unwrap();
@@ -28,8 +26,8 @@ fn zenoh_receives_in_one_runtime_and_sends_in_another() {
 
 #[test]
 fn single_host_serves_and_restarts() {
-    run_in_turn(async {
-        let cluster = Cluster::start(1, false).await;
+    run(async {
+        let cluster = Plan::of(1).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let mut rng = seed::rng("single_host_serves_and_restarts");
         let registers = Registers::open(&cluster, 2).await;

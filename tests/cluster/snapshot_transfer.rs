@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use oprc_tests::{Class, Cluster, Consistency, Ledger, Party, Plan, eventually, guests, seed};
+use oprc_tests::{
+    Call, Class, Cluster, Consistency, Ledger, Party, Plan, eventually, guests, run, seed,
+};
 use rand::Rng as _;
 use tokio::task::JoinSet;
-
-use crate::run_in_turn;
 
 const OBJECTS: usize = 160;
 const BYTES: usize = 64 * 1024;
@@ -38,15 +38,44 @@ pub(crate) async fn fill(class: &Class, objects: Range<usize>) {
                     .object(format!("o{number}"))
                     .field("PUT", "blob")
                     .octets(content(number));
-                eventually("a field is put", || async {
-                    let reply = put.clone().try_send().await.ok()?;
-                    (![503, 504].contains(&reply.status)).then(|| reply.ok())
-                })
-                .await;
+                put_until_stored(put).await;
             }
         });
     }
     writers.join_all().await;
+}
+
+/// Writes until the hosts purge the start of their log: a checkpoint follows 24 MiB, and it keeps the last 1,024 entries.
+async fn outgrow_the_log(class: &Class) {
+    // one after another, so that each write is an entry
+    for number in 0..1_100 {
+        let put = class.object("small").field("PUT", "n");
+        put_until_stored(put.octets(number.to_string())).await;
+    }
+    for _ in 0..3 {
+        fill(class, 0..OBJECTS).await;
+    }
+}
+
+async fn put_until_stored(put: Call) {
+    eventually("a field is put", || async {
+        let reply = put.clone().try_send().await.ok()?;
+        (![503, 504].contains(&reply.status)).then(|| reply.ok())
+    })
+    .await;
+}
+
+/// Checks that a leader has sent `host` a snapshot of the objects. Group 0 is the catalog.
+fn assert_snapshot_was_sent(cluster: &Cluster, host: usize) {
+    let target = format!("target={}", cluster.node_id(host).unwrap());
+    let logs: String = (0..3).map(|host| cluster.log(Party::Host(host))).collect();
+    let mut sent = logs
+        .lines()
+        .filter(|line| line.contains("sending a snapshot"));
+    assert!(
+        sent.any(|line| line.contains(&target) && !line.contains("group=0 ")),
+        "the host has caught up from the log alone"
+    );
 }
 
 /// Reads everything from `host` alone, through a gateway that reaches no other host.
@@ -87,7 +116,7 @@ async fn holds_everything(cluster: &Cluster, gateway: usize, host: usize, class:
 
 #[test]
 fn wiped_host_is_rebuilt_under_load() {
-    run_in_turn(async {
+    run(async {
         let mut rng = seed::rng("wiped_host_is_rebuilt_under_load");
         // a host that does not return with its node id is replaced soon
         let cluster = Plan::of(3)
@@ -98,7 +127,7 @@ fn wiped_host_is_rebuilt_under_load() {
             .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
-        fill(&class, 0..OBJECTS).await;
+        outgrow_the_log(&class).await;
         let ledger = Ledger::open(&cluster).await;
         let load = ledger.load(&cluster.gateways()[0], 6);
         let host = rng.random_range(0..3);
@@ -115,6 +144,7 @@ fn wiped_host_is_rebuilt_under_load() {
         cluster.settled(3).await;
         load.stop().await;
         cluster.caught_up(3).await; // cut off, it learns nothing more
+        assert_snapshot_was_sent(&cluster, host);
         holds_everything(&cluster, 1, host, &class).await;
         cluster.settled(3).await;
         ledger.check().await;
@@ -124,7 +154,7 @@ fn wiped_host_is_rebuilt_under_load() {
 /// The host kept its disk, but missed more writes than the logs of the others retain.
 #[test]
 fn lagging_host_catches_up_under_load() {
-    run_in_turn(async {
+    run(async {
         let mut rng = seed::rng("lagging_host_catches_up_under_load");
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -132,15 +162,14 @@ fn lagging_host_catches_up_under_load() {
         let ledger = Ledger::open(&cluster).await;
         cluster.kill(Party::Host(host));
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
-        for _ in 0..2 {
-            fill(&class, 0..OBJECTS).await;
-        }
+        outgrow_the_log(&class).await;
         let load = ledger.load(&cluster.gateways()[0], 6);
         ledger.progress(100).await;
         cluster.start_host(host).await;
         cluster.settled(3).await;
         load.stop().await;
         cluster.caught_up(3).await; // cut off, it learns nothing more
+        assert_snapshot_was_sent(&cluster, host);
         holds_everything(&cluster, 1, host, &class).await;
         cluster.settled(3).await;
         ledger.check().await;

@@ -1,14 +1,13 @@
 //! Under random kills, pauses and partitions, no acknowledged write is lost or duplicated. A write that was reported as
 //! not run has no effect. `Ledger` describes the comparison.
 
-use oprc_tests::{Ledger, Plan, seed};
+use oprc_tests::{Ledger, Plan, run, seed};
 
 use crate::fault_injection::{Fault, hold};
-use crate::run_in_turn;
 
 #[test]
 fn writes_survive_random_faults() {
-    run_in_turn(async {
+    run(async {
         let mut rng = seed::rng("writes_survive_random_faults");
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -22,7 +21,7 @@ fn writes_survive_random_faults() {
             ledger.progress(100).await;
             let fault = Fault::any(&mut rng, 3, 2);
             println!("{fault:?}");
-            fault.strike(&cluster, hold(&mut rng)).await;
+            fault.strike(&cluster, hold(&cluster, &mut rng)).await;
         }
         ledger.progress(100).await;
         for load in loads {

@@ -1,18 +1,18 @@
 //! A body that does not match the method's signature is rejected before the method runs. The error names the parameter
 //! and the expected type.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, both, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(
+both!(raw_bodies);
+embedded!(
     wrong_types,
     wrong_names,
     positions,
     no_body,
     no_json,
     bodies_of_other_programs,
-    raw_bodies,
     rejected_call_does_not_run,
     address_in_the_body
 );

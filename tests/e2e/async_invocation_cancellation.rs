@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Kind, Server, eventually, guests, run, within};
+use oprc_tests::{Class, Kind, Server, eventually, guests, run};
 use serde_json::json;
 
 use crate::async_invocations::{accepted, add, decided, fresh, keyed, later, read_invocation};
@@ -30,16 +30,20 @@ fn cancelled_function_takes_no_effect() {
             async |calls| (count(&class, object.path(), "mailbox").await == calls).then_some(());
         let busy = in_background(object.method("linger").json(&json!([50_000])), "busy");
         eventually("the object is busy", || has_calls(1)).await;
-        let relay = class.http.post(class.path() + "/functions/relay");
-        let relay = relay.json(&json!([class.name, "o", "add", "[7]"]));
-        let location = accepted(&later(relay).send().await);
-        eventually("the function waits for the object", || has_calls(2)).await;
+        let relay = async |amount: &str| {
+            let call = class.http.post(class.path() + "/functions/relay");
+            let call = call.json(&json!([class.name, "o", "add", amount]));
+            accepted(&later(call).send().await)
+        };
+        relay("[3]").await;
+        eventually("a function waits for the object", || has_calls(2)).await;
+        let location = relay("[7]").await;
+        eventually("a second one waits behind it", || has_calls(3)).await;
         cancel(&class, &location).await;
-        // The function stops after the response. Without the cancellation, its call would wait for 10 s.
-        let patience = Duration::from_secs(8);
-        within(patience, "its call is dropped", || has_calls(1)).await;
+        // Without the cancellation, the first call would be the first to reach its timeout.
+        eventually("a call is dropped", || has_calls(2)).await;
         busy.abort();
-        assert_eq!(add(&object, 1).send().await.expect(200).json(), 1);
+        assert_eq!(add(&object, 1).send().await.expect(200).json(), 4);
     });
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Call, Class, Kind, Server, both, guests, run};
+use oprc_tests::{Call, Class, Kind, Server, embedded, guests, run};
 use oprc_types::error::Code;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::async_invocations::{accepted, decided, later};
 use crate::message_crashes::ready;
 
-both!(waiting_calls_are_limited);
+embedded!(waiting_calls_are_limited);
 
 const OBJECTS: usize = 8;
 const CALLS: usize = 48;

@@ -1,17 +1,17 @@
 //! Asynchronous calls with idempotency keys and ids: one key names one call, and one id finds it.
 
-use oprc_tests::{Server, both};
+use oprc_tests::{Server, both, embedded};
 use oprc_types::error::Code;
 use serde_json::json;
 
 use crate::async_invocations::{accepted, add, decided, fresh, keyed, later, nap, read_invocation};
 
-both!(
+both!(command_submits_and_awaits_a_call);
+embedded!(
     key_of_another_call_is_rejected,
     synchronous_call_with_the_same_key_gets_the_outcome,
     malformed_and_unknown_ids_are_rejected,
-    function_sees_the_key_and_headers,
-    command_submits_and_awaits_a_call
+    function_sees_the_key_and_headers
 );
 
 async fn key_of_another_call_is_rejected(server: Server) {

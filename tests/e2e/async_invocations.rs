@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use oprc_tests::{Call, Class, Object, PATIENCE, Reply, Server, both, eventually, guests};
+use oprc_tests::{
+    Call, Class, Object, PATIENCE, Reply, Server, both, embedded, eventually, guests,
+};
 use oprc_types::error::Code;
 use oprc_types::limits::INVOCATION_WAIT_MS_MAX;
 use serde_json::{Value, json};
@@ -10,13 +12,15 @@ use tokio::time::timeout;
 
 both!(
     outcome_equals_that_of_a_synchronous_call,
+    cancelled_call_lets_those_behind_it_run
+);
+embedded!(
     functions_and_read_only_methods_are_accepted,
     function_error_is_not_retried,
     trap_is_retried_until_it_is_a_dead_letter,
     call_is_pending_behind_a_running_turn,
     invalid_call_is_not_accepted,
-    oversized_result_is_not_stored,
-    cancelled_call_lets_those_behind_it_run
+    oversized_result_is_not_stored
 );
 
 /// Makes a call asynchronous.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::seed::rng;
-use oprc_tests::{Class, Kind, Object, Server, both, guests, run};
+use oprc_tests::{Class, Kind, Object, Server, both, embedded, guests, run};
 use oprc_types::error::Code;
 use oprc_types::id::slot;
 use oprc_types::limits::{ATOMIC_OBJECTS_MAX, SLOTS};
@@ -13,14 +13,14 @@ use rand::Rng as _;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-both!(
-    transfer_moves_money_or_does_nothing,
+both!(transfer_moves_money_or_does_nothing);
+embedded!(
     failure_after_a_call_undoes_the_call,
     chain_of_calls_commits_as_a_whole,
     functions_take_part,
     only_committed_transfers_are_seen,
     accounts_that_pay_each_other_do_not_block,
-    number_of_called_objects_is_limited,
+    number_of_called_objects_is_limited
 );
 
 const CALLER: &str = "readonly = [\"peek\", \"value\"]\ncolocate = \"prefix\"\n\
@@ -51,7 +51,7 @@ pub(crate) async fn open_bank(server: &Server) -> Class {
 /// A server whose partitions share no log, so that atomic methods over several of them take two phases.
 pub(crate) async fn server_with_separate_logs(kind: Kind) -> Server {
     let server = Server::prepare(kind);
-    server.start_host_with(&[("OPRC_LOGS", "0")]);
+    server.start_host_with(&[("OPRC_LOGS", "16")]);
     server.launch().await;
     server
 }

@@ -1,12 +1,12 @@
 //! The audit log says who changed the cluster, and from where. It contains no secret, and remains after a crash.
 
-use oprc_tests::{Class, Http, Kind, Server, both_kinds, eventually, guests};
+use oprc_tests::{Class, Http, Kind, Server, both, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::authorization::{closed, key};
 
-both_kinds!(operations_are_recorded_with_their_initiators);
+both!(operations_are_recorded_with_their_initiators);
 
 /// The records that a query selects.
 async fn records(http: &Http, query: &str) -> Vec<Value> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use oprc_tests::grpc::{Grpc, METHODS};
-use oprc_tests::{Call, Class, Cli, Http, Kind, Reply, both_kinds, guests};
+use oprc_tests::{Call, Class, Cli, Http, Kind, Reply, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tonic_reflection::pb::v1::ServerReflectionRequest;
@@ -212,4 +212,4 @@ async fn by_grpc(kind: Kind) {
     }
 }
 
-both_kinds!(by_rest, by_grpc);
+embedded!(by_rest, by_grpc);

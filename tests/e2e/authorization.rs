@@ -1,8 +1,8 @@
 //! With authentication, a request without a key reads, runs and learns nothing, and a key allows only its scopes.
 
 use oprc_tests::{
-    Call, Class, Cli, Http, Kind, Server, both_kinds, eventually, free_port, guests, run, unique,
-    write_secret,
+    Call, Class, Cli, Http, Kind, Server, both, embedded, eventually, free_port, guests, run,
+    unique, write_secret,
 };
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -463,9 +463,5 @@ fn remote_access_is_not_open_by_accident() {
     });
 }
 
-both_kinds!(
-    revocation_ends_running_requests,
-    requests_without_a_key_are_rejected,
-    scopes_are_enforced,
-    key_lifecycle
-);
+both!(revocation_ends_running_requests, key_lifecycle);
+embedded!(requests_without_a_key_are_rejected, scopes_are_enforced);

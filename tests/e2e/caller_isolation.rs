@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use oprc_tests::grpc::{Grpc, pb, problem_of};
-use oprc_tests::{Class, Http, Kind, Object, Server, both_kinds, guests};
+use oprc_tests::{Class, Http, Kind, Object, Server, both, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tonic::Request;
@@ -207,8 +207,5 @@ async fn refused(grpc: &Grpc, caller: &Http, id: &str) {
     assert_eq!(problem_of(&status).code, Code::NotFound.as_str());
 }
 
-both_kinds!(
-    keys_do_not_meet,
-    nested_calls_do_not_meet,
-    results_are_for_their_caller
-);
+both!(results_are_for_their_caller);
+embedded!(keys_do_not_meet, nested_calls_do_not_meet);

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_tests::{BackgroundLoad, Class, Kind, Server, both, both_kinds, eventually, guests, run};
+use oprc_tests::{BackgroundLoad, Class, Kind, Server, both, embedded, eventually, guests, run};
 use serde_json::{Value, json};
 
-both!(no_call_fails, cli_commands);
+both!(cli_commands);
+embedded!(no_call_fails);
 
 const CLIENTS: usize = 8;
 
@@ -272,4 +273,4 @@ fn a_canary_survives_a_crash() {
     });
 }
 
-both_kinds!(interrupted_by_a_crash);
+both!(interrupted_by_a_crash);

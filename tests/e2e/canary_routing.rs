@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use oprc_tests::{Class, Server, both, eventually, guests};
+use oprc_tests::{Class, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::async_invocations::{accepted, decided, later};
 
-both!(
+both!(all_call_kinds_run_the_same_version);
+embedded!(
     canary_serves_its_share_of_objects,
-    all_call_kinds_run_the_same_version,
     function_calls_are_split_by_id,
     each_version_uses_its_manifest,
-    refused,
+    refused
 );
 
 const OBJECTS: usize = 1_000;

@@ -4,13 +4,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use oprc_tests::{
-    Class, Kind, Object, Server, both, both_kinds, eventually, guests, run_on, write_secret,
-};
+use oprc_tests::{Class, Kind, Object, Server, both, eventually, guests, run_on, write_secret};
 use serde_json::{Value, json};
 
 both!(changed_value_is_read_without_a_deployment);
-both_kinds!(secret_is_encrypted_at_rest);
+both!(secret_is_encrypted_at_rest);
 
 const SECRET: &str = "7Qw2vXz9LmRt4KpB8nYc";
 

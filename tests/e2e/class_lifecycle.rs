@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-use oprc_tests::{Class, Kind, Server, both, both_kinds, eventually, guests, run};
+use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-both!(
+both!(cli_commands);
+embedded!(
     rolled_back,
     invalid_rollbacks_are_rejected,
     rolled_back_under_load,
-    breaking_changes_are_rejected,
-    cli_commands
+    breaking_changes_are_rejected
 );
 
 async fn generation(class: &Class) -> String {
@@ -464,4 +464,4 @@ fn a_rollback_survives_a_crash() {
     });
 }
 
-both_kinds!(purge_is_atomic_across_a_crash);
+both!(purge_is_atomic_across_a_crash);

@@ -1,12 +1,12 @@
 //! A removed class cannot be used. Unless it was purged, its objects are available again after a new deployment.
 
-use oprc_tests::{Class, Object, Server, both, eventually, guests};
+use oprc_tests::{Class, Object, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both!(
+both!(purge_deletes_objects);
+embedded!(
     removal_keeps_objects,
-    purge_deletes_objects,
     removed_twice,
     under_load,
     purged_under_load

@@ -1,24 +1,26 @@
 //! Read-only classes and quarantined methods: calls are refused, messages wait, and reads go on.
 
-use oprc_tests::{Class, Kind, Object, Server, both, both_kinds, eventually, guests};
+use oprc_tests::{Class, Kind, Object, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::async_invocations::{accepted, decided, later, read_invocation};
 use crate::authorization::{closed, key};
 
-both_kinds!(
+embedded!(
     only_an_administrator_purges_a_suspended_class,
     host_runs_no_code_of_a_paused_class
 );
 both!(
+    read_only_class_refuses_writes_and_serves_reads,
+    quarantined_method_does_not_run
+);
+embedded!(
     read_only_class_keeps_its_timers,
     waiting_call_of_a_read_only_class_can_be_cancelled,
-    read_only_class_refuses_writes_and_serves_reads,
     calls_of_others_get_the_refusal,
     messages_to_a_read_only_class_wait,
-    quarantined_method_does_not_run,
-    quarantined_http_handler_does_not_run,
+    quarantined_http_handler_does_not_run
 );
 
 async fn suspend(server: &Server, class: &Class, state: &str) {

@@ -1,12 +1,11 @@
 //! Listings, descriptions and version histories of classes.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, both, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(
-    described,
-    history,
+both!(described, history);
+embedded!(
     unknown,
     own_grid,
     one_component_many_classes,

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use oprc_tests::{Cli, Kind, Server, both, free_port, guests, run, unique};
+use oprc_tests::{Cli, Kind, Server, embedded, free_port, guests, run, unique};
 use serde_json::{Value, json};
 
-both!(deploying, calling, failures, connection_refused, usage);
+embedded!(deploying, calling, failures, connection_refused, usage);
 
 fn file(server: &Server, name: &str, bytes: &[u8]) -> PathBuf {
     let path = server.scratch().join(name);

@@ -1,9 +1,9 @@
 //! The figures of `oprc bench` are consistent, and the increments that it reports are stored.
 
-use oprc_tests::{Class, HttpOrigin, Server, both, guests};
+use oprc_tests::{Class, HttpOrigin, Server, embedded, guests};
 use serde_json::{Value, json};
 
-both!(
+embedded!(
     figures,
     calls_of_random_objects,
     requests_to_any_path,

@@ -1,9 +1,10 @@
 //! Objects from the command line: get, set, ls, rm, status.
 
-use oprc_tests::{Class, Kind, Server, both, guests};
+use oprc_tests::{Class, Kind, Server, both, embedded, guests};
 use serde_json::json;
 
-both!(get_and_set, remove, list, status);
+both!(get_and_set, status);
+embedded!(remove, list);
 
 async fn class(server: &Server) -> Class {
     Class::deploy(server, "Cli", guests::prober(), "").await

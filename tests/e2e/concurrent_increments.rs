@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_tests::{Class, Server, both, guests, seed};
+use oprc_tests::{Class, Server, embedded, guests, seed};
 use rand::Rng as _;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(one_object, a_hundred_objects, calls_and_writes_together);
+embedded!(one_object, a_hundred_objects, calls_and_writes_together);
 
 const CLIENTS: u64 = 64;
 const CALLS: u64 = 50;

@@ -1,11 +1,11 @@
 //! Of many concurrent requests with `If-None-Match: *`, one creates the object. The others learn that it exists.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(one_of_many_creates);
+embedded!(one_of_many_creates);
 
 async fn one_of_many_creates(server: Server) {
     let class = Class::deploy(&server, "Once", guests::prober(), "").await;

@@ -1,7 +1,7 @@
 //! Web pages may use a gateway if the operator allows their origin. A preflight request needs no key and reveals
 //! nothing.
 
-use oprc_tests::{Call, Class, Cli, Kind, Reply, Server, both_kinds, guests, run, write_secret};
+use oprc_tests::{Call, Class, Cli, Kind, Reply, Server, embedded, guests, run, write_secret};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -157,4 +157,4 @@ fn no_origin_may_by_default() {
     });
 }
 
-both_kinds!(listed_origins_are_allowed);
+embedded!(listed_origins_are_allowed);

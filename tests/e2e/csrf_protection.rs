@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use oprc_tests::grpc::METHODS;
-use oprc_tests::{Call, Class, Http, Kind, Reply, Server, both, guests, raw_http, run};
+use oprc_tests::{Call, Class, Http, Kind, Reply, Server, embedded, guests, raw_http, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::authentication_on_all_routes::{filled, operations, request};
 
-both!(
+embedded!(
     pages_of_other_origins_are_refused_everywhere,
     other_hosts_are_refused_everywhere,
-    a_request_names_one_host,
+    a_request_names_one_host
 );
 
 /// gRPC's own services.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Object, Server, both, guests};
+use oprc_tests::{Class, Object, Server, both, embedded, guests};
 use oprc_types::error::Code;
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
 use serde_json::json;
@@ -11,10 +11,9 @@ use serde_json::json;
 both!(
     while_running,
     while_waiting,
-    disconnect_drops_a_waiting_call,
-    long_turn_has_its_time,
-    malformed
+    disconnect_drops_a_waiting_call
 );
+embedded!(long_turn_has_its_time, malformed);
 
 async fn sleepy(server: &Server) -> Object {
     Class::deploy(

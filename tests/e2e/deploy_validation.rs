@@ -1,23 +1,23 @@
 //! An invalid component is rejected at deployment with a reason. The deployed version of the class keeps working.
 
 use bytes::Bytes;
-use oprc_tests::{Class, Server, both, guests, seed, unique};
+use oprc_tests::{Class, Server, both, embedded, guests, seed, unique};
 use oprc_types::error::Code;
 use rand::{Rng as _, RngCore as _};
 use serde_json::json;
 
-both!(
+both!(unknown_import);
+embedded!(
     no_webassembly,
     truncated,
     damaged,
     core_module,
-    unknown_import,
     import_with_wrong_type,
     unsupported_capabilities,
     resources,
     duplicate_method_name,
     invalid_method_names,
-    unknown_readonly_method,
+    unknown_readonly_method
 );
 
 /// Deploys `component` under a new name and over a running class, and expects two rejections. Returns the problem's

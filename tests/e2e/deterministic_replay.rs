@@ -1,14 +1,14 @@
 //! A turn that is interrupted after a call runs again with the same inputs, whatever has changed meanwhile.
 
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Call, Class, Kind, Server, both, eventually, guests, run};
+use oprc_tests::{Call, Class, Kind, Server, embedded, eventually, guests, run};
 use serde_json::{Value, json};
 
-both!(
+embedded!(
     failure_of_a_call_that_could_not_run,
     result_of_a_class_that_was_removed,
     result_of_a_class_that_accepts_no_callers_now,
-    result_of_a_method_that_only_reads_now,
+    result_of_a_method_that_only_reads_now
 );
 
 const LIMITS: &str = "[class.limits]\nwall_ms = 10000\n";

@@ -1,14 +1,12 @@
 //! A host whose disk is almost full serves reads and deletions, also after a restart. Its metrics warn before that.
 
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Class, Kind, Server, both_kinds, eventually, guests};
+use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both_kinds!(
-    full_disk_permits_reads_and_deletions,
-    metrics_warn_before_writes_are_refused
-);
+both!(metrics_warn_before_writes_are_refused);
+embedded!(full_disk_permits_reads_and_deletions);
 
 async fn metrics_warn_before_writes_are_refused(kind: Kind) {
     let server = Server::start(kind).await;

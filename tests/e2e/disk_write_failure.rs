@@ -13,11 +13,7 @@ fn a_failed_write_stops_the_node() {
             let load = ledger.load(&server.http(), 8);
             ledger.progress(100).await;
             let mut host = server.take_host();
-            if !host.limit_files(512 * 1024) {
-                println!("skipped: prlimit is not installed");
-                load.stop().await;
-                return;
-            }
+            host.limit_files(512 * 1024);
             // fill the log up to the limit
             let big = ledger.class.object("big");
             let mut written = 0;

@@ -1,8 +1,8 @@
 //! `oprc doctor` finds what is wrong with a server, its settings and its data directory, and changes nothing.
 
-use oprc_tests::{Cli, Kind, Server, both_kinds, eventually, free_port, run};
+use oprc_tests::{Cli, Kind, Server, both, eventually, free_port, run};
 
-both_kinds!(doctor_names_problems_and_remedies);
+both!(doctor_names_problems_and_remedies);
 
 async fn doctor_names_problems_and_remedies(kind: Kind) {
     let server = Server::start(kind).await;

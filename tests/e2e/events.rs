@@ -3,16 +3,15 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Events, Server, both, brief, guests};
+use oprc_tests::{Class, Events, Server, both, brief, embedded, guests};
 use oprc_types::error::Code;
 use oprc_types::limits::{EMITTED_BYTES_MAX, EMITTED_EVENTS_MAX, EVENT_VALUES_BYTES_MAX};
 use serde_json::{Value, json};
 
-both!(
+both!(turns_have_events, values_of_changed_fields);
+embedded!(
     writes_by_rest_have_events,
-    turns_have_events,
     emitted_events_are_delivered_and_limited,
-    values_of_changed_fields,
     prefixes_and_keys_filter_events,
     invalid_watches_and_emits_are_rejected
 );

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use oprc_mesh::testing::ForeignClient;
 use oprc_tests::{
-    Class, Events, Kind, PATIENCE, Process, Server, both, brief, eventually, guests, run, run_on,
+    Class, Events, Kind, PATIENCE, Process, Server, both, brief, embedded, eventually, guests, run,
+    run_on,
 };
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -12,11 +13,8 @@ use tokio::time::timeout;
 
 use crate::events::{path, summary};
 
-both!(
-    stream_ends_with_its_class,
-    watch_command_prints_events,
-    head_request_gets_no_body
-);
+both!(stream_ends_with_its_class);
+embedded!(watch_command_prints_events, head_request_gets_no_body);
 
 /// A stream ends with a reason when its class is removed. A redeployed class needs a new subscription.
 async fn stream_ends_with_its_class(server: Server) {

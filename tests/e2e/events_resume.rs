@@ -6,17 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use oprc_tests::{Class, Events, Kind, Server, both, both_kinds, brief, guests, run_on, seed};
+use oprc_tests::{Class, Events, Kind, Server, both, brief, embedded, guests, run_on, seed};
 use oprc_types::limits::{EMITTED_BYTES_MAX, EVENT_LOG_BYTES_MAX};
 use rand::Rng as _;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(
-    resumes_after_the_last_event,
-    class_event_id_resumes_an_object_stream,
-    gap_is_reported
-);
+both!(resumes_after_the_last_event, gap_is_reported);
+embedded!(class_event_id_resumes_an_object_stream);
 
 fn of_class(class: &Class) -> String {
     format!("/classes/{}/events", class.name)
@@ -263,4 +260,4 @@ fn resumes_at_another_gateway() {
     });
 }
 
-both_kinds!(resumes_across_host_crashes);
+both!(resumes_across_host_crashes);

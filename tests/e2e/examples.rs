@@ -1,10 +1,10 @@
 //! The examples behave as their documentation says.
 
-use oprc_tests::{Class, Server, both, eventually, guests};
+use oprc_tests::{Class, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both!(
+embedded!(
     account,
     account_under_load,
     kv,

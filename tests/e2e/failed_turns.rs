@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::join_all;
-use oprc_tests::{Class, Object, Reply, Server, both, guests};
+use oprc_tests::{Class, Object, Reply, Server, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-both!(
+embedded!(
     trap,
     stack_overflow,
     endless_loop,

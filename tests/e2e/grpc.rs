@@ -3,11 +3,11 @@
 
 use oprc_tests::grpc::pb;
 use oprc_tests::grpc::{Grpc, call, json_of, problem_of};
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, embedded, guests};
 use serde_json::json;
 use tonic::{Code, Request};
 
-both!(invoking, forms, replays, later, many_at_once);
+embedded!(invoking, forms, replays, later, many_at_once);
 
 async fn invoking(server: Server) {
     let class = Class::deploy(

@@ -1,7 +1,7 @@
 //! gRPC requires the same API keys as REST, and grants the same permissions.
 
 use oprc_tests::grpc::{Grpc, call, json_of, pb, problem_of};
-use oprc_tests::{Class, Kind, both_kinds, guests};
+use oprc_tests::{Class, Kind, embedded, guests};
 use oprc_types::error::Code as Ours;
 use serde_json::json;
 use tonic::{Code, Request, Status};
@@ -165,4 +165,4 @@ async fn keys_are_enforced(kind: Kind) {
     assert_eq!(json_of(&result)["caller"], "key:root");
 }
 
-both_kinds!(keys_are_enforced);
+embedded!(keys_are_enforced);

@@ -2,16 +2,13 @@
 //! function's complete error.
 
 use oprc_tests::grpc::{Grpc, call, problem_of};
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, both, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tonic_types::StatusExt as _;
 
-both!(
-    error_codes_match_across_protocols,
-    of_objects,
-    guest_errors_are_passed_on
-);
+both!(error_codes_match_across_protocols);
+embedded!(of_objects, guest_errors_are_passed_on);
 
 /// Small limits, so that guests exceed them quickly.
 const LIMITS: &str = "[class.limits]

@@ -3,18 +3,18 @@
 
 use oprc_tests::grpc::Grpc;
 use oprc_tests::grpc::pb::{self, watch_request::Scope, watch_response::Content};
-use oprc_tests::{Class, Events, Kind, PATIENCE, Server, both, guests, run};
+use oprc_tests::{Class, Events, Kind, PATIENCE, Server, both, embedded, guests, run};
 use serde_json::json;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
 use crate::shutdown::assert_drained;
 
-both!(
+both!(gaps_and_ends);
+embedded!(
     of_an_object,
     values_of_changed_fields,
     stream_resumes_across_protocols,
-    gaps_and_ends,
     refusals
 );
 

@@ -3,12 +3,12 @@
 use futures::{StreamExt as _, TryStreamExt as _};
 use oprc_tests::grpc::pb;
 use oprc_tests::grpc::{Grpc, problem_of};
-use oprc_tests::{Class, Server, both, eventually, guests};
+use oprc_tests::{Class, Server, embedded, eventually, guests};
 use oprc_types::limits::OBJECT_ID_BYTES_MAX;
 use serde_json::json;
 use tonic::{Code, Status};
 
-both!(objects, preconditions, fields, listings);
+embedded!(objects, preconditions, fields, listings);
 
 fn field(key: &str, value: &[u8]) -> pb::Field {
     pb::Field {

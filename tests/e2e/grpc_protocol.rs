@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use oprc_tests::grpc::pb::{self, invocation_service_client::InvocationServiceClient};
 use oprc_tests::grpc::{Grpc, call};
-use oprc_tests::{Class, Server, both, guests, seed};
+use oprc_tests::{Class, Server, both, embedded, guests, seed};
 use rand::Rng as _;
 use serde_json::json;
 use tonic::Code;
@@ -15,7 +15,8 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-both!(deadlines, health, reflection, unknown, random_bytes);
+both!(deadlines);
+embedded!(health, reflection, unknown, random_bytes);
 
 const INVOKE: &str = "/oprc.v1.InvocationService/Invoke";
 

@@ -2,19 +2,21 @@
 
 use bytes::Bytes;
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Call, Class, HttpOrigin, Kind, Object, Server, both, eventually, guests, run};
+use oprc_tests::{
+    Call, Class, HttpOrigin, Kind, Object, Server, both, embedded, eventually, guests, run,
+};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::held_turns::{LONG_MS, act, dead_letter};
 
-both!(
-    effects_of_a_held_turn_are_shown_and_survive_its_release,
+both!(effects_of_a_held_turn_are_shown_and_survive_its_release);
+embedded!(
     released_message_is_retried_only_by_its_id,
     message_that_cannot_commit_does_not_repeat_its_call,
     message_of_a_purged_turn_is_hidden_from_the_next_class,
-    released_message_is_a_dead_letter_although_its_trigger_fails,
+    released_message_is_a_dead_letter_although_its_trigger_fails
 );
 
 const ADD_ONE: &str = "{\"by\": 1}";

@@ -1,17 +1,19 @@
 //! Turns that are not finished: an operator sees them, runs them again, continues them with newer code, or gives them up.
 
-use oprc_tests::{Class, HttpOrigin, Kind, Object, Server, both, eventually, guests, run};
+use oprc_tests::{
+    Class, HttpOrigin, Kind, Object, Server, both, embedded, eventually, guests, run,
+};
 use oprc_types::error::Code;
 use oprc_types::limits::DEADLINE_MS_MAX;
 use serde_json::{Value, json};
 
-both!(
-    released_call_fails_for_good_and_its_object_is_free,
+both!(released_call_fails_for_good_and_its_object_is_free);
+embedded!(
     released_message_is_a_dead_letter,
     slow_turn_is_released_after_three_runs,
     runs_that_wait_for_others_are_not_slow,
     stuck_turn_is_held_until_newer_code_finishes_it,
-    class_that_holds_its_share_does_not_stop_others,
+    class_that_holds_its_share_does_not_stop_others
 );
 
 /// Longer than a test needs to see a turn that waits for it.

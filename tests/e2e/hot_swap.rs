@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, both, embedded, guests};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(under_load, methods_change, limits_change, while_a_call_runs);
+both!(under_load);
+embedded!(methods_change, limits_change, while_a_call_runs);
 
 const OBJECTS: usize = 20;
 const CLIENTS: usize = 16;

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Server, both, eventually, guests, raw_http};
+use oprc_tests::{Class, Server, both, embedded, eventually, guests, raw_http};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(
+both!(health, cluster);
+embedded!(
     paths,
     methods,
     head,
-    health,
     invocation_ids,
     queries,
     broken_requests,
-    http2,
-    cluster
+    http2
 );
 
 async fn paths(server: Server) {

@@ -1,7 +1,7 @@
 //! A turn that got a response and then called another object is finished with this response, and its request is sent once.
 
 use oprc_tests::{
-    Call, Class, HttpOrigin, Kind, Object, Server, both_kinds, eventually, guests, run,
+    Call, Class, HttpOrigin, Kind, Object, Server, embedded, eventually, guests, run,
 };
 use serde_json::{Value, json};
 
@@ -104,4 +104,4 @@ fn rerun_takes_the_same_branch_although_the_response_is_faster() {
     });
 }
 
-both_kinds!(killed_turn_ends_with_the_first_response);
+embedded!(killed_turn_ends_with_the_first_response);

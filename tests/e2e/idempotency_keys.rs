@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Call, Class, Kind, Object, Reply, Server, both, guests, run};
+use oprc_tests::{Call, Class, Kind, Object, Reply, Server, both, embedded, guests, run};
 use oprc_types::error::Code;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(
-    retry_gets_the_same_result,
+both!(retry_gets_the_same_result);
+embedded!(
     key_reuse_is_rejected,
     a_retry_waits_for_the_first,
     failures,
@@ -19,7 +19,7 @@ both!(
     keys_are_scoped_to_their_object,
     reads_store_no_outcome,
     key_limits,
-    calls_of_a_purged_class,
+    calls_of_a_purged_class
 );
 
 async fn fresh(server: &Server) -> Object {

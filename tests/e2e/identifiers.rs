@@ -1,12 +1,12 @@
 //! Identifiers at and past each limit, and with forbidden characters. Errors say what is allowed. Identifiers are never
 //! normalised.
 
-use oprc_tests::{Class, Server, both, encode, guests, unique};
+use oprc_tests::{Class, Server, embedded, encode, guests, unique};
 use oprc_types::error::Code;
 use oprc_types::limits::{CLASS_NAME_BYTES_MAX, FIELD_KEY_BYTES_MAX, OBJECT_ID_BYTES_MAX};
 use serde_json::json;
 
-both!(
+embedded!(
     object_ids,
     field_keys,
     class_names,

@@ -2,7 +2,7 @@
 //! Its response is passed on unchanged, and failures become problem documents.
 
 use oprc_tests::{
-    Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, both_kinds, guests, run,
+    Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, embedded, guests, run,
 };
 use oprc_types::error::Code;
 use oprc_types::limits::{
@@ -13,11 +13,13 @@ use serde_json::json;
 use crate::authorization::{closed, key};
 
 both!(
-    handler_gets_any_method_and_path,
     bodies_are_unchanged,
-    head_has_the_length_that_the_handler_states,
     slow_response_is_streamed,
-    client_notices_that_a_stream_is_incomplete,
+    client_notices_that_a_stream_is_incomplete
+);
+embedded!(
+    handler_gets_any_method_and_path,
+    head_has_the_length_that_the_handler_states,
     sizes_are_bounded,
     headers_are_bounded,
     cookies_last_until_the_purge,
@@ -25,7 +27,7 @@ both!(
     failures_are_problem_documents,
     a_class_without_a_handler_serves_nothing,
     handler_calls_objects_and_sends_requests,
-    removing_the_handler_is_a_breaking_change,
+    removing_the_handler_is_a_breaking_change
 );
 
 pub(crate) async fn web(server: &Server, manifest: &str) -> Class {
@@ -469,7 +471,7 @@ async fn keys_are_required_and_hidden_from_the_class(kind: Kind) {
     get(&root, to_site).await.problem_with(Code::Denied, 502);
 }
 
-both_kinds!(keys_are_required_and_hidden_from_the_class);
+embedded!(keys_are_required_and_hidden_from_the_class);
 
 #[test]
 fn streamed_response_ends_with_its_key() {

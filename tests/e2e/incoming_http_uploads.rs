@@ -10,7 +10,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper::{Request, Response, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use oprc_tests::{Class, Kind, Server, both, eventually, guests, run};
+use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, run};
 use oprc_types::error::Code;
 use oprc_types::limits::{KIB, MIB};
 use serde_json::{Value, json};
@@ -21,9 +21,11 @@ use crate::incoming_http::{at, web};
 
 both!(
     handler_responds_while_the_client_sends,
-    aborted_upload_is_an_error_for_the_handler,
+    aborted_upload_is_an_error_for_the_handler
+);
+embedded!(
     sizes_of_uploads_are_bounded,
-    silent_client_gets_only_the_time_of_its_class,
+    silent_client_gets_only_the_time_of_its_class
 );
 
 const MANIFEST: &str =

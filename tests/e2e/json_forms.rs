@@ -3,13 +3,13 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use oprc_tests::{Class, Object, Server, both, guests, seed};
+use oprc_tests::{Class, Object, Server, embedded, guests, seed};
 use oprc_types::error::Code;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngCore as _};
 use serde_json::{Value, json};
 
-both!(
+embedded!(
     shown,
     taken,
     round_trip,

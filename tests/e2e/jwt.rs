@@ -4,8 +4,7 @@
 use oprc_tests::grpc::{Grpc, call, json_of, pb};
 use oprc_tests::jwt_issuer::{AUDIENCE, ISSUER, JwtIssuer, KeyServer, claims, key_set};
 use oprc_tests::{
-    Class, Cli, Events, Http, Kind, PATIENCE, Server, both_kinds, eventually, free_port, guests,
-    run,
+    Class, Cli, Events, Http, Kind, PATIENCE, Server, embedded, eventually, free_port, guests, run,
 };
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -437,7 +436,7 @@ fn conflicting_flags_are_refused() {
     });
 }
 
-both_kinds!(
+embedded!(
     scopes_and_names_are_enforced,
     other_tokens_are_rejected,
     keys_are_replaced,

@@ -1,6 +1,6 @@
 //! `oprc key revoke --remove-classes` stops the code of a stolen key.
 
-use oprc_tests::{Class, Cli, Kind, both_kinds, guests};
+use oprc_tests::{Class, Cli, Kind, embedded, guests};
 use serde_json::json;
 
 use crate::authorization::{closed, key};
@@ -49,4 +49,4 @@ async fn revocation_removes_only_the_classes_of_its_key(kind: Kind) {
     assert_eq!(fields, json!({ "n": 1 }));
 }
 
-both_kinds!(revocation_removes_only_the_classes_of_its_key);
+embedded!(revocation_removes_only_the_classes_of_its_key);

@@ -1,20 +1,20 @@
 //! `wasi:keyvalue` reads and writes the fields of the object, with their rules and limits. A guest gets its mistakes as
 //! errors.
 
-use oprc_tests::{Class, Kind, Object, Server, both, guests, run_on};
+use oprc_tests::{Class, Kind, Object, Server, embedded, guests, run_on};
 use oprc_types::limits::{
     FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX, OBJECT_ID_BYTES_MAX, PAGE_ITEMS_MAX,
 };
 use serde_json::{Value, json};
 
-both!(
+embedded!(
     keys_are_fields,
     swap_fails_if_the_value_has_changed,
     unusable_store_is_an_error,
     read_only_method_cannot_write,
     limits_of_fields_apply,
     keys_are_listed_in_pages,
-    older_version_works,
+    older_version_works
 );
 
 #[test]

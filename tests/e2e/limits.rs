@@ -1,23 +1,23 @@
 //! Every limit is exact: a request at the limit passes, and one past it is rejected.
 
-use oprc_tests::{Class, Server, both, guests, tag};
+use oprc_tests::{Class, Server, both, embedded, guests, tag};
 use oprc_types::error::Code;
 use oprc_types::limits::{
     DEADLINE_MS_MAX, FIELD_VALUE_BYTES_MAX, KIB, LIMIT_SETTINGS, PAYLOAD_KIB, REQUEST_BYTES_MAX,
 };
 use serde_json::json;
 
-both!(
+both!(largest_payloads);
+embedded!(
     request_bytes,
     default_request_bytes,
-    largest_payloads,
     result_bytes,
     write_keys,
     write_bytes,
     field_bytes,
     memory_pages,
     body_bytes,
-    settings_up_to_their_caps,
+    settings_up_to_their_caps
 );
 
 async fn request_bytes(server: Server) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use oprc_tests::{Class, Http, Server, both, encode, guests, seed};
+use oprc_tests::{Class, Http, Server, both, embedded, encode, guests, seed};
 use oprc_types::error::Code;
 use oprc_types::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use rand::Rng as _;
@@ -12,8 +12,8 @@ use rand::seq::SliceRandom as _;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-both!(
-    objects_over_all_partitions,
+both!(objects_over_all_partitions);
+embedded!(
     objects_during_writes,
     prefixes,
     classes,

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use oprc_tests::{Class, Server, both, encode, guests};
+use oprc_tests::{Class, Server, both, embedded, encode, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::listing::all;
 
-both!(fields, large_fields, fields_during_writes);
+both!(large_fields);
+embedded!(fields, fields_during_writes);
 
 async fn fields(server: Server) {
     let class = Class::deploy(&server, "Fields", guests::prober(), "").await;

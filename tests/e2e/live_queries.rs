@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use oprc_tests::{BackgroundLoad, Class, Events, PATIENCE, Server, both, guests, seed};
+use oprc_tests::{BackgroundLoad, Class, Events, PATIENCE, Server, both, embedded, guests, seed};
 use oprc_types::error::Code;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use crate::queries::{built, find, index};
 
-both!(
-    result_is_followed_by_its_changes,
+both!(result_is_followed_by_its_changes);
+embedded!(
     nothing_is_missed_under_load,
     impossible_queries_are_rejected
 );

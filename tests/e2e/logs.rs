@@ -1,10 +1,10 @@
 //! The host's log has the output and the traps of guests, with class, object, method and invocation id.
 
-use oprc_tests::{Class, Server, both, guests, unique};
+use oprc_tests::{Class, Server, embedded, guests, unique};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both!(printed, panics, odd_output);
+embedded!(printed, panics, odd_output);
 
 async fn printed(server: Server) {
     let class = Class::deploy(&server, "Logs", guests::prober(), "").await;

@@ -1,19 +1,18 @@
 //! Authorized clients can read and follow the output of guests. The newest lines of each class are kept.
 
-use oprc_tests::{Class, Events, Kind, Object, Server, both, eventually, guests, unique};
+use oprc_tests::{Class, Events, Kind, Object, Server, both, embedded, eventually, guests, unique};
 use oprc_types::error::Code;
 use oprc_types::limits::LOG_TAIL_MAX;
 use serde_json::{Value, json};
 
 use crate::authorization::{closed, key};
 
-both!(
-    the_newest_lines_are_read,
-    lines_are_followed_as_they_come,
+both!(the_newest_lines_are_read, lines_are_followed_as_they_come);
+embedded!(
     newest_lines_survive_a_flood,
     invalid_requests_are_rejected,
     from_the_command_line,
-    lines_end_with_a_purge,
+    lines_end_with_a_purge
 );
 
 async fn deploy(server: &Server) -> Class {

@@ -3,17 +3,17 @@
 
 use std::time::{Duration, Instant};
 
-use oprc_tests::{Class, Object, Server, both, eventually, guests};
+use oprc_tests::{Class, Object, Server, both, embedded, eventually, guests};
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
 use oprc_types::limits::PAGE_BYTES_MAX;
 use serde_json::{Value, json};
 
-both!(
+both!(timers_are_shown_and_end_with_their_object);
+embedded!(
     messages_arrive_in_order_and_once,
     failed_turn_sends_nothing,
     timers_are_replaced_and_cancelled,
-    timers_are_shown_and_end_with_their_object,
     a_timer_may_set_the_next,
     failing_message_is_retried_and_blocks_only_its_pair,
     page_of_dead_letters_ends_at_its_size,

@@ -1,16 +1,14 @@
 //! Messages that use up their attempts become dead letters, which are listed, retried and purged.
 
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Class, Kind, Server, both, eventually, guests, run};
+use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::messages::{counts_to, deploy, note, notes};
 
-both!(
-    dead_letters_are_listed_retried_and_purged,
-    messages_to_a_missing_class
-);
+both!(dead_letters_are_listed_retried_and_purged);
+embedded!(messages_to_a_missing_class);
 
 async fn letters(class: &Class) -> Vec<Value> {
     let path = format!("{}/dead-letters", class.path());

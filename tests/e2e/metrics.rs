@@ -5,20 +5,17 @@ use std::collections::BTreeSet;
 
 use oprc_tests::grpc::{Grpc, call};
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Class, Http, Kind, Server, both, both_kinds, eventually, guests};
+use oprc_tests::{Class, Http, Kind, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
 use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
 
-both!(storage_is_counted);
+embedded!(storage_is_counted);
 // On a shared server, the classes of other tests can use up the series.
-both_kinds!(
-    calls_are_counted_once_by_outcome,
-    messages_are_counted,
-    removed_class_has_no_series,
-);
+both!(calls_are_counted_once_by_outcome);
+embedded!(messages_are_counted, removed_class_has_no_series);
 
 async fn calls_are_counted_once_by_outcome(kind: Kind) {
     let server = Server::start(kind).await;
@@ -436,4 +433,5 @@ async fn check_host_port_requires_a_key(health: &Http, root: &Http, class: &Clas
     health.get("/healthz").send().await.expect(200);
 }
 
-both_kinds!(invented_names_add_no_series, a_page_needs_a_key);
+both!(a_page_needs_a_key);
+embedded!(invented_names_add_no_series);

@@ -5,13 +5,11 @@ use std::fs;
 
 use oprc_tests::grpc::{Grpc, call};
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Class, Server, both, guests, root};
+use oprc_tests::{Class, Server, both, embedded, guests, root};
 use serde_json::{Value, json};
 
-both!(
-    guide_lists_every_metric,
-    dashboard_and_alerts_use_existing_metrics
-);
+both!(guide_lists_every_metric);
+embedded!(dashboard_and_alerts_use_existing_metrics);
 
 /// The metric families of all processes, after some calls.
 async fn all_metrics(server: &Server) -> Metrics {

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use oprc_tests::{Class, Object, Reply, Server, both, guests, seed, tag};
+use oprc_tests::{Class, Object, Reply, Server, both, embedded, guests, seed, tag};
 use oprc_types::error::Code;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
-both!(operations, steps_within_turns);
+both!(operations);
+embedded!(steps_within_turns);
 
 /// The expected state of an object.
 #[derive(Default)]

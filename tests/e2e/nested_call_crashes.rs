@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Kind, Object, Server, both_kinds, eventually, guests, run};
+use oprc_tests::{Class, Kind, Object, Server, both, eventually, guests, run};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -154,4 +154,4 @@ fn nested_call_of_a_message_takes_effect_once() {
     });
 }
 
-both_kinds!(nested_call_takes_effect_once);
+both!(nested_call_takes_effect_once);

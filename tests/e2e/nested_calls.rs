@@ -1,13 +1,13 @@
 //! Nested calls: the results that a turn gets, what it may call, and the limits of a chain of calls.
 
-use oprc_tests::{Class, Object, Server, both, guests};
+use oprc_tests::{Class, Object, Server, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::async_invocations::{accepted, decided, later};
 
-both!(
+embedded!(
     a_transfer_moves_money_or_does_nothing,
     results_and_failures_are_returned,
     functions_are_called_and_call,
@@ -20,7 +20,7 @@ both!(
     crossing_chains_do_not_deadlock,
     readonly_method_calls_only_readonly_methods,
     slow_read_only_method_is_not_awaited,
-    a_misuse_ends_the_turn,
+    a_misuse_ends_the_turn
 );
 
 const READONLY: &str = "readonly = [\"peek\", \"peek-function\", \"value\"]";

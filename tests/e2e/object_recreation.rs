@@ -1,11 +1,11 @@
 //! An object that is created with the id of a deleted one shares nothing with it. It has no old fields and another
 //! `ETag`, and preconditions on the old object fail.
 
-use oprc_tests::{Class, Object, Server, both, guests, tag};
+use oprc_tests::{Class, Object, Server, embedded, guests, tag};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both!(
+embedded!(
     deleted_and_recreated,
     by_a_method,
     within_one_turn,

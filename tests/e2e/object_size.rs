@@ -1,11 +1,11 @@
 //! An object can be read as a whole up to a limit of fields and of bytes. Larger objects must be listed.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, embedded, guests};
 use oprc_types::error::Code;
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX};
 use serde_json::{Value, json};
 
-both!(fields, bytes, many_fields_replaced);
+embedded!(fields, bytes, many_fields_replaced);
 
 async fn fields(server: Server) {
     let object = Class::deploy(&server, "Size", guests::prober(), "")

@@ -2,7 +2,7 @@
 
 use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{
-    Class, Events, Kind, Object, PATIENCE, Server, both, both_kinds, eventually, guests, run,
+    Class, Events, Kind, Object, PATIENCE, Server, both, embedded, eventually, guests, run,
 };
 use oprc_types::error::Code;
 use serde_json::json;
@@ -15,13 +15,13 @@ use crate::async_invocations::later;
 use crate::authorization::{closed, key};
 use crate::web_sockets::connect;
 
-both!(
+both!(messages_are_calls_in_order);
+embedded!(
     object_closes_a_silent_connection,
     client_cannot_use_the_connection_of_another,
-    messages_are_calls_in_order,
     failed_call_ends_the_connection
 );
-both_kinds!(object_knows_when_its_gateway_stops);
+both!(object_knows_when_its_gateway_stops);
 
 /// What the prober has for it.
 const METHODS: &str =

@@ -1,11 +1,11 @@
 //! The OpenAPI document of the gateway describes every response.
 
 use oprc_tests::openapi::Document;
-use oprc_tests::{Class, Http, Reply, Server, both, guests, unique};
+use oprc_tests::{Class, Http, Reply, Server, embedded, guests, unique};
 use oprc_types::id::Digest;
 use serde_json::{Value, json};
 
-both!(replies_are_as_documented, refusals_are_as_documented);
+embedded!(replies_are_as_documented, refusals_are_as_documented);
 
 /// A partition that is alone in its log, which therefore cannot be split.
 const OWN_LOG: &str = "grid = { partitions = 1, replicas = 1 }";

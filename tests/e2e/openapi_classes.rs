@@ -2,11 +2,11 @@
 
 use oprc_tests::openapi::Document;
 use oprc_tests::values::Values;
-use oprc_tests::{Class, Server, both, guests, seed};
+use oprc_tests::{Class, Server, embedded, guests, seed};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both!(
+embedded!(
     examples_work,
     methods_accept_exactly_the_values_of_their_schemas,
     own_errors_are_documented,

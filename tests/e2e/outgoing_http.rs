@@ -2,7 +2,7 @@
 
 use std::net::ToSocketAddrs as _;
 
-use oprc_tests::{Class, HttpOrigin, Kind, Server, both, guests, run};
+use oprc_tests::{Class, HttpOrigin, Kind, Server, embedded, guests, run};
 use oprc_types::error::Code;
 use oprc_types::limits::{
     HTTP_BODY_BYTES_MAX, HTTP_REQUESTS_PER_TURN_MAX, HTTP_RESPONSE_HEAD_BYTES_MAX,
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::tls::{Authority, Files, launch};
 
-both!(
+embedded!(
     only_origins_of_the_manifest_are_allowed,
     name_of_an_internal_address_is_denied,
     redirect_is_not_followed,

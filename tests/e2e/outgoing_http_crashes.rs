@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use oprc_tests::{
-    Class, HttpOrigin, Kind, ReceivedRequest, Server, both_kinds, eventually, guests, run,
+    Class, HttpOrigin, Kind, ReceivedRequest, Server, embedded, eventually, guests, run,
 };
 use serde_json::{Value, json};
 
@@ -107,4 +107,4 @@ fn turn_of_a_message() {
     });
 }
 
-both_kinds!(call_with_an_idempotency_key);
+embedded!(call_with_an_idempotency_key);

@@ -1,14 +1,14 @@
 //! Outgoing HTTP requests and their turns: timeouts, failures, retries and idempotency keys. A request that was sent stays
 //! sent, even if its turn fails.
 
-use oprc_tests::{Call, Class, HttpOrigin, Object, Server, both, eventually, guests};
+use oprc_tests::{Call, Class, HttpOrigin, Object, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::outgoing_http::{deploy, fetch, request};
 
-both!(
+embedded!(
     guest_gets_the_failure_of_a_server,
     request_to_a_silent_server_ends_with_the_turn,
     message_whose_request_stalls_becomes_a_dead_letter,

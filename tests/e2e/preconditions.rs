@@ -1,15 +1,15 @@
 //! `If-Match` and `If-None-Match`: compare-and-set with any number of clients, and conditional reads.
 
-use oprc_tests::{Class, Object, Server, both, guests, tag};
+use oprc_tests::{Class, Object, Server, both, embedded, guests, tag};
 use oprc_types::error::Code;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(
+both!(conditional_reads);
+embedded!(
     compare_and_set,
     each_version_is_won_once,
     present_or_not,
-    conditional_reads,
     no_tags,
     writes_return_the_etag
 );

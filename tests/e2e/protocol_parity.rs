@@ -3,7 +3,7 @@
 
 use futures::future::BoxFuture;
 use oprc_tests::protocols::{Outcome, Protocol, ProtocolCall, Protocols};
-use oprc_tests::{Class, Http, Kind, Server, both_kinds, guests};
+use oprc_tests::{Class, Http, Kind, Server, both, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -417,4 +417,4 @@ fn every_code_has_its_case_or_a_reason() {
     }
 }
 
-both_kinds!(every_protocol_has_the_same_outcome);
+both!(every_protocol_has_the_same_outcome);

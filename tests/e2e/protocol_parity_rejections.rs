@@ -1,14 +1,14 @@
 //! Every protocol reports the same problem if the gateway rejects a call before it runs.
 
 use oprc_tests::protocols::{Protocol, ProtocolCall, Protocols};
-use oprc_tests::{Class, Cli, Http, Kind, Server, both_kinds, eventually, guests, run};
+use oprc_tests::{Class, Cli, Http, Kind, Server, embedded, eventually, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::authorization::{close, key};
 use crate::protocol_parity::without_timed_detail;
 
-both_kinds!(missing_key_or_scope_is_rejected_alike);
+embedded!(missing_key_or_scope_is_rejected_alike);
 
 /// Makes a call by every protocol, and returns their common problem. It has no operation and no subject, because gRPC
 /// knows only the path of a call until it has read the message.
@@ -104,10 +104,16 @@ fn overloaded_gateway_rejects_alike() {
         server.accept_zenoh_queries();
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let class = Class::deploy(&server, "Full", guests::prober(), crate::overload::SLEEPY).await;
+        let class = Class::deploy(
+            &server,
+            "Full",
+            guests::prober(),
+            crate::call_floods::SLEEPY,
+        )
+        .await;
         let protocols = Protocols::of(&server, None).await;
-        let nap = crate::overload::asleep(&server, &class).await;
-        let flooded = crate::overload::fill_gateway(&server, &class).await;
+        let nap = crate::call_floods::asleep(&server, &class).await;
+        let flooded = crate::call_floods::fill_gateway(&server, &class).await;
         let problem = common_problem(
             &protocols,
             &plain(&class.name, Some(("add", json!({ "by": 1 })))),

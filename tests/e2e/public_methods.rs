@@ -1,7 +1,7 @@
 //! Other teams, and clients with only the scope `call`, can call only the public methods and functions of a class.
 //! Their failed asynchronous calls are not retried.
 
-use oprc_tests::{Class, Http, HttpOrigin, Kind, both_kinds, eventually, guests};
+use oprc_tests::{Class, Http, HttpOrigin, Kind, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -218,7 +218,7 @@ async fn released_asynchronous_call_leaves_a_dead_letter(kind: Kind) {
     assert_eq!(letter["effects"]["items"][0]["state"], "done", "{letter}");
 }
 
-both_kinds!(
+embedded!(
     released_asynchronous_call_leaves_a_dead_letter,
     asynchronous_call_with_too_many_nested_calls_has_an_outcome,
     asynchronous_call_that_times_out_in_a_request_has_an_outcome,
@@ -229,5 +229,5 @@ both_kinds!(
     description_causes_no_queries_with_only_the_scope_call,
     manifest_limits_the_code_of_other_teams,
     waiting_call_does_not_reach_a_method_that_is_no_longer_public,
-    waiting_message_does_not_reach_a_method_that_is_no_longer_public,
+    waiting_message_does_not_reach_a_method_that_is_no_longer_public
 );

@@ -2,12 +2,12 @@
 
 use futures::future::join_all;
 use oprc_tests::grpc::{Grpc, pb};
-use oprc_tests::{Class, Events, Server, both, encode, eventually, guests};
+use oprc_tests::{Class, Events, Server, both, embedded, encode, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(
-    objects_are_found_in_order,
+both!(objects_are_found_in_order);
+embedded!(
     answers_have_the_requested_fields,
     guests_find_objects,
     methods_and_writes_move_objects,

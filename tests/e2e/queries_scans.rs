@@ -2,14 +2,14 @@
 
 use futures::future::join_all;
 use oprc_tests::grpc::{Grpc, pb};
-use oprc_tests::{Class, Kind, Server, both, guests, run_on};
+use oprc_tests::{Class, Kind, Server, embedded, guests, run_on};
 use oprc_types::error::Code;
 use oprc_types::limits::SCAN_OBJECTS_MAX;
 use serde_json::json;
 
 use crate::queries::{built, find, index, page};
 
-both!(few_objects_are_found_without_an_index);
+embedded!(few_objects_are_found_without_an_index);
 
 /// Over REST, gRPC, on the command line and from a guest.
 async fn few_objects_are_found_without_an_index(server: Server) {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use oprc_tests::{Class, Server, both, eventually, guests};
+use oprc_tests::{Class, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(
+embedded!(
     reads_run_beside_a_turn,
     reads_see_one_snapshot,
     writes_are_rejected,

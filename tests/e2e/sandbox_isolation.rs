@@ -1,10 +1,10 @@
 //! No data leaks from one turn to the next, or from the machine to a guest.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, embedded, guests};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(
+embedded!(
     a_fresh_instance_each_time,
     guest_has_no_ambient_access,
     after_faults

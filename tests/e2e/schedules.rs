@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use oprc_tests::{Class, Kind, Server, both, eventually, guests, run, within};
+use oprc_tests::{Class, Kind, Server, embedded, eventually, guests, run, within};
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
 
-both!(
+embedded!(
     schedule_runs_in_time_and_is_listed,
     schedules_are_checked_at_deploy
 );

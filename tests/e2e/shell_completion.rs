@@ -1,6 +1,5 @@
 //! Tab completion in bash, the completion scripts of the other shells, and manual pages.
 
-use std::path::Path;
 use std::process::Command;
 
 use oprc_tests::{Class, Cli, Kind, eventually, guests, oprc, run, run_on};
@@ -97,31 +96,10 @@ fn bash_completes_the_classes_of_the_server() {
     });
 }
 
-/// Whether `shell` accepts the script. Also true if the shell is not installed.
-fn parses(shell: &str, flag: &str, script: &Path) -> bool {
-    let Ok(done) = Command::new(shell).arg(flag).arg(script).output() else {
-        println!("{shell} is not here: only the script's content is looked at");
-        return true;
-    };
-    done.status.success() && done.stderr.is_empty()
-}
-
 #[test]
-fn zsh_and_fish_accept_their_scripts() {
+fn unknown_shell_is_rejected() {
     run(async {
         let scratch = tempfile::tempdir().unwrap();
-        for (shell, flag, mark) in [
-            ("zsh", "-n", "#compdef oprc"),
-            ("fish", "--no-execute", "--command oprc"),
-        ] {
-            let script = Cli::run(&["completions", shell], scratch.path(), &[], None)
-                .await
-                .ok();
-            assert!(script.contains(mark), "{script}");
-            let file = scratch.path().join(shell);
-            std::fs::write(&file, script).unwrap();
-            assert!(parses(shell, flag, &file), "{shell} does not take it");
-        }
         let complaint = Cli::run(&["completions", "tcsh"], scratch.path(), &[], None)
             .await
             .fails(2);
@@ -163,4 +141,37 @@ fn manual_pages_are_printed_and_written() {
                 .contains("absent")
         );
     });
+}
+
+mod long_suite {
+    use std::path::Path;
+    use std::process::Command;
+
+    use oprc_tests::{Cli, require_program, run};
+
+    /// Whether `shell` accepts the script.
+    fn parses(shell: &str, flag: &str, script: &Path) -> bool {
+        let done = Command::new(shell).arg(flag).arg(script).output().unwrap();
+        done.status.success() && done.stderr.is_empty()
+    }
+
+    #[test]
+    fn zsh_and_fish_accept_their_scripts() {
+        run(async {
+            let scratch = tempfile::tempdir().unwrap();
+            for (shell, flag, mark) in [
+                ("zsh", "-n", "#compdef oprc"),
+                ("fish", "--no-execute", "--command oprc"),
+            ] {
+                require_program(shell, &["--version"]);
+                let script = Cli::run(&["completions", shell], scratch.path(), &[], None)
+                    .await
+                    .ok();
+                assert!(script.contains(mark), "{script}");
+                let file = scratch.path().join(shell);
+                std::fs::write(&file, script).unwrap();
+                assert!(parses(shell, flag, &file), "{shell} does not take it");
+            }
+        });
+    }
 }

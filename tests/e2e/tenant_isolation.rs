@@ -1,7 +1,7 @@
 //! Two teams on one cluster: the code that one team deploys reaches nothing of the other, and nothing outside the cluster
 //! that its key does not name.
 
-use oprc_tests::{Class, Http, Kind, Server, both_kinds, eventually, guests};
+use oprc_tests::{Class, Http, Kind, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -463,7 +463,7 @@ async fn triggers_of_another_team_leave_a_class_its_depth(kind: Kind) {
     }
 }
 
-both_kinds!(
+embedded!(
     atomic_method_includes_another_team_only_with_consent,
     code_of_one_team_reaches_nothing_of_the_other,
     headers_of_a_client_do_not_reach_another_team,

@@ -1,10 +1,10 @@
 //! What guests and users write cannot control the terminal on which a client command shows it. Programs that read the
 //! output get it unchanged.
 
-use oprc_tests::{Class, Server, both, guests, in_terminal};
+use oprc_tests::{Class, Server, embedded, guests, in_terminal};
 use serde_json::json;
 
-both!(text_cannot_control_the_terminal);
+embedded!(text_cannot_control_the_terminal);
 
 /// Sets the title, clears the screen, changes the color with an 8-bit code, and reverses what follows.
 const HARMFUL: &str = "\u{1b}]0;owned\u{7}\u{1b}[2J\u{9b}31m\u{202e}text";
@@ -55,9 +55,7 @@ async fn text_cannot_control_the_terminal(server: Server) {
             "watch", &address, "--since", "oldest", "--limit", "2", "--output", "json",
         ],
     ] {
-        let Some(shown) = in_terminal(args, server.scratch(), &env).await else {
-            return;
-        };
+        let shown = in_terminal(args, server.scratch(), &env).await;
         assert!(shown.contains("31m"), "{args:?} shows the text: {shown:?}");
         let is_harmful = |c: char| c.is_control() && !"\r\n\t".contains(c) || c == '\u{202e}';
         assert!(!shown.contains(is_harmful), "{args:?}: {shown:?}");

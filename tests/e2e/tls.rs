@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use oprc_tests::{Cli, Kind, Process, Server, both_kinds, eventually, free_port, run};
+use oprc_tests::{Cli, Kind, Process, Server, embedded, eventually, free_port, run};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -268,7 +268,7 @@ fn client_certificates_require_a_mesh_secret() {
     });
 }
 
-both_kinds!(certificates_are_replaced);
+embedded!(certificates_are_replaced);
 
 #[test]
 fn mesh_logs_explain_a_refused_secret_and_omit_harmless_events() {

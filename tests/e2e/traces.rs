@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oprc_tests::grpc::{Grpc, call, pb};
-use oprc_tests::{Class, Collector, Kind, Server, both_kinds, eventually, guests, unique};
+use oprc_tests::{Class, Collector, Kind, Server, both, eventually, guests, unique};
 use serde_json::json;
 use tonic::Request;
 
@@ -440,4 +440,4 @@ async fn calls_are_traced(kind: Kind) {
     );
 }
 
-both_kinds!(calls_are_traced);
+both!(calls_are_traced);

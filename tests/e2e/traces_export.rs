@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use oprc_tests::{
-    Class, Collector, Kind, STOP_PATIENCE, Server, both_kinds, free_port, guests, run, unique,
+    Class, Collector, Kind, STOP_PATIENCE, Server, embedded, free_port, guests, run, unique,
 };
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::trace_helpers::{CALL, incoming, of_reply, one, traced};
 
-both_kinds!(
+embedded!(
     only_sampled_calls_begin_a_trace,
     dead_collector_fails_no_call,
     hanging_collector_fails_no_call

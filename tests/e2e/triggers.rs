@@ -1,17 +1,17 @@
 //! Triggers: a change sends one message to the target in the manifest, in the same commit or not at all.
 
-use oprc_tests::{Class, Object, Server, both, eventually, guests};
+use oprc_tests::{Class, Object, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
 
-both!(
+embedded!(
     changes_of_fields_fire_triggers,
     whole_objects_trigger_for_each_field,
     methods_fire_triggers,
     trigger_can_call_a_function,
     loops_are_cut,
     triggers_are_checked_at_deploy,
-    triggers_count_towards_the_message_limit,
+    triggers_count_towards_the_message_limit
 );
 
 fn trigger(on: &str, subject: &str, to: &str) -> String {

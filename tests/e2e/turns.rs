@@ -1,18 +1,18 @@
 //! The programming model of a turn, as a guest sees it.
 
-use oprc_tests::{Class, Server, both, eventually, guests};
+use oprc_tests::{Class, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-both!(
+both!(call_context);
+embedded!(
     one_commit_per_turn,
     a_turn_without_writes,
     one_at_a_time,
     waiting_turn_blocks_only_its_object,
     functions,
-    numbers,
-    call_context
+    numbers
 );
 
 /// All writes of a turn are one atomic commit.

@@ -1,9 +1,7 @@
 //! Without authentication, anyone can create an API key, also a web page or a guest. Such a key is worth nothing once the
 //! server requires keys, until an administrator has confirmed it.
 
-use oprc_tests::{
-    Class, Cli, Http, Kind, Server, both_kinds, eventually, guests, run, write_secret,
-};
+use oprc_tests::{Class, Cli, Http, Kind, Server, both, eventually, guests, run, write_secret};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -139,4 +137,4 @@ fn readable_root_key_is_refused() {
     });
 }
 
-both_kinds!(keys_wait_for_an_administrator);
+both!(keys_wait_for_an_administrator);

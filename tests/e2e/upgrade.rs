@@ -4,10 +4,10 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
-use oprc_tests::{Cli, Kind, Server, both_kinds, eventually, oprc, run};
+use oprc_tests::{Cli, Kind, Server, both, eventually, oprc, run};
 use serde_json::json;
 
-both_kinds!(check_names_obstacles_and_commands);
+both!(check_names_obstacles_and_commands);
 
 /// Creates a script that prints a release, as `oprc upgrade release` does.
 fn write_program(server: &Server, name: &str, version: &str, log_version: u32) {

@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use oprc_tests::{Class, Server, both, guests, multipart, raw_http, unique};
+use oprc_tests::{Class, Server, both, embedded, guests, multipart, raw_http, unique};
 use oprc_types::error::Code;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, MIB};
 use serde_json::json;
 
-both!(
+both!(as_large_as_allowed, aborted_upload_deploys_nothing);
+embedded!(
     too_large,
-    as_large_as_allowed,
     plain_and_multipart,
     identical_upload_creates_no_version,
     bad_forms,
-    bad_manifests,
-    aborted_upload_deploys_nothing
+    bad_manifests
 );
 
 fn fresh(server: &Server) -> Class {

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, embedded, guests};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-both!(generations_never_go_back);
+embedded!(generations_never_go_back);
 
 async fn generations_never_go_back(server: Server) {
     let class = Class::deploy(&server, "Fence", guests::prober_generation(1), "").await;

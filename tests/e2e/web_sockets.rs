@@ -2,7 +2,7 @@
 //! origins cannot open one.
 
 use futures::{SinkExt as _, StreamExt as _};
-use oprc_tests::{Class, Events, Http, Kind, PATIENCE, Server, both, guests, run};
+use oprc_tests::{Class, Events, Http, Kind, PATIENCE, Server, both, embedded, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -16,8 +16,8 @@ use crate::authorization::{closed, key};
 use crate::queries::{built, index};
 use crate::shutdown::assert_drained;
 
-both!(
-    subscriptions_and_calls_share_a_socket,
+both!(subscriptions_and_calls_share_a_socket);
+embedded!(
     subscriptions_are_resumed,
     live_query_is_followed,
     limits_end_nothing_but_the_request

@@ -1,10 +1,10 @@
 //! Every WIT type round-trips as JSON: in functions and methods, exported by the world or by an interface.
 
-use oprc_tests::{Class, Server, both, guests};
+use oprc_tests::{Class, Server, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
-both!(
+embedded!(
     round_trip,
     alternative_input_forms,
     numbers_keep_their_precision,

@@ -2,7 +2,9 @@
 
 use oprc_mesh::testing::{ForeignClient, ForeignQuery, LinkOptions};
 use oprc_tests::zenoh_client::ZenohClient;
-use oprc_tests::{Class, Cli, Events, Kind, PATIENCE, Server, both_kinds, eventually, guests, run};
+use oprc_tests::{
+    Class, Cli, Events, Kind, PATIENCE, Server, both, embedded, eventually, guests, run,
+};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -395,12 +397,8 @@ async fn connect_without_secret(server: &Server, kind: Kind) -> Vec<ForeignClien
     outsiders
 }
 
-both_kinds!(
-    calls_and_reads,
-    invalid_queries_are_refused,
-    events_are_received,
-    secret_and_key_are_required
-);
+both!(calls_and_reads, events_are_received);
+embedded!(invalid_queries_are_refused, secret_and_key_are_required);
 
 /// A client of a router gets replies from a gateway behind it, and events from the hosts behind it.
 #[test]

@@ -10,6 +10,7 @@ use std::thread;
 use tempfile::TempDir;
 
 use crate::process::{spawn, tied};
+use crate::requirements::skip_without;
 use crate::runtime::tail;
 
 /// Names of the program, in the order in which they are searched.
@@ -27,30 +28,30 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens a page. `hosts` says where host names lead, in the syntax of Chromium's `--host-resolver-rules`. `None` if
-    /// Chromium is not installed.
+    /// Opens a page. `hosts` says where host names lead, in the syntax of Chromium's `--host-resolver-rules`. Skips the test
+    /// if Chromium is not installed.
     ///
     /// # Panics
-    /// If the browser cannot be started, or if it is missing where all tests must run (`CI`).
-    pub fn open(url: &str, hosts: &str) -> Option<Self> {
-        let mut command = tied(program()?);
+    /// If the browser cannot be started.
+    pub fn open(url: &str, hosts: &str) -> Self {
+        let mut command = tied(program());
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        Some(Self::start(command, url, hosts))
+        Self::start(command, url, hosts)
     }
 
     /// Opens a page of a server on 127.0.0.1. The pipes are for commands of the `DevTools` protocol and their replies.
-    pub(crate) fn open_controlled(url: &str) -> Option<(Self, ChildStdin, ChildStdout)> {
+    pub(crate) fn open_controlled(url: &str) -> (Self, ChildStdin, ChildStdout) {
         // the browser expects the pipes as the file descriptors 3 and 4
         let mut command = tied("sh");
         command
             .args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1"])
-            .arg(program()?)
+            .arg(program())
             .arg("--remote-debugging-pipe");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut browser = Self::start(command, url, "EXCLUDE 127.0.0.1");
         let commands = browser.child.stdin.take().expect("it is piped");
         let replies = browser.child.stdout.take().expect("it is piped");
-        Some((browser, commands, replies))
+        (browser, commands, replies)
     }
 
     /// Starts the browser that `command` runs.
@@ -96,17 +97,12 @@ impl Drop for Browser {
     }
 }
 
-/// The browser that the variable `CHROMIUM` names, or one in `PATH`. `None` if there is none; in `CI` this is an error.
-fn program() -> Option<PathBuf> {
-    let found = env::var_os("CHROMIUM")
+/// The browser that the variable `CHROMIUM` names, or one in `PATH`. Skips the test if there is none.
+fn program() -> PathBuf {
+    env::var_os("CHROMIUM")
         .map(PathBuf::from)
-        .or_else(program_in_path);
-    if found.is_none() {
-        let advice = "Chromium is missing, so no page was tried: `scripts/setup --tests` installs it, or set CHROMIUM";
-        assert!(env::var_os("CI").is_none(), "{advice}");
-        println!("{advice}");
-    }
-    found
+        .or_else(program_in_path)
+        .unwrap_or_else(|| skip_without("Chromium"))
 }
 
 fn program_in_path() -> Option<PathBuf> {

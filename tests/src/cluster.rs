@@ -4,8 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use crate::cluster_plan::Plan;
+use crate::cluster_plan::{DEFAULT_LEASE, Plan};
 use crate::links::{Links, Party};
 use crate::runtime::{ShowOnPanic, tail};
 use crate::test_dirs::Place;
@@ -68,16 +69,6 @@ impl Processes {
 }
 
 impl Cluster {
-    /// Starts `hosts` hosts, a gateway and optionally a router, and waits until the cluster has settled.
-    pub async fn start(hosts: usize, router: bool) -> Self {
-        let plan = Plan::of(hosts);
-        if router {
-            plan.router().start().await
-        } else {
-            plan.start().await
-        }
-    }
-
     fn prepare(plan: Plan) -> Self {
         let dir = Place::new();
         let links = if plan.cuttable {
@@ -192,6 +183,8 @@ impl Cluster {
                 .filter(|(host, ..)| Party::Host(*host) == party);
             let mut env: Vec<_> = env.map(|(_, name, value)| (*name, *value)).collect();
             env.extend(self.0.plan.logs.map(|count| ("OPRC_LOGS", count)));
+            let lease_ms = self.0.plan.lease.map(|lease| lease.as_millis().to_string());
+            env.extend(lease_ms.as_deref().map(|ms| ("OPRC_TEST_LEASE_MS", ms)));
             *slot = Some(Process::spawn_as(
                 links.namespace(party),
                 &env,
@@ -313,6 +306,11 @@ impl Cluster {
                 self.0.links.set(from, to, true);
             }
         }
+    }
+
+    /// A time that is longer than a leader's lease and the election after it, which takes at most another lease.
+    pub fn past_the_lease(&self) -> Duration {
+        self.0.plan.lease.unwrap_or(DEFAULT_LEASE) * 5 / 2
     }
 
     /// The numbers of all hosts that were ever started.

@@ -1,8 +1,12 @@
 //! The processes of a test cluster and their settings. [`Plan::start`] starts them.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::oprc;
+
+/// The lease of leaders in the product.
+pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(1);
 
 /// The processes and settings of a cluster.
 #[derive(Debug, Clone)]
@@ -14,6 +18,8 @@ pub struct Plan {
     pub(crate) cuttable: bool,
     /// The value of `--logs`; `None` is the product's default.
     pub(crate) logs: Option<&'static str>,
+    /// The lease of leaders; `None` is the product's default.
+    pub(crate) lease: Option<Duration>,
     pub(crate) zones: Vec<String>,
     pub(crate) host_args: Vec<String>,
     pub(crate) gateway_args: Vec<String>,
@@ -24,15 +30,15 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A number of hosts and one gateway. Each partition has a log of its own, so every host leads some, and calls and
-    /// messages travel between hosts.
+    /// A number of hosts and one gateway, with default settings. All partitions share one log, so one host leads them.
     pub fn of(hosts: usize) -> Self {
         Self {
             hosts,
             gateways: 1,
             router: false,
             cuttable: false,
-            logs: Some("0"),
+            logs: None,
+            lease: None,
             zones: Vec::new(),
             host_args: Vec::new(),
             gateway_args: Vec::new(),
@@ -63,12 +69,16 @@ impl Plan {
         }
     }
 
-    /// With the logs that a cluster has by default: all partitions share one.
-    pub fn default_logs(self) -> Self {
-        Self { logs: None, ..self }
+    /// With half of the default lease, so that elections take half the time. It is for tests that replace many leaders, and that
+    /// tolerate an unplanned election on a busy machine.
+    pub fn short_lease(self) -> Self {
+        Self {
+            lease: Some(DEFAULT_LEASE / 2),
+            ..self
+        }
     }
 
-    /// With a number of logs that the partitions share.
+    /// With a number of logs that the partitions share, as in a cluster that has grown. It is for tests that need several leaders.
     pub fn logs(self, count: &'static str) -> Self {
         Self {
             logs: Some(count),

@@ -1,6 +1,8 @@
-//! The components under test. They are built once per run, in a target folder that outlives the clone.
+//! The components under test. `scripts/guests` builds them from source, in a target folder that outlives the clone.
 
 use std::collections::HashMap;
+use std::env;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,90 +13,92 @@ use std::time::SystemTime;
 use bytes::Bytes;
 
 use crate::binary::{oprc, root};
+use crate::files::tool_dir;
+use crate::requirements::require_program;
 
 /// From `guest-examples`: the typed methods `increment` and `value`.
 pub fn counter() -> Bytes {
-    built("guest-examples/counter", "counter")
+    built("guest-examples/counter")
 }
 
 /// From `guest-examples`: typed methods that return `result<_, error>`.
 pub fn account() -> Bytes {
-    built("guest-examples/account", "account")
+    built("guest-examples/account")
 }
 
 /// From `guest-examples`: a generic handler.
 pub fn kv() -> Bytes {
-    built("guest-examples/kv", "kv")
+    built("guest-examples/kv")
 }
 
 /// From `guest-examples`: uses a timer, and a trigger in its manifest.
 pub fn order() -> Bytes {
-    built("guest-examples/order", "order")
+    built("guest-examples/order")
 }
 
 /// Of `guest-examples`: records the messages of triggers.
 pub fn audit() -> Bytes {
-    built("guest-examples/audit", "audit")
+    built("guest-examples/audit")
 }
 
 /// From `guest-examples`: functions without an object.
 pub fn echo() -> Bytes {
-    built("guest-examples/echo", "echo")
+    built("guest-examples/echo")
 }
 
 /// Of `tests/guests`: traps, exceeds limits and misuses imports on request.
 pub fn prober() -> Bytes {
-    built("tests/guests/prober", "prober")
+    built("tests/guests/prober")
 }
 
 /// From `tests/guests`: calls other objects.
 pub fn caller() -> Bytes {
-    built("tests/guests/caller", "caller")
+    built("tests/guests/caller")
 }
 
 /// Of `tests/guests`: stores everything with `wasi:keyvalue`.
 pub fn keeper() -> Bytes {
-    built("tests/guests/keeper", "keeper")
+    built("tests/guests/keeper")
 }
 
 /// From `tests/guests`: sends messages, and records those that it receives.
 pub fn mailer() -> Bytes {
-    built("tests/guests/mailer", "mailer")
+    built("tests/guests/mailer")
 }
 
 /// From `tests/guests`: exports resources, and functions of the same name in two interfaces.
 pub fn purse() -> Bytes {
-    built("tests/guests/purse", "purse")
+    built("tests/guests/purse")
 }
 
 /// From `tests/guests`: an HTTP handler that is built with the SDK of Spin.
 pub fn spin_handler() -> Bytes {
-    built("tests/guests/spin_handler", "spin_handler")
+    built("tests/guests/spin_handler")
 }
 
 /// From `tests/guests`: an HTTP handler that is built with the SDK of wasmCloud.
 pub fn wasmcloud_handler() -> Bytes {
-    built("tests/guests/wasmcloud_handler", "wasmcloud_handler")
+    built("tests/guests/wasmcloud_handler")
 }
 
 /// From `tests/guests`: async methods and an HTTP handler for WASI 0.3.
 pub fn waiter() -> Bytes {
-    built("tests/guests/waiter", "waiter")
+    built("tests/guests/waiter")
 }
 
 /// From `tests/guests`: sends and serves HTTP requests.
 pub fn web() -> Bytes {
-    built("tests/guests/web", "web")
+    built("tests/guests/web")
 }
 
 /// Of `guest-examples`: an HTTP handler that writes requests into objects.
 pub fn webhook() -> Bytes {
-    built("guest-examples/webhook", "webhook")
+    built("guest-examples/webhook")
 }
 
 /// Of `tests/guests`: returns its argument, for every type.
 pub fn types() -> Bytes {
-    built("tests/guests/types", "types")
+    built("tests/guests/types")
 }
 
 /// A variant of the prober whose `generation` ends in `number`.
@@ -120,10 +124,10 @@ pub fn generation(number: u32) -> String {
     format!("test-generation-{number:06}")
 }
 
-/// Builds the project in `folder` (relative to the repository), unless this run did, and returns `<name>.wasm`.
+/// Builds the guest in `folder` (relative to the repository), unless this run did, and returns its component.
 ///
 /// A build can take minutes. Running tests get the other guests meanwhile.
-fn built(folder: &str, name: &str) -> Bytes {
+fn built(folder: &str) -> Bytes {
     type Guest = Arc<OnceLock<Bytes>>;
     static GUESTS: LazyLock<Mutex<HashMap<String, Guest>>> = LazyLock::new(Mutex::default);
     let guest = {
@@ -131,26 +135,60 @@ fn built(folder: &str, name: &str) -> Bytes {
         guests.entry(folder.to_owned()).or_default().clone()
     };
     let make = || {
-        build(
-            &["build", "--target", "wasm32-wasip2"],
-            folder,
-            &format!("wasm32-wasip2/release/{name}.wasm"),
-        )
+        let name = folder.rsplit('/').next().unwrap_or(folder);
+        let mut script = as_user(root().join("scripts/guests"));
+        script.arg(folder);
+        output_of(script, &root().join(format!("target/guests/{name}.wasm")))
     };
     guest.get_or_init(make).clone()
 }
 
-/// The counter built by `cargo component`, if that is installed.
-pub fn counter_by_cargo_component() -> Option<Bytes> {
-    let installed = clean_cargo().args(["component", "--version"]).output();
-    let is_installed = installed.is_ok_and(|done| done.status.success());
-    is_installed.then(|| {
-        build(
-            &["component", "build"],
-            "guest-examples/counter",
-            "wasm32-wasip1/release/counter.wasm",
+/// The counter built by `cargo component`. Skips the test if that is not installed.
+///
+/// # Panics
+/// If the build fails.
+pub fn counter_by_cargo_component() -> Bytes {
+    require_program("cargo-component", &["--version"]);
+    let (target, _lock) = locked_target();
+    let folder = root().join("guest-examples/counter");
+    // Cargo does not tell clones apart, so it would reuse what another clone has built from other source.
+    let source = File::options().append(true).open(folder.join("src/lib.rs"));
+    source
+        .and_then(|source| source.set_modified(SystemTime::now()))
+        .expect("the source can be touched");
+    // cargo-component asks the first rustc in PATH for its targets.
+    let path = env::var_os("PATH").expect("PATH is set");
+    let folders = [wasm_sysroot().join("bin")]
+        .into_iter()
+        .chain(env::split_paths(&path));
+    let mut cargo = as_user("cargo");
+    cargo
+        .args(["component", "build", "--release", "--locked"])
+        .current_dir(folder)
+        .env(
+            "PATH",
+            env::join_paths(folders).expect("no folder has a colon"),
         )
-    })
+        .env("CARGO_TARGET_DIR", &target)
+        .env("CARGO_BUILD_BUILD_DIR", &target);
+    output_of(cargo, &target.join("wasm32-wasip1/release/counter.wasm"))
+}
+
+/// The sysroot of `scripts/wasm-targets`. It exists only if rustup could not add the WebAssembly targets.
+fn wasm_sysroot() -> PathBuf {
+    root().join(".cargo/wasm-sysroot")
+}
+
+/// Lets Cargo find the WebAssembly targets for the projects in `folder`, which is outside the repository.
+///
+/// # Panics
+/// If the folder is not writable.
+pub fn provide_wasm_targets(folder: &Path) {
+    if let Ok(settings) = fs::read(wasm_sysroot().join("config.toml")) {
+        fs::create_dir_all(folder.join(".cargo"))
+            .and_then(|()| fs::write(folder.join(".cargo/config.toml"), settings))
+            .expect("the folder is writable");
+    }
 }
 
 /// A project elsewhere that uses the `target` folder of all guests, so its dependencies are built once. No other guest
@@ -165,6 +203,7 @@ impl<'f> Project<'f> {
     /// If the folder cannot be prepared.
     pub fn at(folder: &'f Path) -> Self {
         let (target, lock) = locked_target();
+        provide_wasm_targets(folder);
         symlink(target, folder.join("target")).expect("the project has no target folder yet");
         Self {
             folder,
@@ -177,7 +216,7 @@ impl<'f> Project<'f> {
     /// # Panics
     /// If it fails.
     pub fn cargo(&self, command: &[&str]) -> String {
-        let mut cargo = clean_cargo();
+        let mut cargo = as_user("cargo");
         // tests of projects start a server
         cargo
             .args(command)
@@ -198,8 +237,7 @@ impl<'f> Project<'f> {
 /// The target folder of all guests, and a lock on it: another clone may build its own counter.wasm at the same path.
 /// The caller holds the lock from the build until the read, as scripts/guests does.
 fn locked_target() -> (PathBuf, File) {
-    let home = std::env::var_os("HOME").expect("HOME is set");
-    let target = Path::new(&home).join(".cache/oprc/guests");
+    let target = tool_dir("guests").expect("the user has a home directory");
     fs::create_dir_all(&target).expect("the guests' target folder can be made");
     let lock = File::create(target.join(".oprc-tests.lock")).expect("the lock file opens");
     lock.lock().expect("the lock can be waited for");
@@ -227,45 +265,29 @@ pub fn copy_target(to: &Path) {
     );
 }
 
-/// Runs `cargo` with `command` in `folder`, and reads the built `file`.
-fn build(command: &[&str], folder: &str, file: &str) -> Bytes {
-    let (target, _lock) = locked_target();
-    // Cargo does not distinguish the equal projects of several clones in one target folder. It would reuse what another
-    // clone has built from other sources after this clone's last change.
-    let source = File::options()
-        .append(true)
-        .open(root().join(folder).join("src/lib.rs"));
-    source
-        .and_then(|source| source.set_modified(SystemTime::now()))
-        .expect("the source can be touched");
-    let mut cargo = clean_cargo();
-    cargo.args(command).args(["--release", "--locked"]);
-    cargo
-        .current_dir(root().join(folder))
-        .env("CARGO_TARGET_DIR", &target)
-        .env("CARGO_BUILD_BUILD_DIR", &target);
-    let done = cargo.output().expect("cargo runs");
+/// Runs a build, and reads the `file` that it makes.
+fn output_of(mut build: Command, file: &Path) -> Bytes {
+    let done = build.output().expect("the build starts");
     assert!(
         done.status.success(),
-        "{folder} does not build:\n{}",
+        "{build:?} fails:\n{}",
         String::from_utf8_lossy(&done.stderr)
     );
-    let file = target.join(file);
-    fs::read(&file)
+    fs::read(file)
         .unwrap_or_else(|error| panic!("{}: {error}", file.display()))
         .into()
 }
 
-/// `cargo` as a user would run it: without the variables that the outer cargo set for this test.
-fn clean_cargo() -> Command {
-    let mut cargo = Command::new("cargo");
-    for (name, _) in std::env::vars_os() {
+/// `program` as a user would run it: without the variables that Cargo and the test runner set for this test.
+fn as_user(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         let outer =
             text.starts_with("CARGO_") && !matches!(&*text, "CARGO_HOME" | "CARGO_NET_OFFLINE");
-        if outer || text == "RUSTFLAGS" || text == "__CARGO_FIX_YOLO" {
-            cargo.env_remove(name);
+        if outer || matches!(&*text, "RUSTFLAGS" | "RUSTC_BOOTSTRAP") {
+            command.env_remove(name);
         }
     }
-    cargo
+    command
 }

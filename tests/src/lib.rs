@@ -1,13 +1,14 @@
 //! The harness of the end-to-end tests. It runs the real `oprc` binary, and uses only its public interfaces.
 //!
-//! - [`both!`] generates one test for each [`Kind`] of server.
+//! - [`embedded!`] generates a test against `oprc up`, and [`both!`] one for each [`Kind`] of server.
 //! - [`Server`] runs the processes, and prints their logs if the test fails. [`guests`] builds the components.
 //! - [`Http`] sends requests, and [`Reply`] checks responses. [`Class`] and [`Object`] build the paths.
 //! - [`Cluster`] runs several hosts, whose links can be cut.
 //! - [`Ledger`] finds lost and duplicated writes, [`Registers`] checks linearizability, and [`Bank`] checks calls
 //!   between objects.
 //!
-//! Tests wait for conditions ([`eventually`]), never for a time. They use [`seed::rng`], which prints its seed.
+//! Tests wait for conditions ([`eventually`]), never for a time. They use [`seed::rng`], which prints its seed. A test
+//! that cannot run on this machine calls [`skip`].
 
 #![allow(
     clippy::unwrap_used,
@@ -49,6 +50,7 @@ mod proxy;
 pub mod raw_http;
 mod registers;
 mod reply;
+mod requirements;
 mod resources;
 mod runtime;
 mod s3_server;
@@ -84,8 +86,9 @@ pub use process::{Cli, Process};
 pub use proxy::{LINK_LEASE, Proxy};
 pub use registers::{AccessPath, Consistency, Registers};
 pub use reply::{Reply, tag};
+pub use requirements::{require_program, skip, skip_without};
 pub use resources::Resources;
-pub use runtime::{PATIENCE, eventually, run, run_on, within};
+pub use runtime::{PATIENCE, TestArgument, eventually, run, run_on, within};
 pub use s3_server::S3Server;
 pub use server::{Kind, STOP_PATIENCE, Server};
 pub use stalled_h2_client::{StalledH2Client, taken_bytes};

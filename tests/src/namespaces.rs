@@ -209,14 +209,16 @@ mod tests {
 
     use super::*;
 
+    /// On a machine without namespaces, the other tests cut links with proxies: see `links`.
+    fn network() -> Namespaces {
+        Namespaces::open()
+            .unwrap_or_else(|why| crate::skip(format!("no network namespaces: {why}")))
+    }
+
     /// The test can reach every party, and dropping the network removes everything.
     #[test]
     fn network_is_created_and_removed() {
-        let network = match Namespaces::open() {
-            Ok(network) => network,
-            // on such a machine the tests cut links with proxies, see `links`
-            Err(why) => return println!("not here: {why}"),
-        };
+        let network = network();
         let first = network.join(1);
         let second = network.join(2);
         let here = TcpListener::bind((network.address(OUTSIDE), 0)).unwrap();
@@ -245,9 +247,7 @@ mod tests {
     /// response.
     #[test]
     fn links_are_cut_and_healed() {
-        let Ok(network) = Namespaces::open() else {
-            return println!("not here");
-        };
+        let network = network();
         let first = network.join(1);
         let second = network.join(2);
         let is_heard = |seconds: u32| {

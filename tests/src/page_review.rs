@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::WebPage;
 use crate::files::tool_dir;
+use crate::requirements::skip_without;
 
 /// A screen. Sizes are in CSS pixels.
 #[derive(Clone, Copy)]
@@ -72,7 +73,7 @@ const FIND_DEFECTS: &str = "(async () => {
     return defects;
 })()";
 
-/// The source of axe-core, from the folder where `scripts/setup --tests` installs it.
+/// The source of axe-core, from the folder where `scripts/setup --all` installs it.
 static AXE: LazyLock<Option<String>> = LazyLock::new(|| {
     fs::read_to_string(tool_dir("axe")?.join("node_modules/axe-core/axe.min.js")).ok()
 });
@@ -107,10 +108,7 @@ pub async fn review_page(page: &mut WebPage, name: &str) {
 
 fn load_axe(page: &mut WebPage) {
     let Some(source) = &*AXE else {
-        let advice = "axe-core is missing, so accessibility was not checked: `scripts/setup --tests` installs it";
-        assert!(env::var_os("CI").is_none(), "{advice}");
-        println!("{advice}");
-        return;
+        skip_without("axe-core");
     };
     if page.evaluate("'axe' in window") == false {
         assert_eq!(

@@ -9,6 +9,7 @@ use std::sync::{LazyLock, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use crate::binary::oprc;
+use crate::requirements::require_program;
 
 /// A running process. Killed when dropped, and by the kernel when this test run dies.
 pub struct Process {
@@ -163,15 +164,19 @@ impl Process {
         );
     }
 
-    /// Limits the files of this process to `bytes`, so that writes beyond fail. Returns false if `prlimit` (util-linux)
+    /// Limits the files of this process to `bytes`, so that writes beyond fail. Skips the test if `prlimit` (util-linux)
     /// is not installed.
-    pub fn limit_files(&self, bytes: u64) -> bool {
+    ///
+    /// # Panics
+    /// If the limit cannot be set.
+    pub fn limit_files(&self, bytes: u64) {
+        require_program("prlimit", &["--version"]);
         let pid = self.pid().to_string();
         let limit = format!("--fsize={bytes}");
-        Command::new("prlimit")
+        let done = Command::new("prlimit")
             .args(["--pid", &pid, &limit])
-            .status()
-            .is_ok_and(|status| status.success())
+            .status();
+        assert!(done.is_ok_and(|status| status.success()), "prlimit {limit}");
     }
 
     /// Waits until the process exits.

@@ -120,39 +120,54 @@ pub(crate) fn tail(log: &str) -> String {
     lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
-/// Makes two tests of each `async fn name(server: Server)`: `name::embedded` runs it against `oprc up`, `name::apart`
-/// against `oprc host` and `oprc gateway` joined over TCP.
+/// What a test of [`embedded!`](crate::embedded) or [`both!`](crate::both) takes: the shared [`Server`], or the [`Kind`] of a server
+/// that the test starts itself.
+pub trait TestArgument: Sized {
+    /// Runs `test` for a server of `kind`.
+    fn run<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Self) -> F);
+}
+
+impl TestArgument for Server {
+    fn run<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Self) -> F) {
+        run_on(kind, test);
+    }
+}
+
+impl TestArgument for Kind {
+    fn run<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Self) -> F) {
+        run(test(kind));
+    }
+}
+
+/// Makes the test `name::embedded` of each `async fn name(_: impl TestArgument)`. It runs against `oprc up`.
+#[macro_export]
+macro_rules! embedded {
+    ($($name:ident),+ $(,)?) => {$(
+        mod $name {
+            #[test]
+            fn embedded() {
+                $crate::TestArgument::run($crate::Kind::Embedded, super::$name);
+            }
+        }
+    )+};
+}
+
+/// Like [`embedded!`](crate::embedded), and also makes `name::apart`, which runs against `oprc host` and `oprc gateway` joined over TCP.
+///
+/// It is for tests in which the transport matters: deadlines, cancellation, streams, large messages and restarts. Each feature also has
+/// one such test, because only these encode its requests for the mesh.
 #[macro_export]
 macro_rules! both {
     ($($name:ident),+ $(,)?) => {$(
         mod $name {
             #[test]
             fn embedded() {
-                $crate::run_on($crate::Kind::Embedded, super::$name);
+                $crate::TestArgument::run($crate::Kind::Embedded, super::$name);
             }
 
             #[test]
             fn apart() {
-                $crate::run_on($crate::Kind::Apart, super::$name);
-            }
-        }
-    )+};
-}
-
-/// Makes two tests of each `async fn name(kind: Kind)`, as [`both!`](crate::both) does. The function starts a server of
-/// its own.
-#[macro_export]
-macro_rules! both_kinds {
-    ($($name:ident),+ $(,)?) => {$(
-        mod $name {
-            #[test]
-            fn embedded() {
-                $crate::run(super::$name($crate::Kind::Embedded));
-            }
-
-            #[test]
-            fn apart() {
-                $crate::run(super::$name($crate::Kind::Apart));
+                $crate::TestArgument::run($crate::Kind::Apart, super::$name);
             }
         }
     )+};

@@ -1,11 +1,11 @@
-//! A real S3 server on loopback: moto, from the folder where `scripts/setup --tests` installs it.
+//! A real S3 server on loopback: moto, from the folder where `scripts/setup --all` installs it.
 
-use std::env;
 use std::path::Path;
 
 use crate::files::tool_dir;
 use crate::http::Http;
 use crate::process::Process;
+use crate::requirements::skip_without;
 use crate::runtime::{PATIENCE, within};
 use crate::test_dirs::free_port;
 
@@ -23,17 +23,13 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server whose log is in `dir`. Returns `None` if moto is not installed.
+    /// Starts a server whose log is in `dir`. Skips the test if moto is not installed.
     ///
     /// # Panics
-    /// If it does not start, or is missing where all tests must run (`CI`).
-    pub async fn start(bucket: &str, dir: &Path) -> Option<Self> {
+    /// If it does not start.
+    pub async fn start(bucket: &str, dir: &Path) -> Self {
         let Some(venv) = tool_dir("moto").filter(|venv| venv.join(".tools").exists()) else {
-            let advice =
-                "moto is missing, so S3 was not tested: `scripts/setup --tests` installs it";
-            assert!(env::var_os("CI").is_none(), "{advice}");
-            println!("{advice}");
-            return None;
+            skip_without("moto");
         };
         let port = free_port();
         let script = include_str!("s3_server.py");
@@ -47,14 +43,14 @@ impl S3Server {
             std::future::ready(key_in(&process.log()))
         })
         .await;
-        Some(Self {
+        Self {
             _process: process,
             port,
             bucket: bucket.to_owned(),
             endpoint: format!("http://127.0.0.1:{port}"),
             key_id,
             secret,
-        })
+        }
     }
 
     /// The environment of a client. Later entries of the caller can replace these.

@@ -1,25 +1,19 @@
 //! Runs client commands on a terminal of their own, as a user does.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use crate::binary::oprc;
 use crate::process::{spawn, tied};
+use crate::requirements::require_program;
 
-/// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of `oprc` itself. `None` if
-/// `script` (util-linux) is missing, which makes the terminal.
+/// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of `oprc` itself. Skips the test
+/// if `script` (util-linux) is missing, which makes the terminal.
 ///
 /// # Panics
 /// If the command cannot be started.
-pub async fn in_terminal(args: &[&str], dir: &Path, env: &[(&str, &str)]) -> Option<String> {
-    if !Command::new("script")
-        .arg("--version")
-        .output()
-        .is_ok_and(|done| done.status.success())
-    {
-        println!("`script` is missing: the output on a terminal is not tested");
-        return None;
-    }
+pub async fn in_terminal(args: &[&str], dir: &Path, env: &[(&str, &str)]) -> String {
+    require_program("script", &["--version"]);
     let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
     let program = oprc()
         .to_str()
@@ -49,5 +43,5 @@ pub async fn in_terminal(args: &[&str], dir: &Path, env: &[(&str, &str)]) -> Opt
         .await
         .expect("the task ends")
         .expect("the command ends");
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -42,12 +42,12 @@ pub struct WebPage {
 }
 
 impl WebPage {
-    /// Opens a page of a server on 127.0.0.1. `None` if Chromium is not installed.
+    /// Opens a page of a server on 127.0.0.1. Skips the test if Chromium is not installed.
     ///
     /// # Panics
-    /// If the browser does not start, or if it is missing where all tests must run (`CI`).
-    pub async fn open(url: &str) -> Option<Self> {
-        let (browser, commands, replies) = Browser::open_controlled(url)?;
+    /// If the browser does not start.
+    pub async fn open(url: &str) -> Self {
+        let (browser, commands, replies) = Browser::open_controlled(url);
         let replies = BufReader::new(replies);
         let mut page = Self {
             _browser: browser,
@@ -76,7 +76,7 @@ impl WebPage {
             &json!({ "enabled": true }),
         );
         page.call("Emulation.setScrollbarsHidden", &json!({ "hidden": true }));
-        Some(page)
+        page
     }
 
     /// Waits until an element that `selector` matches contains `text`.

@@ -359,6 +359,15 @@ fn arguments_are_an_object_or_an_array() {
     assert!(!without_params.accepts(&json!([1])));
 }
 
+thread_local! {
+    /// The schemas of the parameters that are names. Compiling one takes far longer than a validation.
+    static NAME_PATTERNS: std::collections::BTreeMap<&'static str, Validator> = {
+        let parameters = super::parameters::parameters();
+        let pattern = |name| (name, Validator::of_schema(&parameters[name]["schema"]));
+        ["class", "method", "id", "key"].map(pattern).into()
+    };
+}
+
 proptest! {
     #[test]
     fn patterns_accept_the_same_names_as_the_parsers(
@@ -366,10 +375,9 @@ proptest! {
         padding in 0_usize..300,
     ) {
         let long = format!("{text}{}", "x".repeat(padding));
-        let parameters = super::parameters::parameters();
         for text in [text, long] {
             let value = json!(text);
-            let accepts = |name: &str| Validator::of_schema(&parameters[name]["schema"]).accepts(&value);
+            let accepts = |name: &str| NAME_PATTERNS.with(|patterns| patterns[name].accepts(&value));
             prop_assert_eq!(accepts("class"), ClassName::parse(&text).is_ok());
             prop_assert_eq!(accepts("method"), MethodName::parse(&text).is_ok());
             // the patterns count characters, the parsers bytes

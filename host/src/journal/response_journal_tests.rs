@@ -221,7 +221,7 @@ fn another_request_in_the_same_place_ends_the_run() {
     assert_eq!(problem.kind(), Code::NondeterministicRerun);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn effect_waits_for_the_rest_of_a_response() {
     let until = Instant::now() + Duration::from_mins(1);
     let journal = Arc::default();

@@ -261,13 +261,13 @@ mod tests {
             let mut next = 0;
             for (count, length, bytes_max) in steps {
                 for _ in 0..count {
-                    ring.push(line("", &format!("{written:0length$}")));
+                    ring.push(line("", &format!("{written} {}", "x".repeat(length))));
                     written += 1;
                 }
                 prop_assert!(ring.bytes <= LOG_BYTES_MAX);
                 let page = ring.page_after(after, None, bytes_max);
                 for item in &page.items {
-                    let number: usize = item.text.parse().map_err(|_| TestCaseError::fail("a number"))?;
+                    let number: usize = item.text.split(' ').next().unwrap_or_default().parse().map_err(|_| TestCaseError::fail("a number"))?;
                     prop_assert!(number == next || page.gap && number > next);
                     next = number + 1;
                 }

@@ -13,7 +13,7 @@ mod node_liveness;
 mod placement_plan;
 mod reconciler;
 #[cfg(test)]
-mod simulation_tests;
+mod simulation_long_suite;
 
 pub(crate) use self::managed_group::ManagedGroup;
 pub(crate) use self::placement_plan::PlanConfig;

@@ -156,11 +156,6 @@ fn run_ready(group: &GroupState, messages: usize, index: &mut u64) {
     assert_eq!(run, messages);
 }
 
-#[test]
-fn backlog_of_100_000_messages_is_processed_in_pages() {
-    backlog(100_000);
-}
-
 /// Resident memory grows by the size of the caches, and not by that of the backlog.
 #[test]
 #[ignore = "takes minutes; part of the soak"]
@@ -194,4 +189,13 @@ fn batch_of_an_outbox_ends_with_the_message_that_reaches_its_size() {
         [first, first + 1, usize::MAX].map(|bytes| batch(bytes).len()),
         [1, 2, 5]
     );
+}
+
+mod long_suite {
+    use super::*;
+
+    #[test]
+    fn backlog_of_100_000_messages_is_processed_in_pages() {
+        backlog(100_000);
+    }
 }

@@ -9,7 +9,7 @@ mod history;
 mod model;
 mod search;
 #[cfg(test)]
-mod simulation_tests;
+mod simulation_long_suite;
 #[cfg(test)]
 mod tests;
 

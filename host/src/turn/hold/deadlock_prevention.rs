@@ -261,7 +261,7 @@ mod tests {
         assert!(caller.precedes(age(5), since + WAIT_MAX));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn waiting_call_yields_to_a_turn_that_takes_too_long() {
         let turn = CallingTurn::default();
         turn.set(1, age(7), true);

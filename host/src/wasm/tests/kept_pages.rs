@@ -29,9 +29,11 @@ fn component(items: &str) -> Vec<u8> {
 
 #[tokio::test]
 async fn turns_with_ever_smaller_memories_retire_the_main_engine() {
-    if !keeps_pages() {
-        return;
-    }
+    // `make test` reports a test with this message as skipped
+    assert!(
+        keeps_pages(),
+        "cannot run here: keeping pages needs Linux 6.7 or newer, and no swap space"
+    );
     let dir = tempfile::tempdir().unwrap();
     let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
     config.turns_max = 8;

@@ -26,9 +26,10 @@ mod spin_imports;
 mod types;
 mod writes;
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +37,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::{CPU_MS, WALL_MS};
 use oprc_types::wire::PayloadForm;
+use parking_lot::Mutex;
 
 use super::bench::{MapObject, call, compiler_in_this_process, upload};
 use super::{CallContext, LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
@@ -105,51 +107,25 @@ async fn types() -> (Fixture, Arc<LoadedComponent>) {
     (fixture, component)
 }
 
-/// Returns the component of a guest. The first call builds all guests.
+/// Returns the component of the guest `guest_NAME` in `host/tests/guests/NAME`. It is built at its first use.
 pub(crate) fn guest(name: &str) -> Vec<u8> {
-    static BUILT: OnceLock<PathBuf> = OnceLock::new();
-    let built = BUILT.get_or_init(|| {
-        let target = std::env::current_exe()
-            .unwrap()
-            .ancestors()
-            .nth(3)
-            .unwrap()
-            .join("guests");
-        let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/Cargo.toml");
-        // cargo does not notice if another clone of the repository built into the same directory
-        for name in ["empty", "handler", "tally", "types", "walker"] {
-            let source = format!(
-                "{}/tests/guests/{name}/src/lib.rs",
-                env!("CARGO_MANIFEST_DIR")
-            );
-            let source = std::fs::File::options().append(true).open(source).unwrap();
-            source.set_modified(std::time::SystemTime::now()).unwrap();
-        }
-        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.args([
-            "build",
-            "--release",
-            "--locked",
-            "--target",
-            "wasm32-wasip2",
-            "--manifest-path",
-            manifest,
-        ]);
-        // the flags of the build that runs this test are not for the guests
-        cargo
-            .arg("--target-dir")
-            .arg(&target)
+    static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    let mut built = BUILT.lock();
+    if !built.contains(name) {
+        let output = Command::new(root.join("scripts/guests"))
+            .arg(name.replace("guest_", "host/tests/guests/"))
+            // the settings of the build that runs this test are not for the guests
             .env_remove("RUSTFLAGS")
-            .env_remove("CARGO_ENCODED_RUSTFLAGS");
-        let output = cargo.output().unwrap();
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        target.join("wasm32-wasip2/release")
-    });
-    std::fs::read(built.join(format!("{name}.wasm"))).unwrap()
+            .env_remove("RUSTC_BOOTSTRAP")
+            .env_remove("CARGO_ENCODED_RUSTFLAGS")
+            .output()
+            .unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
+        built.insert(name.to_owned());
+    }
+    std::fs::read(root.join(format!("target/guests/{name}.wasm"))).unwrap()
 }
 
 /// Returns a call with ample time. A call with 16 MiB has exceeded the default `cpu_ms` in CI.

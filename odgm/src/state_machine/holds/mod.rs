@@ -12,7 +12,7 @@
 mod fence;
 mod held_turns;
 #[cfg(test)]
-mod interleaving_tests;
+mod interleaving_long_suite;
 #[cfg(test)]
 mod model;
 mod records;

@@ -1,0 +1,37 @@
+//! The cluster tests that only `make test-all` runs, and the tests of `make soak`.
+
+mod async_invocations;
+mod atomic_purge;
+mod audit;
+mod canary;
+mod catalog_leader;
+mod class_lifecycle;
+mod clock_skew;
+mod default_consistency;
+mod event_fan_out;
+mod events;
+mod guest_logs;
+mod indexed_objects;
+mod indexes;
+mod key_revocation;
+mod leak_workload;
+mod log_merge;
+mod log_split;
+mod long_turns;
+mod maintenance;
+mod messages;
+mod nested_calls;
+mod no_quorum;
+mod old_copy;
+mod output_gate;
+mod placement;
+mod quorum_loss_recovery;
+mod redundancy;
+mod replica_verification;
+mod resource_drift;
+mod resource_samples;
+mod rolling_restart;
+mod router;
+mod soak;
+mod stale_reads;
+mod wrong_cluster_id;

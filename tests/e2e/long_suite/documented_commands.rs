@@ -1,0 +1,266 @@
+//! The commands in README.md, in the guide and in `examples` work as printed.
+//!
+//! Each page is one session of bash in a copy of the repository; [`oprc_tests::page_steps`] says which commands it has.
+//!
+//! The session has its own process namespace, so no process outlives the test. A page that installs no packages has
+//! its own network, too, in which port 8080 is free.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use oprc_tests::page_steps::{Step, steps};
+use oprc_tests::{copy, free_port, guests, oprc, root, skip_without};
+
+/// What the commands need of the repository.
+const COPIED: [&str; 6] = [
+    "Makefile",
+    "examples",
+    "guest-examples",
+    "scripts",
+    "sdk",
+    "wit",
+];
+/// A session ends after this time, whatever it is doing. The test runner would stop all tests a minute later.
+const SESSION_SECONDS_MAX: &str = "540";
+
+#[test]
+fn readme_works_as_printed() {
+    check_page("README.md", Network::Isolated);
+}
+
+#[test]
+fn getting_started_works_as_printed() {
+    check_page("docs/guide/getting-started.md", Network::Isolated);
+}
+
+#[test]
+fn secure_cluster_works_as_printed() {
+    check_page("docs/guide/secure-cluster.md", Network::Isolated);
+}
+
+#[test]
+fn shop_works_as_printed() {
+    check_page("examples/shop/README.md", Network::Isolated);
+}
+
+/// The network of a session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Network {
+    /// Its own. Port 8080 is free, and no other machine can be reached.
+    Isolated,
+    /// That of this machine, for package registries. The server listens on a free port.
+    Shared,
+}
+
+/// Runs the commands of a page, and compares what they print.
+///
+/// # Panics
+/// If a command does not do what the page says.
+pub(crate) fn check_page(page: &str, network: Network) {
+    let steps = steps(&fs::read_to_string(root().join(page)).unwrap());
+    assert!(steps.len() > 5, "{page} has commands: {steps:?}");
+    let session = Session::new();
+    if network == Network::Isolated {
+        session.add_compiled_dependencies();
+    }
+    session.check(page, &steps, network);
+}
+
+/// Whether `text` has the form of `pattern`, in which `...` stands for any text.
+fn matches(text: &str, pattern: &str) -> bool {
+    let text = text.trim();
+    let pattern = pattern.trim();
+    let mut parts = pattern.split("...");
+    let Some(mut rest) = parts.next().and_then(|first| text.strip_prefix(first)) else {
+        return false;
+    };
+    let parts: Vec<_> = parts.collect();
+    let Some((last, middle)) = parts.split_last() else {
+        return rest.is_empty();
+    };
+    for part in middle {
+        let Some(at) = rest.find(part) else {
+            return false;
+        };
+        rest = &rest[at + part.len()..];
+    }
+    rest.ends_with(last)
+}
+
+/// A copy of the repository, and a directory for what the commands print.
+pub(crate) struct Session {
+    dir: tempfile::TempDir,
+}
+
+impl Session {
+    pub(crate) fn new() -> Self {
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let repository = dir.path().join("oprc");
+        fs::create_dir_all(repository.join("target")).unwrap();
+        for name in COPIED {
+            copy(&root().join(name), &repository.join(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(oprc(), repository.join("target/oprc")).unwrap();
+        guests::provide_wasm_targets(dir.path());
+        Self { dir }
+    }
+
+    /// The directory in which the commands begin.
+    pub(crate) fn repository(&self) -> PathBuf {
+        self.dir.path().join("oprc")
+    }
+
+    /// Gives the Rust guests their compiled dependencies, so that a build takes seconds.
+    fn add_compiled_dependencies(&self) {
+        let repository = self.repository();
+        let target = self.dir.path().join("guests");
+        guests::copy_target(&target);
+        for project in [
+            "guest-examples/counter",
+            "guest-examples/account",
+            "examples/shop",
+        ] {
+            std::os::unix::fs::symlink(&target, repository.join(project).join("target")).unwrap();
+        }
+    }
+
+    /// Runs the steps of `page`, and compares what they print.
+    pub(crate) fn check(&self, page: &str, steps: &[Step], network: Network) {
+        let works = isolated("true", network)
+            .output()
+            .is_ok_and(|done| done.status.success());
+        if !works {
+            skip_without("`unshare` with permission for user namespaces, or `ip`");
+        }
+        self.run(steps, network);
+        let failures: Vec<_> = steps
+            .iter()
+            .enumerate()
+            .filter_map(|(n, step)| self.failure(n, step))
+            .collect();
+        assert!(failures.is_empty(), "{page}:\n\n{}", failures.join("\n\n"));
+    }
+
+    /// Runs all commands in one shell. Each one has its own files for standard output, standard error and
+    /// exit code.
+    fn run(&self, steps: &[Step], network: Network) {
+        let mut script = String::new();
+        let results = self.dir.path().display();
+        for (n, Step { command, output }) in steps.iter().enumerate() {
+            let result = format!("{results}/{n}");
+            writeln!(
+                script,
+                "{{ {command}\n}} >{result}.out 2>{result}.err\necho $? >{result}.code"
+            )
+            .unwrap();
+            if command.ends_with('&') && !output.is_empty() {
+                script.push_str(&wait_for_output(&result, output));
+            }
+        }
+        let mut shell = isolated(&script, network);
+        shell.current_dir(self.repository()).stdin(Stdio::null());
+        for (name, _) in std::env::vars_os() {
+            let text = name.to_string_lossy().into_owned();
+            let is_setting = ["OPRC_", "CARGO_", "RUST", "MAKE"]
+                .iter()
+                .any(|prefix| text.starts_with(prefix));
+            let is_proxy = network == Network::Isolated && text.to_lowercase().ends_with("_proxy");
+            if (is_setting && text != "CARGO_HOME" && text != "RUSTUP_HOME") || is_proxy {
+                shell.env_remove(name);
+            }
+        }
+        // the dependencies of guests are in the target folders that `new` prepared
+        shell.env("CARGO_BUILD_BUILD_DIR", "{workspace-root}/target");
+        // so that `make cluster` does not build the product; warnings are what a terminal shows
+        shell
+            .env("OPRC_BINARY", oprc())
+            .env("OPRC_LOG", "warn")
+            .env("CARGO_NET_OFFLINE", "true");
+        if network == Network::Shared {
+            let address = format!("127.0.0.1:{}", free_port());
+            shell
+                .env("OPRC_SERVER", format!("http://{address}"))
+                .env("OPRC_LISTEN", address);
+            // PORT is for the web server of an example
+            shell
+                .env("no_proxy", "127.0.0.1")
+                .env("PORT", free_port().to_string());
+        }
+        shell.status().expect("bash runs");
+    }
+
+    /// Why a command did not do what the page says, if so.
+    fn failure(&self, n: usize, Step { command, output }: &Step) -> Option<String> {
+        let read = |kind: &str| fs::read_to_string(self.path(n, kind)).unwrap_or_default();
+        let out = read("out");
+        let err = read("err");
+        let code = read("code");
+        let printed = if out.trim().is_empty() { &err } else { &out };
+        let is_failure_expected = output.starts_with("error:");
+        let is_expected = (code.trim() == "0") != is_failure_expected
+            && (output.is_empty() || matches(printed, output));
+        let code = if code.is_empty() {
+            "(it did not end)"
+        } else {
+            code.trim()
+        };
+        (!is_expected).then(|| {
+            format!("$ {command}\nexpected:\n{output}\nexit code {code}, output:\n{out}{err}")
+        })
+    }
+
+    fn path(&self, n: usize, kind: &str) -> PathBuf {
+        self.dir.path().join(format!("{n}.{kind}"))
+    }
+}
+
+/// A line of bash that waits up to a minute until a command in the background has printed `expected`, as a reader does.
+fn wait_for_output(result: &str, expected: &str) -> String {
+    let parts = expected.lines().flat_map(|line| line.split("..."));
+    let longest = parts.max_by_key(|part| part.len()).unwrap_or_default();
+    let quoted = longest.replace('\'', r"'\''");
+    format!(
+        "for _ in {{1..600}}; do grep -qF -- '{quoted}' {result}.out {result}.err && break; sleep 0.1; done\n"
+    )
+}
+
+/// A bash script in namespaces of its own. All its processes are killed when it ends, or after
+/// [`SESSION_SECONDS_MAX`].
+fn isolated(script: &str, network: Network) -> Command {
+    let mut command = Command::new("timeout");
+    command.args([
+        "--signal=KILL",
+        SESSION_SECONDS_MAX,
+        "unshare",
+        "--user",
+        "--map-root-user",
+        "--pid",
+    ]);
+    command.args(["--fork", "--kill-child", "--mount-proc"]);
+    let start = match network {
+        Network::Isolated => {
+            command.arg("--net");
+            "ip link set lo up || exit\n"
+        }
+        Network::Shared => "",
+    };
+    command.args([
+        "bash",
+        "--noprofile",
+        "--norc",
+        "-c",
+        &format!("{start}{script}"),
+    ]);
+    command
+}
+
+#[test]
+fn three_dots_match_any_text() {
+    assert!(matches("data in /home/x\nNext: ...\n", "data in ..."));
+    assert!(
+        matches("A 1 3s ago: ok", "A ... ago: ok") && !matches("A 1 3s ago: no", "A ... ago: ok")
+    );
+    assert!(matches("5\n", "5") && !matches("56", "5") && !matches("15", "5"));
+}

@@ -1,0 +1,101 @@
+//! TypeScript and Python: the guide pages and the examples work as printed, and the unit tests of the SDKs pass. A guest in C runs.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use oprc_tests::{Class, Kind, require_program, root, run_on};
+use serde_json::json;
+
+use super::documented_commands::{Network, check_page};
+
+const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
+                                  process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
+const PYTHON_VERSION_CHECK: &str = "import ensurepip, tomllib";
+
+#[test]
+fn typescript_page_works_as_printed() {
+    check_typescript_page("docs/guide/typescript.md");
+}
+
+#[test]
+fn chat_page_works_as_printed() {
+    check_typescript_page("examples/chat/README.md");
+}
+
+#[test]
+fn python_page_works_as_printed() {
+    check_python_page("docs/guide/python.md");
+}
+
+#[test]
+fn sensors_page_works_as_printed() {
+    check_python_page("examples/sensors/README.md");
+}
+
+#[test]
+fn typescript_sdk_passes_its_tests() {
+    require_program("node", &["-e", NODE_VERSION_CHECK]);
+    succeeds("sdk/typescript", "node", &["--test", "test/"]);
+}
+
+#[test]
+fn python_sdk_passes_its_tests() {
+    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    succeeds("sdk/python", "python3", &["-B", "-m", "unittest"]);
+}
+
+#[test]
+fn guest_in_c_runs() {
+    run_on(Kind::Embedded, |server| async move {
+        const FOLDER: &str = "tests/guests/score";
+        let stem = server.scratch().join(oprc_tests::unique("score"));
+        let [object, component] = ["o", "wasm"].map(|end| format!("{}.{end}", stem.display()));
+        let compile = ["--target=wasm32", "-O2", "-c", "score.c", "-o", &object];
+        succeeds(FOLDER, "clang", &compile);
+        // Rust has a linker for components
+        let libraries = succeeds(FOLDER, "rustc", &["--print", "target-libdir"]);
+        let tools = Path::new(libraries.trim()).with_file_name("bin");
+        let [linker, lld] = ["wasm-component-ld", "gcc-ld/wasm-ld"]
+            .map(|tool| tools.join(tool).display().to_string());
+        let options = [
+            "--wasm-ld-path",
+            &lld,
+            "--no-entry",
+            "--component-type",
+            "wit",
+        ];
+        let files = [&object, "-o", &component];
+        succeeds(FOLDER, &linker, &[&options[..], &files].concat());
+
+        let component = fs::read(component).unwrap().into();
+        let class = Class::deploy(&server, "Score", component, "").await;
+        for (points, score) in [(3, 3), (4, 7)] {
+            let reply = class.object("o").invoke("hit", json!([points])).await;
+            assert_eq!(reply.expect(200).json(), score);
+        }
+    });
+}
+
+fn check_typescript_page(page: &str) {
+    require_program("node", &["-e", NODE_VERSION_CHECK]);
+    require_program("npm", &["--version"]);
+    check_page(page, Network::Shared);
+}
+
+fn check_python_page(page: &str) {
+    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    check_page(page, Network::Shared);
+}
+
+/// Returns the output of a command that must succeed.
+fn succeeds(folder: &str, program: &str, args: &[&str]) -> String {
+    let done = Command::new(program)
+        .args(args)
+        .current_dir(root().join(folder))
+        .output()
+        .unwrap();
+    let [out, err] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
+    assert!(done.status.success(), "{out}{err}");
+    out.into_owned()
+}

@@ -280,6 +280,7 @@ mod tests {
             .local_addr()
             .unwrap()
             .port();
+        crate::crypto_provider::install();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         client
             .get(format!("http://127.0.0.1:{port}"))
@@ -351,6 +352,7 @@ mod tests {
             // fatal alert: unexpected message
             stream.write_all(&[21, 3, 3, 0, 2, 2, 10]).await.unwrap();
         };
+        crate::crypto_provider::install();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let (response, ()) = tokio::join!(client.get(server.clone()).send(), send_alert);
         let text = Failure::Transport {

@@ -1,20 +1,16 @@
 //! Logs go to standard error; standard output is for results.
 //!
-//! A thread writes the lines, so that a slow reader of standard error does not block the server. When the
-//! queue is full, lines are dropped; the next line that is written says how many.
+//! The thread of `tracing-appender` writes the lines, so that a slow reader of standard error does not block the server. When its
+//! queue is full, lines are dropped.
 //!
 //! Fields can contain text of clients and components. Their control characters are escaped, so that they can neither forge
 //! lines nor control a terminal.
 
 use std::fmt::{self, Write as _};
-use std::io::{self, IsTerminal as _, Write as _};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::io::{self, IsTerminal as _};
 
 use oprc_types::printable::is_printable;
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -39,14 +35,6 @@ const PROTOCOL_FILTER: &str =
 
 /// Capacity of the queue.
 const LINES_MAX: usize = 8_192;
-/// Time to write the queued lines when the process ends.
-const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Guard of the logging thread. Dropping it writes the queued lines, for up to [`FLUSH_TIMEOUT`].
-pub(crate) struct Logging {
-    lines: Option<SyncSender<Vec<u8>>>,
-    thread: Option<JoinHandle<()>>,
-}
 
 /// Formats the fields of events and spans, including the message. The default escapes nothing in `%` fields.
 struct EscapedFields;
@@ -77,18 +65,19 @@ fn escape_json(line: &[u8]) -> Vec<u8> {
     (escaped.0 + "\n").into_bytes()
 }
 
-/// Puts each line into the queue, or drops it if the queue is full.
-#[derive(Clone)]
+/// Standard error, for the logging thread. Each call of `write` gets one whole line.
 struct LineWriter {
-    lines: SyncSender<Vec<u8>>,
-    dropped: Arc<AtomicU64>,
+    is_json: bool,
 }
 
 impl io::Write for LineWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.lines.try_send(line.to_vec()).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
-        }
+        let escaped = if self.is_json {
+            escape_json(line)
+        } else {
+            line.to_vec()
+        };
+        io::stderr().write_all(&zenoh_log::explain(escaped))?;
         Ok(line.len())
     }
 
@@ -97,47 +86,9 @@ impl io::Write for LineWriter {
     }
 }
 
-/// Writes lines until the queue is closed or an empty line arrives. Errors are ignored: standard error is the
-/// place to report them.
-fn write_lines(lines: &Receiver<Vec<u8>>, dropped: &AtomicU64, is_json: bool) {
-    while let Ok(line) = lines.recv() {
-        if line.is_empty() {
-            return;
-        }
-        let line = if is_json { escape_json(&line) } else { line };
-        let mut stderr = io::stderr().lock();
-        let missing = dropped.swap(0, Ordering::Relaxed);
-        if missing > 0 {
-            let _ = writeln!(
-                stderr,
-                "({missing} log lines were dropped: standard error is read too slowly)"
-            );
-        }
-        let _ = stderr.write_all(&zenoh_log::explain(line));
-    }
-}
-
-impl Drop for Logging {
-    fn drop(&mut self) {
-        let until = Instant::now() + FLUSH_TIMEOUT;
-        if let Some(lines) = self.lines.take() {
-            while lines.try_send(Vec::new()).is_err() && Instant::now() < until {
-                std::thread::sleep(Duration::from_millis(5));
-            }
-        }
-        while self
-            .thread
-            .as_ref()
-            .is_some_and(|thread| !thread.is_finished())
-            && Instant::now() < until
-        {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }
-}
-
-/// Starts logging with the filter of `--log`, of `RUST_LOG`, or the default of the command.
-pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
+/// Starts logging with the filter of `--log`, of `RUST_LOG`, or the default of the command. Dropping the guard writes the queued
+/// lines, for about a second at most.
+pub(crate) fn init(cli: &Cli) -> Result<WorkerGuard, Failure> {
     let common = &cli.common;
     let given = common
         .log
@@ -156,20 +107,15 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
         .unwrap_or(default);
     let filter = EnvFilter::try_new(format!("{PROTOCOL_FILTER},{directives}"))
         .map_err(|error| Failure::Usage(format!("{directives:?} is not a log filter: {error}")))?;
-    let (lines, queue) = sync_channel(LINES_MAX);
-    let dropped = Arc::new(AtomicU64::new(0));
-    let writer = LineWriter {
-        lines: lines.clone(),
-        dropped: dropped.clone(),
-    };
     let is_json = matches!(common.log_format, LogFormat::Json);
-    let thread = std::thread::Builder::new()
-        .name("oprc-log".into())
-        .spawn(move || write_lines(&queue, &dropped, is_json))
-        .map_err(|error| Failure::operation("starting the log thread", error))?;
+    let (writer, guard) = NonBlockingBuilder::default()
+        .buffered_lines_limit(LINES_MAX)
+        .lossy(true)
+        .thread_name("oprc-log")
+        .finish(LineWriter { is_json });
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(move || writer.clone());
+        .with_writer(writer);
     match common.log_format {
         LogFormat::Human => {
             let subscriber = subscriber
@@ -183,10 +129,7 @@ pub(crate) fn init(cli: &Cli) -> Result<Logging, Failure> {
             subscriber.with(HiddenEventFilter).init();
         }
     }
-    Ok(Logging {
-        lines: Some(lines),
-        thread: Some(thread),
-    })
+    Ok(guard)
 }
 
 #[cfg(test)]
@@ -198,20 +141,16 @@ mod tests {
 
     #[test]
     fn fields_cannot_forge_lines_or_control_a_terminal() {
-        let (lines, queue) = sync_channel(1);
-        let writer = LineWriter {
-            lines,
-            dropped: Arc::default(),
-        };
+        let log = tempfile::NamedTempFile::new().unwrap();
         let subscriber = tracing_subscriber::fmt()
-            .with_writer(move || writer.clone())
+            .with_writer(log.reopen().unwrap())
             .with_ansi(false)
             .fmt_fields(EscapedFields);
         tracing::subscriber::with_default(subscriber.finish(), || {
             let _span = tracing::info_span!("call", class = %HARMFUL).entered();
             tracing::info!(problem = %HARMFUL, "{HARMFUL}");
         });
-        let line = String::from_utf8(queue.try_recv().unwrap()).unwrap();
+        let line = std::fs::read_to_string(log.path()).unwrap();
         let line = line.strip_suffix('\n').unwrap();
         assert!(!line.contains(char::is_control), "{line:?}");
         let field = r"=a\u001b[2J\u000d\nERROR forged\u009b\u202eü";

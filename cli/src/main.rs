@@ -21,12 +21,12 @@ mod client_code;
 mod commands;
 mod completion;
 mod consistency;
+mod crypto_provider;
 mod default_data_dir;
 mod doctor;
 mod download;
 mod duration;
 mod failure;
-mod https_client;
 mod logging;
 mod manual_pages;
 mod message;
@@ -48,12 +48,12 @@ use std::process::ExitCode;
 
 use args::{Cli, Command};
 use failure::Failure;
-use oprc_allocator::Allocator;
+use mimalloc::MiMalloc;
 use tokio::runtime::{Builder, Runtime};
 
 /// A durable turn takes a sixth less processor time with mimalloc than with the C library's allocator.
 #[global_allocator]
-static ALLOCATOR: Allocator = Allocator;
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Tasks that a runtime thread runs before it polls the network. Tokio's default is 61, but a task can
 /// execute a guest for milliseconds, and rejections of an overloaded gateway must not wait for dozens of
@@ -73,22 +73,14 @@ fn main() -> ExitCode {
     if let Some(code) = oprc_host::run_as_compiler(std::env::args_os()) {
         return code;
     }
+    crypto_provider::install();
     completion::respond();
     let cli = match settings_file::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return error.report(),
     };
     let json = cli.command.wants_json();
-    let memory = cli
-        .command
-        .is_server()
-        .then(oprc_host::machine_bytes)
-        .flatten();
-    let heap_limit = memory.map(oprc_allocator::limit_fragmentation);
     let result = logging::init(&cli).and_then(|logging| {
-        if let Some(Err(error)) = heap_limit {
-            tracing::warn!(%error, "cannot reserve addresses to limit the fragmentation of the heap");
-        }
         let result = runtime().and_then(|runtime| runtime.block_on(run_with_context(cli)));
         drop(logging); // writes the queued log lines before the error below
         result

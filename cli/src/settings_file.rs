@@ -8,7 +8,7 @@
 //! server = "http://10.0.0.1:8080"
 //! [host]
 //! data-dir = "/var/lib/oprc"
-//! join = ["tls/10.0.0.2:7447", "tls/10.0.0.3:7447"]
+//! join = ["quic/10.0.0.2:7447", "quic/10.0.0.3:7447"]
 //! ```
 
 use std::ffi::OsString;

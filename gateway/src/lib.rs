@@ -1,50 +1,55 @@
-//! The gateway: a stateless server that translates HTTP requests into calls on the mesh, and their outcomes
-//! into HTTP responses. It stores no data. What it knows of the cluster comes from the mesh's directory and
-//! may be out of date; the host that receives a call decides.
+//! The gateway: a stateless axum application that translates HTTP requests into calls on the mesh. It stores no data. What it knows of
+//! the cluster comes from the mesh's directory and may be out of date; the host that receives a call decides.
 //!
-//! The path of a REST request:
-//! 1. [`server`] accepts the connection.
-//! 2. [`http`] applies CORS, traces the request, rejects those of foreign web pages, and finds resource and handler.
-//! 3. [`auth`] identifies the caller and checks its permission; [`admission`] rejects the request if the
-//!    gateway is overloaded.
-//! 4. The handler in [`handlers`] parses the request, and calls the cluster through the shared
-//!    `GatewayState`, which finds the leader and retries where that is safe.
-//! 5. [`response_buffer`] limits the memory of responses that clients have not read yet.
+//! The path of a request:
+//! 1. [`server`] accepts the connection and serves it with hyper.
+//! 2. [`routes`] lists every route with the scope that it needs, and builds the router.
+//! 3. [`layers`] trace the request, reject those of foreign web pages, identify and authorise the caller, apply the [`limits`], and
+//!    read the body.
+//! 4. The handler takes its extractors from [`http`], and calls the cluster through its [`context`], which finds the leader and
+//!    retries where that is safe.
 //!
-//! [`grpc`] and [`zenoh_api`] parse their requests into the same types and call the same functions.
-//! [`event_stream`] distributes events to subscribers, [`openapi`] generates the API documents.
+//! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and [`web_socket`]. [`grpc`] and [`zenoh_api`] parse
+//! their requests into the same types and call the same functions. [`openapi`] completes the API documents.
 #![allow(
     rustdoc::private_intra_doc_links,
     reason = "this page is a map for readers of the code"
 )]
 
-mod admission;
+mod admin;
+mod audit;
 mod auth;
 mod config;
-mod event_stream;
-mod fair_share;
+mod context;
+mod deadline;
+mod error;
+mod events;
 mod file_watcher;
 #[cfg(test)]
 mod fuzz_tests;
 mod grpc;
-mod handlers;
 mod http;
-mod internal_error_log;
-mod line_budget;
+mod layers;
+mod limits;
+mod log_budget;
+mod logs;
 mod metrics;
 mod openapi;
-mod response_buffer;
+mod rest;
+mod routes;
 mod server;
-mod shared_state;
-mod subject_shares;
+mod spans;
+mod state;
 #[cfg(test)]
 mod testing;
+mod tls;
+mod web_socket;
 mod zenoh_api;
 
 pub use auth::{Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, new_token};
+pub use config::allowed_hosts::{AllowedHosts, HostNameError};
+pub use config::cors_origins::{CorsOrigins, OriginError};
+pub use config::trusted_proxies::{ProxyNetworkError, TrustedProxies};
 pub use config::{GatewayConfig, MetricSources};
-pub use http::allowed_hosts::{AllowedHosts, HostNameError};
-pub use http::client_address::{ProxyNetworkError, TrustedProxies};
-pub use http::cors::{CorsOrigins, OriginError};
-pub use server::listener::{Gateway, GatewayError};
-pub use server::tls::{TlsError, TlsFiles};
+pub use server::{Gateway, GatewayError};
+pub use tls::{TlsError, TlsFiles};

@@ -31,6 +31,4 @@ pub use configuration::{SecretKeyError, SecretKeys};
 pub use host::{Host, HostConfig, HostError};
 #[doc(hidden)]
 pub use wasm::bench;
-pub use wasm::{
-    CompilerConfig, CompilerProgram, machine_bytes, restore_component, run_as_compiler,
-};
+pub use wasm::{CompilerConfig, CompilerProgram, restore_component, run_as_compiler};

@@ -17,10 +17,26 @@ pub struct MeshConfig {
     pub listen: Vec<String>,
     /// Zenoh endpoints to connect to. Zenoh retries without limit.
     pub connect: Vec<String>,
+    /// Host names and IP addresses by which others reach this process, besides those in `listen`. Its certificate contains them, if that is
+    /// derived from the secret.
+    pub names: Vec<String>,
     /// A Zenoh configuration file for other settings, such as TLS.
     pub zenoh_config: Option<PathBuf>,
     /// The secret that other processes must have to connect. Without one, any process can connect.
     pub secret: Option<MeshSecret>,
     /// How many open files connections with an unfinished handshake may take, if the process has few.
     pub handshakes_max: Option<usize>,
+}
+
+#[cfg(test)]
+impl MeshConfig {
+    /// A process with a secret that listens on loopback.
+    pub(crate) fn on_free_quic_port() -> Self {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        Self {
+            listen: vec![format!("quic/{}", socket.local_addr().unwrap())],
+            secret: Some(MeshSecret::parse(&"s".repeat(32)).unwrap()),
+            ..Self::default()
+        }
+    }
 }

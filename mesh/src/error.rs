@@ -11,6 +11,14 @@ pub enum MeshError {
         /// Zenoh's error.
         source: zenoh::Error,
     },
+    /// The mesh cannot use an endpoint of this kind.
+    #[error("mesh endpoint {endpoint}: {reason}")]
+    Endpoint {
+        /// The endpoint as configured.
+        endpoint: String,
+        /// Why not, and what to use instead.
+        reason: &'static str,
+    },
     /// The mesh secret could not be passed to Zenoh.
     #[error("handing the mesh secret to Zenoh: {source}")]
     Secret {

@@ -57,7 +57,7 @@ impl Mesh {
     /// Joins the mesh. Returns when the session is open; it may find other processes later.
     ///
     /// # Errors
-    /// [`MeshError::Setting`], [`MeshError::Open`] or [`MeshError::Declare`].
+    /// [`MeshError::Setting`], [`MeshError::Endpoint`], [`MeshError::Open`] or [`MeshError::Declare`].
     pub async fn open(config: MeshConfig) -> Result<Self, MeshError> {
         let node = MeshNode::join(&config).await?;
         if let Some(session) = &node.session {

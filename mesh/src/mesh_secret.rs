@@ -1,7 +1,7 @@
 //! The mesh secret. Only processes that have it can connect.
 //!
 //! Zenoh's authentication by user name and password carries it. The connecting side answers a challenge, so
-//! eavesdroppers do not see the secret. With `tcp/` endpoints, the accepting side proves nothing. With `tls/`, both sides
+//! eavesdroppers do not see the secret. With `tcp/` endpoints, the accepting side proves nothing. With `quic/`, both sides
 //! have certificates that are derived from the secret.
 
 use std::fmt;

@@ -190,7 +190,7 @@ impl HostBackup {
                 last_key,
             })
         };
-        let piece = oprc_allocator::spawn_blocking(encode).await;
+        let piece = tokio::task::spawn_blocking(encode).await;
         piece.map_err(|error| {
             Problem::new(Code::Internal, format!("reading a backup failed: {error}"))
         })?
@@ -308,7 +308,7 @@ pub(crate) async fn read_entries(
 ) -> Result<EntriesRead, Problem> {
     let group = groups.into_iter().find(|group| group.id() == read.log);
     let group = group.ok_or_else(|| unavailable("this host has no replica of the log"))?;
-    let entries = oprc_allocator::spawn_blocking(move || group.read_for_archive(&read)).await;
+    let entries = tokio::task::spawn_blocking(move || group.read_for_archive(&read)).await;
     entries
         .map_err(|error| Problem::new(Code::Internal, format!("reading a log failed: {error}")))?
 }

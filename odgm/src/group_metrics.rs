@@ -26,6 +26,8 @@ pub(super) struct GroupSnapshot {
     lag_max: u64,
     /// Entries that all replicas lack together.
     lag: u64,
+    /// The last entry that was purged from the log; 0 if none.
+    purged_index: u64,
 }
 
 impl GroupSnapshot {
@@ -52,6 +54,7 @@ impl GroupSnapshot {
             has_lost_quorum: is_leader && group.has_lost_quorum(),
             lag_max,
             lag,
+            purged_index: group.purged().unwrap_or(0),
         }
     }
 
@@ -209,6 +212,10 @@ pub(super) fn encode_grids(grids: &Grids<'_>, encoder: &mut Encoder<'_>) -> fmt:
         "1 if this host leads the partition.",
         leads,
     )?;
+    let help =
+        "The last entry that was purged from the log. A replica that lacks it needs a snapshot.";
+    let purged = each(|group| group.purged_index);
+    encoder.gauges("oprc_odgm_partition_purged_index", help, purged)?;
     let help =
         "Entries that the slowest replica lacks. On a follower, entries that are not applied here.";
     encoder.gauges(

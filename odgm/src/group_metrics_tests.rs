@@ -13,6 +13,7 @@ fn group(group: u64, is_leader: bool, lag: u64) -> GroupSnapshot {
         has_lost_quorum: false,
         lag_max: lag,
         lag,
+        purged_index: 0,
     }
 }
 

@@ -426,7 +426,7 @@ impl Odgm {
         self.tasks.wait().await;
         let state = self.context.store.state.clone();
         let writer = self.context.writer.clone();
-        let flushed = oprc_allocator::spawn_blocking(move || {
+        let flushed = tokio::task::spawn_blocking(move || {
             writer.stop();
             state.flush_through(state.sequence())
         });

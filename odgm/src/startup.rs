@@ -91,7 +91,7 @@ async fn open_store(config: OdgmConfig, poison: Poison) -> Result<Store, OdgmErr
         check_log_version(&config.data_dir)?;
         Store::open(&config, &poison)
     };
-    let opened = oprc_allocator::spawn_blocking(open).await;
+    let opened = tokio::task::spawn_blocking(open).await;
     opened.map_err(|error| OdgmError::io("open", &path)(std::io::Error::other(error)))?
 }
 

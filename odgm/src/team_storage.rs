@@ -468,7 +468,7 @@ async fn run_blocking(
 ) -> Duration {
     let begun = Instant::now();
     let odgm = odgm.clone();
-    match oprc_allocator::spawn_blocking(move || work(&odgm)).await {
+    match tokio::task::spawn_blocking(move || work(&odgm)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(%error, "cannot measure or free the disk space of teams"),
         Err(error) => tracing::warn!(%error, "the task for the disk space of teams has panicked"),

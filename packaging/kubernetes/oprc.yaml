@@ -21,7 +21,7 @@ spec:
       app.kubernetes.io/name: oprc
   policyTypes: [Ingress]
   ingress:
-    - ports: [{ port: 7447 }] # the mesh
+    - ports: [{ port: 7447, protocol: UDP }] # the mesh
       from:
         - podSelector:
             matchExpressions:
@@ -69,32 +69,6 @@ spec:
       app.kubernetes.io/instance: oprc
       app.kubernetes.io/component: host
 ---
-# Source: oprc/templates/mesh-tls.yaml
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: oprc-mesh
-  labels:
-    app.kubernetes.io/name: oprc
-    app.kubernetes.io/instance: oprc
-    app.kubernetes.io/component: mesh
-data:
-  # Processes also connect to addresses that they learn of, which are not in certificates. So any certificate of the authority is accepted:
-  # use one that signs for this mesh only.
-  zenoh.json5: |
-    {
-      transport: { link: {
-        protocols: ["tls"],
-        tls: {
-          enable_mtls: true,
-          verify_name_on_connect: false,
-          root_ca_certificate: "/etc/oprc/mesh/ca.crt",
-          listen_certificate: "/etc/oprc/mesh/tls.crt", listen_private_key: "/etc/oprc/mesh/tls.key",
-          connect_certificate: "/etc/oprc/mesh/tls.crt", connect_private_key: "/etc/oprc/mesh/tls.key",
-        },
-      } },
-    }
----
 # Source: oprc/templates/gateways.yaml
 apiVersion: v1
 kind: Service
@@ -131,7 +105,7 @@ spec:
     app.kubernetes.io/instance: oprc
     app.kubernetes.io/component: host
   ports:
-    - { name: mesh, port: 7447 }
+    - { name: mesh, port: 7447, protocol: UDP }
 ---
 # Source: oprc/templates/gateways.yaml
 apiVersion: apps/v1
@@ -185,16 +159,14 @@ spec:
             - --auth
             - --root-key-file=/etc/oprc/secret/root-key
             - --mesh-secret-file=/etc/oprc/secret/mesh-secret
-            - --zenoh-config=/etc/oprc/mesh/zenoh.json5
-            - --join=tls/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tls/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tls/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=quic/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=quic/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=quic/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - { name: OPRC_MAX_CONNECTIONS, value: "1024" }
             - { name: OPRC_MAX_STREAMS, value: "768" }
-            - { name: OPRC_RESPONSE_BUFFER_MIB, value: "64" }
           ports:
             - { name: http, containerPort: 8080 }
           lifecycle:
@@ -219,7 +191,6 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: secret, mountPath: /etc/oprc/secret }
-            - { name: mesh, mountPath: /etc/oprc/mesh }
       volumes:
         - name: secret
           secret:
@@ -228,12 +199,6 @@ spec:
             items:
               - { key: mesh-secret, path: mesh-secret }
               - { key: root-key, path: root-key }
-        - name: mesh
-          projected:
-            defaultMode: 0440
-            sources:
-              - configMap: { name: oprc-mesh }
-              - secret: { name: oprc-mesh-tls }
 ---
 # Source: oprc/templates/hosts.yaml
 apiVersion: apps/v1
@@ -296,13 +261,12 @@ spec:
             - host
             - --data-dir=/var/lib/oprc/data
             - --health-listen=0.0.0.0:8081
-            - --mesh-listen=tls/$(POD_NAME).oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --mesh-listen=quic/$(POD_NAME).oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
             - --bootstrap-expect=3
             - --mesh-secret-file=/etc/oprc/secret/mesh-secret
-            - --zenoh-config=/etc/oprc/mesh/zenoh.json5
-            - --join=tls/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tls/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
-            - --join=tls/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=quic/oprc-host-0.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=quic/oprc-host-1.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
+            - --join=quic/oprc-host-2.oprc-mesh.$(POD_NAMESPACE).svc.cluster.local:7447
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -313,7 +277,7 @@ spec:
             - name: TOKIO_WORKER_THREADS
               value: "4"
           ports:
-            - { name: mesh, containerPort: 7447 }
+            - { name: mesh, containerPort: 7447, protocol: UDP }
             - { name: health, containerPort: 8081 }
           startupProbe: # a host first replays the end of its log
             httpGet: { path: /healthz, port: health }
@@ -340,19 +304,12 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/oprc }
             - { name: secret, mountPath: /etc/oprc/secret }
-            - { name: mesh, mountPath: /etc/oprc/mesh }
       volumes:
         - name: secret
           secret:
             secretName: oprc
             defaultMode: 0440
             items: [{ key: mesh-secret, path: mesh-secret }]
-        - name: mesh
-          projected:
-            defaultMode: 0440
-            sources:
-              - configMap: { name: oprc-mesh }
-              - secret: { name: oprc-mesh-tls }
   volumeClaimTemplates:
     - metadata:
         name: data

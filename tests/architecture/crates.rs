@@ -13,28 +13,15 @@ use crate::source_files::{is_in_workspace, with_extension};
 
 /// Each crate of the workspace with the crates of the workspace that it may use.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("oprc-allocator", &[]),
     ("oprc-types", &[]),
     ("oprc-tls", &[]),
     ("oprc-test-runner", &[]),
-    ("oprc-telemetry", &["oprc-allocator", "oprc-types"]),
-    (
-        "oprc-mesh",
-        &["oprc-allocator", "oprc-types", "oprc-telemetry"],
-    ),
-    (
-        "oprc-odgm",
-        &[
-            "oprc-allocator",
-            "oprc-types",
-            "oprc-telemetry",
-            "oprc-mesh",
-        ],
-    ),
+    ("oprc-telemetry", &["oprc-types"]),
+    ("oprc-mesh", &["oprc-types", "oprc-telemetry"]),
+    ("oprc-odgm", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
     (
         "oprc-host",
         &[
-            "oprc-allocator",
             "oprc-types",
             "oprc-tls",
             "oprc-telemetry",
@@ -44,18 +31,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "oprc-gateway",
-        &[
-            "oprc-allocator",
-            "oprc-types",
-            "oprc-tls",
-            "oprc-telemetry",
-            "oprc-mesh",
-        ],
+        &["oprc-types", "oprc-tls", "oprc-telemetry", "oprc-mesh"],
     ),
     (
         "oprc",
         &[
-            "oprc-allocator",
             "oprc-types",
             "oprc-tls",
             "oprc-telemetry",
@@ -65,15 +45,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "oprc-gateway",
         ],
     ),
-    (
-        "oprc-tests",
-        &[
-            "oprc-allocator",
-            "oprc-types",
-            "oprc-telemetry",
-            "oprc-mesh",
-        ],
-    ),
+    ("oprc-tests", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
 ];
 
 /// Dependencies that only some crates may name.

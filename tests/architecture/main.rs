@@ -22,7 +22,6 @@ fn assert_none(found: &[String]) {
 #[test]
 fn files_import_in_one_direction() {
     let crates = [
-        "allocator",
         "types",
         "telemetry",
         "mesh",

@@ -47,7 +47,7 @@ fn no_unfinished_work_is_marked() {
     assert_none(&found);
 }
 
-/// Besides the allocator, the program sets an environment variable before it has threads, and the host loads code that it compiled itself.
+/// The program sets an environment variable before it has threads, and the host loads code that it compiled itself.
 #[test]
 fn only_listed_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
@@ -55,15 +55,7 @@ fn only_listed_files_may_use_unsafe() {
         .into_iter()
         .filter(|path| is_in_workspace(path) && fs::read_to_string(path).unwrap().contains(&lint))
         .collect();
-    let expected = [
-        "allocator/src/c_library.rs",
-        "allocator/src/lib.rs",
-        "allocator/src/overflow_heap.rs",
-        "allocator/src/size_classes.rs",
-        "allocator/src/thread_pages.rs",
-        "cli/src/main.rs",
-        "host/src/wasm/compiled_cache.rs",
-    ];
+    let expected = ["cli/src/main.rs", "host/src/wasm/compiled_cache.rs"];
     assert_eq!(allowed, expected.map(|path| root().join(path)));
 }
 
@@ -109,7 +101,7 @@ pub(crate) fn with_extension(extension: &str) -> Vec<PathBuf> {
             let path = entry.unwrap().path();
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             if path.is_dir() {
-                let is_foreign = ["target", "node_modules", "vendor"].contains(&name.as_str());
+                let is_foreign = ["target", "node_modules"].contains(&name.as_str());
                 let is_skipped = is_foreign || name.starts_with('.') || path.is_symlink();
                 if !is_skipped {
                     folders.push(path);

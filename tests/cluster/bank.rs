@@ -22,6 +22,11 @@ fn atomic_transfers() {
     run(transfers(TransferKind::Atomic, Plan::of(HOSTS)));
 }
 
+#[test]
+fn durable_transfers_over_quic() {
+    run(transfers(TransferKind::Durable, Plan::of(HOSTS).quic()));
+}
+
 /// With three logs, some pairs of partitions share a log, and others do not.
 mod long_suite {
     use super::{HOSTS, Plan, TransferKind, run, transfers};

@@ -74,7 +74,12 @@ fn under_sigkill() {
 }
 
 mod long_suite {
-    use super::{HOSTS, Plan, kill_hosts, run, under};
+    use super::{HOSTS, Plan, kill_hosts, run, under, under_partitions};
+
+    #[test]
+    fn under_partitions_of_quic_links() {
+        under_partitions(Plan::of(HOSTS).cuttable().quic());
+    }
 
     #[test]
     fn under_sigkill_with_several_logs() {
@@ -110,7 +115,10 @@ fn under_pauses_longer_than_the_lease() {
 
 #[test]
 fn under_partitions_of_every_shape() {
-    let plan = Plan::of(HOSTS).cuttable();
+    under_partitions(Plan::of(HOSTS).cuttable());
+}
+
+fn under_partitions(plan: Plan) {
     run(under(
         "under_partitions",
         plan,

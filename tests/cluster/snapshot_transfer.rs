@@ -5,14 +5,19 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use oprc_tests::metrics::Metrics;
 use oprc_tests::{
-    Call, Class, Cluster, Consistency, Ledger, Party, Plan, eventually, guests, run, seed,
+    Call, Class, Cli, Cluster, Consistency, Ledger, Party, Plan, eventually, guests, run, seed,
+    write_secret,
 };
 use rand::Rng as _;
+use serde_json::json;
 use tokio::task::JoinSet;
 
 const OBJECTS: usize = 160;
 const BYTES: usize = 64 * 1024;
+/// More than a log has after a test has opened its ledger.
+const PURGED_ENTRIES_MIN: u64 = 200;
 
 /// The value of an object's field: large, unique and incompressible.
 fn content(number: usize) -> Bytes {
@@ -45,15 +50,40 @@ pub(crate) async fn fill(class: &Class, objects: Range<usize>) {
     writers.join_all().await;
 }
 
-/// Writes until the hosts purge the start of their log: a checkpoint follows 24 MiB, and it keeps the last 1,024 entries.
-async fn outgrow_the_log(class: &Class) {
-    // one after another, so that each write is an entry
-    for number in 0..1_100 {
+/// Starts three hosts that can be cut off. They are not on loopback then, so their metrics need a key, which needs authentication.
+async fn start(host_args: &[&str]) -> Cluster {
+    let place = tempfile::tempdir().unwrap();
+    let token = Cli::run(&["key", "token"], place.path(), &[], None)
+        .await
+        .ok();
+    let file = place.path().join("root");
+    write_secret(&file, &token);
+    let plan = Plan::of(3).gateways(2).cuttable().host_args(host_args);
+    let plan = plan.gateway_args(&["--auth", "--root-key-file", file.to_str().unwrap()]);
+    plan.token(token.trim()).start().await
+}
+
+/// Writes until the running hosts have purged the start of their log, and with it all that a stopped host lacks first.
+async fn outgrow_the_log(cluster: &Cluster, class: &Class) {
+    let key = json!({ "name": "metrics", "scopes": ["metrics"] });
+    let key = class.http.post("/api/v1/keys").json(&key).send().await;
+    let key = key.expect(201).json();
+    // A checkpoint keeps the last 1,024 entries. One write after another, so that each is an entry.
+    for number in 0..1_100 + PURGED_ENTRIES_MIN {
         let put = class.object("small").field("PUT", "n");
         put_until_stored(put.octets(number.to_string())).await;
     }
+    // A checkpoint follows 24 MiB. It runs in the background, and a leader purges only while it sends nothing to the stopped host.
     for _ in 0..3 {
         fill(class, 0..OBJECTS).await;
+    }
+    for host in cluster.running() {
+        eventually("the log is purged", || async {
+            let metrics = Metrics::of(&cluster.health(host).with_key(key["token"].as_str()?)).await;
+            let purged = metrics.sum("oprc_odgm_partition_purged_index", &[("partition", "0")]);
+            (purged >= PURGED_ENTRIES_MIN).then_some(())
+        })
+        .await;
     }
 }
 
@@ -119,15 +149,10 @@ fn wiped_host_is_rebuilt_under_load() {
     run(async {
         let mut rng = seed::rng("wiped_host_is_rebuilt_under_load");
         // a host that does not return with its node id is replaced soon
-        let cluster = Plan::of(3)
-            .gateways(2)
-            .cuttable()
-            .host_args(&["--replace-after", "3s"])
-            .start()
-            .await;
+        let cluster = start(&["--replace-after", "3s"]).await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
-        outgrow_the_log(&class).await;
+        outgrow_the_log(&cluster, &class).await;
         let ledger = Ledger::open(&cluster).await;
         let load = ledger.load(&cluster.gateways()[0], 6);
         let host = rng.random_range(0..3);
@@ -156,13 +181,13 @@ fn wiped_host_is_rebuilt_under_load() {
 fn lagging_host_catches_up_under_load() {
     run(async {
         let mut rng = seed::rng("lagging_host_catches_up_under_load");
-        let cluster = Plan::of(3).gateways(2).cuttable().start().await;
+        let cluster = start(&[]).await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let host = rng.random_range(0..3);
         let ledger = Ledger::open(&cluster).await;
         cluster.kill(Party::Host(host));
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
-        outgrow_the_log(&class).await;
+        outgrow_the_log(&cluster, &class).await;
         let load = ledger.load(&cluster.gateways()[0], 6);
         ledger.progress(100).await;
         cluster.start_host(host).await;

@@ -1,11 +1,11 @@
 //! What the tests of overload share: floods of calls, and an object that sleeps meanwhile.
 
-use oprc_tests::{Class, Http, Server, eventually};
+use oprc_tests::{Class, Http, Reply, Server};
 use oprc_types::error::Code;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// The concurrency limit of a gateway.
+/// The default limit of a gateway on the concurrent calls of one class.
 pub(crate) const GATEWAY_CALLS_MAX: usize = 1024;
 /// Concurrent calls on one HTTP/2 connection. Servers allow somewhat more.
 const PER_CONNECTION: usize = 100;
@@ -70,28 +70,19 @@ pub(crate) async fn asleep(server: &Server, class: &Class) -> tokio::task::JoinH
     nap
 }
 
-/// Fills all slots of the gateway with calls that wait for the sleeping object. The returned task ends with the last of them.
-pub(crate) async fn fill_gateway(server: &Server, class: &Class) -> tokio::task::JoinHandle<()> {
-    let flooded = tokio::spawn({
-        let class = class.clone();
-        let http = server.http();
-        async move { flood(&[http], &class, "add", GATEWAY_CALLS_MAX + 50).await }
-    });
-    let refills = std::sync::Mutex::new(JoinSet::new());
-    eventually("the gateway is full", || async {
-        let reply = class.object("other").invoke("value", json!({})).await;
-        if reply.status == 429 {
-            return Some(());
-        }
-        // this call may have had the last slot while the gateway rejected the rest of the flood
-        let call = class.object("o").method("add").json(&json!({ "by": 1 }));
-        let call = call.header("x-request-timeout-ms", 60_000);
-        refills.lock().unwrap().spawn(call.send());
-        None
-    })
-    .await;
-    tokio::spawn(async move {
-        flooded.await.unwrap();
-        refills.into_inner().unwrap().join_all().await;
-    })
+/// The value of `--max-concurrency` for [`fill_class`].
+pub(crate) const FEW_CALLS: usize = 64;
+
+/// Occupies all [`FEW_CALLS`] slots of a [`SLEEPY`] class for a minute, or until the returned calls are dropped.
+pub(crate) async fn fill_class(class: &Class) -> JoinSet<Reply> {
+    let nap = class
+        .object("o")
+        .method("nap")
+        .json(&json!({ "ms": 60_000 }));
+    let nap = nap.header("x-request-timeout-ms", 120_000);
+    let mut naps: JoinSet<_> = (0..=FEW_CALLS).map(|_| nap.clone().send()).collect();
+    // one call is too many, and is rejected only after all others were admitted
+    let rejected = naps.join_next().await.unwrap().unwrap();
+    rejected.problem(Code::Overloaded);
+    naps
 }

@@ -79,7 +79,7 @@ mod long_suite {
             program
                 .current_dir(server.scratch())
                 .env("no_proxy", "127.0.0.1");
-            let done = oprc_allocator::spawn_blocking(move || program.output())
+            let done = tokio::task::spawn_blocking(move || program.output())
                 .await
                 .unwrap()
                 .unwrap();

@@ -330,7 +330,7 @@ async fn listings(server: Server) {
     for (bytes, is_allowed) in [
         (OBJECT_ID_BYTES_MAX, true),
         (OBJECT_ID_BYTES_MAX + 1, false),
-        (16 * 1024 * 1024, false),
+        (64 * 1024, false),
     ] {
         let list = pb::ListRequest {
             after: "p".repeat(bytes),

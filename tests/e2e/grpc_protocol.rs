@@ -83,11 +83,8 @@ async fn health(server: Server) {
         health.check(unknown.clone()).await.unwrap_err().code(),
         Code::NotFound
     );
-    let mut watched = health.watch(unknown).await.unwrap().into_inner();
-    assert_eq!(
-        watched.message().await.unwrap().unwrap().status(),
-        ServingStatus::ServiceUnknown
-    );
+    let watched = health.watch(unknown).await;
+    assert_eq!(watched.unwrap_err().code(), Code::NotFound);
 }
 
 async fn reflection(server: Server) {

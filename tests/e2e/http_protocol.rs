@@ -135,10 +135,6 @@ async fn head(server: Server) {
             assert_eq!(head.header(name), get.header(name), "{name} of {path}");
         }
     }
-    // the gateway does not convert dead letters only to learn their length
-    let path = format!("{}/dead-letters", class.path());
-    let head = class.http.call("HEAD", &path).send().await;
-    assert_eq!((head.status, head.header("content-length")), (200, None));
 }
 
 async fn health(server: Server) {

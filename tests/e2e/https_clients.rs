@@ -19,20 +19,17 @@ async fn https_server(intermediates: usize) -> (Server, String, String) {
 }
 
 #[test]
-fn server_of_a_component_can_send_ten_intermediate_certificates() {
+fn component_is_downloaded_over_https() {
     run(async {
+        let (server, url, ca) = https_server(1).await;
+        let gateway = url.trim_end_matches("/healthz");
+        let args = [
+            "deploy", &url, "--class", "Remote", "--server", gateway, "--ca", &ca,
+        ];
+        let env = [("SSL_CERT_FILE", ca.as_str())];
+        let error = Cli::run(&args, server.scratch(), &env, None).await.fails(1);
         // the document that arrives is no component
-        for (intermediates, expected) in [(10, "WebAssembly"), (11, "11 intermediate certificates")]
-        {
-            let (server, url, ca) = https_server(intermediates).await;
-            let gateway = url.trim_end_matches("/healthz");
-            let args = [
-                "deploy", &url, "--class", "Remote", "--server", gateway, "--ca", &ca,
-            ];
-            let env = [("SSL_CERT_FILE", ca.as_str())];
-            let error = Cli::run(&args, server.scratch(), &env, None).await.fails(1);
-            assert!(error.contains(expected), "{error}");
-        }
+        assert!(error.contains("WebAssembly"), "{error}");
     });
 }
 

@@ -1,15 +1,17 @@
 //! Uploads: the HTTP handler of a class with `upload_mib` reads a body while the client sends it.
 
+use std::io;
+
 use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
-use h2_upstream::Reason;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper::{Request, Response, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use oprc_tests::raw_http::{FrameType, Http2Request};
 use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, run};
 use oprc_types::error::Code;
 use oprc_types::limits::{KIB, MIB};
@@ -30,11 +32,10 @@ embedded!(
 
 const MANIFEST: &str =
     "[class.limits]\npayload_kib = 64\nupload_mib = 1\ncpu_ms = 10000\nwall_ms = 60000\n";
-/// More than the minimum data rate requires for ten seconds.
 const PIECE_BYTES: usize = 4 * KIB;
 
 /// The body of a request without a length. Dropping it ends the body.
-struct BodyWriter(mpsc::UnboundedSender<Result<Bytes, h2_upstream::Error>>);
+struct BodyWriter(mpsc::UnboundedSender<Result<Bytes, io::Error>>);
 
 impl BodyWriter {
     fn send(&self, bytes: Vec<u8>) {
@@ -43,8 +44,10 @@ impl BodyWriter {
     }
 
     /// Resets the stream on HTTP/2, and closes the connection on HTTP/1.1.
-    fn abort(&self, reason: Reason) {
-        self.0.unbounded_send(Err(reason.into())).unwrap();
+    fn abort(&self) {
+        self.0
+            .unbounded_send(Err(io::Error::other("aborted")))
+            .unwrap();
     }
 }
 
@@ -54,7 +57,7 @@ type PendingResponse = BoxFuture<'static, hyper::Result<Response<Incoming>>>;
 async fn begin(class: &Class, version: Version, path: &str) -> (BodyWriter, PendingResponse) {
     let address = class.http.address();
     let io = TokioIo::new(TcpStream::connect(address).await.unwrap());
-    let (sender, pieces) = mpsc::unbounded::<Result<Bytes, h2_upstream::Error>>();
+    let (sender, pieces) = mpsc::unbounded::<Result<Bytes, io::Error>>();
     let body = StreamBody::new(pieces.map(|piece| piece.map(Frame::data)));
     let mut request = Request::builder()
         .method("POST")
@@ -166,13 +169,18 @@ async fn handler_responds_while_the_client_sends(server: Server) {
 
 async fn aborted_upload_is_an_error_for_the_handler(server: Server) {
     let class = web(&server, MANIFEST).await;
-    for (version, reason, id) in [
-        (Version::HTTP_11, Reason::CANCEL, "closed"),
-        (Version::HTTP_2, Reason::CANCEL, "cancelled"),
-        (Version::HTTP_2, Reason::NO_ERROR, "reset"),
-    ] {
+    for (version, id) in [(Version::HTTP_11, "closed"), (Version::HTTP_2, "failed")] {
         let pipe = Pipe::open(&class, version, &pipe_path(&class, id)).await;
-        pipe.writer.abort(reason);
+        pipe.writer.abort();
+        assert_eq!(end_for_handler(&class, id).await, "broken", "{id}");
+    }
+    // a reset with `CANCEL` or `NO_ERROR` is no regular end either (RFC 9113, section 7)
+    for (code, id) in [(8_u32, "cancelled"), (0, "reset")] {
+        let path = at(&class, &pipe_path(&class, id));
+        let mut request = Http2Request::post(class.http.address(), &path, "text/plain").await;
+        request.send(FrameType::Data, &[0; PIECE_BYTES]).await;
+        request.skip_to(FrameType::Data).await;
+        request.send(FrameType::Reset, &code.to_be_bytes()).await;
         assert_eq!(end_for_handler(&class, id).await, "broken", "{id}");
     }
 }

@@ -239,9 +239,8 @@ fn revoked_key_ends_the_connection() {
     });
 }
 
-/// The streams of a key are woken in batches. Each message here fills several of them.
 #[test]
-fn paced_streams_of_a_key_get_all_messages_in_order() {
+fn sockets_of_a_key_get_all_messages_in_order() {
     const SOCKETS: usize = 12;
     run(async {
         let (server, root) = closed(Kind::Embedded).await;

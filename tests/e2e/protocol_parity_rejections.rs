@@ -101,6 +101,10 @@ async fn missing_key_or_scope_is_rejected_alike(kind: Kind) {
 fn overloaded_gateway_rejects_alike() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
+        server.set_ingress_args(&[
+            "--max-concurrency",
+            &crate::call_floods::FEW_CALLS.to_string(),
+        ]);
         server.accept_zenoh_queries();
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -112,8 +116,7 @@ fn overloaded_gateway_rejects_alike() {
         )
         .await;
         let protocols = Protocols::of(&server, None).await;
-        let nap = crate::call_floods::asleep(&server, &class).await;
-        let flooded = crate::call_floods::fill_gateway(&server, &class).await;
+        let mut naps = crate::call_floods::fill_class(&class).await;
         let problem = common_problem(
             &protocols,
             &plain(&class.name, Some(("add", json!({ "by": 1 })))),
@@ -123,9 +126,7 @@ fn overloaded_gateway_rejects_alike() {
             (&problem["code"], &problem["outcome"]),
             (&json!("overloaded"), &json!("not-run"))
         );
-        assert!(!nap.is_finished(), "it was full all the while");
-        nap.await.unwrap();
-        flooded.await.unwrap();
+        assert!(naps.try_join_next().is_none(), "it was full all the while");
     });
 }
 

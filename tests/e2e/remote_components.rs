@@ -51,6 +51,8 @@ fn add_image(registry: &FileServer, tag: &str, file: impl Fn(Bytes) -> ServedFil
     let component = guests::counter();
     let manifest = image_manifest(b"{}", &component);
     let manifest_digest = digest(&manifest);
+    // a client learns here how to log in
+    registry.put("/v2/", file(Bytes::new()));
     registry.put(
         format!("{REPOSITORY}/blobs/{}", digest(&component)),
         file(component),
@@ -187,8 +189,8 @@ fn changed_image_is_rejected() {
             "{error}"
         );
 
-        let index =
-            json!({ "schemaVersion": 2, "manifests": [{ "digest": manifest }] }).to_string();
+        let entry = json!({ "mediaType": IMAGE_MANIFEST, "digest": manifest, "size": 1 });
+        let index = json!({ "schemaVersion": 2, "manifests": [entry] }).to_string();
         registry.put(
             format!("{REPOSITORY}/manifests/all"),
             ServedFile::Content(index.into()),
@@ -218,7 +220,7 @@ fn private_image_needs_a_login() {
             content,
         });
         let token = json!({ "token": "abc" }).to_string();
-        let token_path = "/token?service=tests&scope=repository%3Aacme%2Fcounter%3Apull";
+        let token_path = "/token?scope=repository%3Aacme%2Fcounter%3Apull&service=tests";
         registry.put(token_path, protected("me", "secret")(token.into()));
         let image = format!("oci://{address}/acme/counter:1");
 
@@ -309,23 +311,16 @@ fn password_is_not_sent_to_another_server() {
 
 #[test]
 fn redirects_are_limited() {
-    const REDIRECTS_MAX: usize = 5;
     run(async {
         let server = Server::shared(Kind::Embedded).await;
         let web = FileServer::new().await;
-        web.put("/0", ServedFile::Content(guests::counter()));
-        for redirects in 1..=REDIRECTS_MAX + 1 {
-            web.put(
-                format!("/{redirects}"),
-                ServedFile::Redirect(format!("/{}", redirects - 1)),
-            );
-        }
-        let url = |redirects: usize| format!("http://{}/{redirects}", web.address());
-        deploy(&server, &url(REDIRECTS_MAX), &[], &[]).await.ok();
-        let error = deploy(&server, &url(REDIRECTS_MAX + 1), &[], &[])
-            .await
-            .fails(1);
-        assert!(error.contains("more than 5 redirects"), "{error}");
+        web.put("/counter.wasm", ServedFile::Content(guests::counter()));
+        web.put("/latest", ServedFile::Redirect("/counter.wasm".to_owned()));
+        web.put("/loop", ServedFile::Redirect("/loop".to_owned()));
+        let url = |path: &str| format!("http://{}/{path}", web.address());
+        deploy(&server, &url("latest"), &[], &[]).await.ok();
+        let error = deploy(&server, &url("loop"), &[], &[]).await.fails(1);
+        assert!(error.contains("too many redirects"), "{error}");
     });
 }
 
@@ -382,29 +377,24 @@ fn size_of_a_download_is_limited() {
 }
 
 #[test]
-fn size_of_an_image_manifest_is_limited() {
-    const BYTES_MAX: usize = 4 * 1024 * 1024;
+fn size_of_the_component_of_an_image_is_limited() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;
         let registry = FileServer::new().await;
         add_image(&registry, "1", ServedFile::Content);
-        for (tag, bytes) in [("largest", BYTES_MAX), ("larger", BYTES_MAX + 1)] {
-            let mut manifest = image_manifest(b"{}", &guests::counter()).to_vec();
-            manifest.resize(bytes, b' ');
-            registry.put(
-                format!("{REPOSITORY}/manifests/{tag}"),
-                ServedFile::Content(manifest.into()),
-            );
-        }
-        let image = format!("oci://{}/acme/counter", registry.address());
-        deploy(&server, &format!("{image}:largest"), &[], &[])
-            .await
-            .ok();
-        let error = deploy(&server, &format!("{image}:larger"), &[], &[])
-            .await
-            .fails(1);
+        let origin = HttpOrigin::new().await;
+        registry.put(
+            format!("{REPOSITORY}/blobs/{}", digest(&guests::counter())),
+            ServedFile::Redirect(format!(
+                "{}/chunked/{}",
+                origin.url(),
+                COMPONENT_BYTES_MAX + 1
+            )),
+        );
+        let image = format!("oci://{}/acme/counter:1", registry.address());
+        let error = deploy(&server, &image, &[], &[]).await.fails(1);
         assert!(
-            error.contains(&format!("more than {BYTES_MAX} bytes")),
+            error.contains(&format!("more than {COMPONENT_BYTES_MAX} bytes")),
             "{error}"
         );
     });

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use oprc_tests::{Cli, Kind, Process, Server, embedded, eventually, free_port, run};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -254,7 +253,7 @@ fn client_certificates_require_a_mesh_secret() {
         let temp = tempfile::tempdir().unwrap();
         let settings = json!({ "transport": { "link": { "tls": { "enable_mtls": true } } } });
         fs::write(temp.path().join("mesh.json5"), settings.to_string()).unwrap();
-        for role in ["up", "gateway --join tls/127.0.0.1:1"] {
+        for role in ["up", "gateway --join quic/127.0.0.1:1"] {
             let line = format!(
                 "{role} --zenoh-config mesh.json5 --tls-cert a.pem --tls-key a.key --tls-client-ca ca.pem"
             );
@@ -271,62 +270,37 @@ fn client_certificates_require_a_mesh_secret() {
 embedded!(certificates_are_replaced);
 
 #[test]
-fn mesh_logs_explain_a_refused_secret_and_omit_harmless_events() {
+fn mesh_logs_explain_a_refused_secret() {
     run(async {
         let temp = tempfile::tempdir().unwrap();
-        let authority = Authority::new(temp.path(), "mesh");
-        let files = Files::new(temp.path());
-        files.put(authority.issue());
-        let tls = json!({
-            "root_ca_certificate": authority.file, "listen_certificate": files.cert, "listen_private_key": files.key,
-        });
-        let config = temp.path().join("zenoh.json5");
-        let settings = json!({ "transport": { "link": { "tls": tls } } });
-        fs::write(&config, settings.to_string()).unwrap();
-        let spawn = |name: &str, line: String| {
-            let config = ["--zenoh-config", config.to_str().unwrap()];
-            let args: Vec<_> = line.split(' ').chain(config).map(str::to_owned).collect();
-            Process::spawn(name, &args, &temp.path().join(name))
+        let spawn = |name: String, line: String| {
+            let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            Process::spawn(&name, &args, &temp.path().join(&name))
         };
-        let address = format!("127.0.0.1:{}", free_port());
+        let tcp = format!("tcp/127.0.0.1:{}", free_port());
+        let quic = format!("quic/127.0.0.1:{}", free_port());
         let secret = |letter: &str| format!("--mesh-secret {}", letter.repeat(32));
-        let line = format!("router --mesh-listen tls/{address} {}", secret("a"));
-        let mut router = spawn("router", line);
-        let connect = || async { TcpStream::connect(&address).await.ok() };
-        let mut probe = eventually("the router listens", connect).await;
-        probe.shutdown().await.unwrap();
-        // It ends when the router has given up the handshake, perhaps with a reset.
-        let _ = probe.read_to_end(&mut Vec::new()).await;
-
-        let began = Instant::now();
-        for _ in 0..100 {
-            let mut stranger = TcpStream::connect(&address).await.unwrap();
-            stranger.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
-            let _ = stranger.read_to_end(&mut Vec::new()).await;
-        }
-        let warnings_max = usize::try_from(began.elapsed().as_secs()).unwrap() + 2;
-
-        let join = format!("gateway --listen 127.0.0.1:0 --join tls/{address}");
-        let wrong = spawn("wrong", format!("{join} {}", secret("b")));
-        let missing = spawn("missing", join);
-        for gateway in [wrong, missing] {
-            for text in [
-                "probably refused the mesh secret",
+        let line = format!("router --mesh-listen {tcp},{quic} {}", secret("a"));
+        let _router = spawn("router".into(), line);
+        let refused = "probably refused the mesh secret";
+        let cases = [
+            (format!("{tcp} {}", secret("b")), refused),
+            (tcp, refused),
+            (
+                format!("{quic} {}", secret("b")),
                 "but no connection succeeds",
-            ] {
-                eventually(text, || async {
-                    gateway.log().contains(text).then_some(())
-                })
-                .await;
-            }
+            ),
+        ];
+        for (number, (join, text)) in cases.into_iter().enumerate() {
+            let line = format!("gateway --listen 127.0.0.1:0 --join {join}");
+            let gateway = spawn(format!("gateway{number}"), line);
+            eventually(text, || async {
+                gateway.log().contains(text).then_some(())
+            })
+            .await;
             let log = gateway.log();
             assert!(!log.contains("Scouting delay"), "{log}");
         }
-        router.kill();
-        let log = router.log();
-        assert!(!log.contains("handshake eof"), "{log}");
-        let warnings = log.matches("TLS handshake with").count();
-        assert!((1..=warnings_max).contains(&warnings), "{log}");
     });
 }
 
@@ -356,7 +330,8 @@ fn log_warns_of_an_unencrypted_mesh_and_has_no_secret() {
         let folder = tempfile::tempdir().unwrap();
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
-        for (protocol, warns) in [("tcp", true), ("tls", false)] {
+        let _taken_for_quic = std::net::UdpSocket::bind(("127.0.0.1", port)).unwrap();
+        for (protocol, warns) in [("tcp", true), ("quic", false)] {
             let listen = format!("{protocol}/0.0.0.0:{port}");
             let args = ["router", "--log", "trace", "--mesh-listen", &listen];
             let env = [("OPRC_MESH_SECRET", SECRET)];

@@ -43,7 +43,7 @@ async fn only_sampled_calls_begin_a_trace(kind: Kind) {
 /// Enough calls to overflow the queue of spans.
 const MANY: u64 = 4_000;
 
-async fn calls_succeed_without_a_working_collector(kind: Kind, endpoint: &str, hangs: bool) {
+async fn calls_succeed_without_a_working_collector(kind: Kind, endpoint: &str) {
     let server = traced(kind, endpoint, "1").await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&server, "Traced", guests::counter(), "").await;
@@ -62,11 +62,8 @@ async fn calls_succeed_without_a_working_collector(kind: Kind, endpoint: &str, h
     while let Some(done) = calls.join_next().await {
         done.unwrap();
     }
-    // the log has one line for each kind of failure, not for each span
+    // the log has one line for the outage, not one for each batch
     server.logged(&["spans could not be sent"]).await;
-    if hangs {
-        server.logged(&["spans were dropped"]).await; // a refused connection builds no queue
-    }
     let count = server
         .host_log()
         .lines()
@@ -78,12 +75,8 @@ async fn calls_succeed_without_a_working_collector(kind: Kind, endpoint: &str, h
 }
 
 async fn dead_collector_fails_no_call(kind: Kind) {
-    calls_succeed_without_a_working_collector(
-        kind,
-        &format!("http://127.0.0.1:{}", free_port()),
-        false,
-    )
-    .await;
+    calls_succeed_without_a_working_collector(kind, &format!("http://127.0.0.1:{}", free_port()))
+        .await;
 }
 
 async fn hanging_collector_fails_no_call(kind: Kind) {
@@ -96,7 +89,7 @@ async fn hanging_collector_fails_no_call(kind: Kind) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     });
-    calls_succeed_without_a_working_collector(kind, &endpoint, true).await;
+    calls_succeed_without_a_working_collector(kind, &endpoint).await;
     hanging.abort();
 }
 

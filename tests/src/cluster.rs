@@ -72,9 +72,9 @@ impl Cluster {
     fn prepare(plan: Plan) -> Self {
         let dir = Place::new();
         let links = if plan.cuttable {
-            Links::cuttable(dir.path())
+            Links::cuttable(plan.protocol, dir.path())
         } else {
-            Links::open()
+            Links::open(plan.protocol)
         };
         if plan.router {
             links.add(Party::Router);

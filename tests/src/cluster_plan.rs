@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::links::Protocol;
 use crate::oprc;
 
 /// The lease of leaders in the product.
@@ -16,6 +17,7 @@ pub struct Plan {
     pub(crate) gateways: usize,
     pub(crate) router: bool,
     pub(crate) cuttable: bool,
+    pub(crate) protocol: Protocol,
     /// The value of `--logs`; `None` is the product's default.
     pub(crate) logs: Option<&'static str>,
     /// The lease of leaders; `None` is the product's default.
@@ -37,6 +39,7 @@ impl Plan {
             gateways: 1,
             router: false,
             cuttable: false,
+            protocol: Protocol::from_environment(),
             logs: None,
             lease: None,
             zones: Vec::new(),
@@ -65,6 +68,14 @@ impl Plan {
     pub fn cuttable(self) -> Self {
         Self {
             cuttable: true,
+            ..self
+        }
+    }
+
+    /// With links over QUIC. `OPRC_TEST_MESH=quic` selects them for every plan.
+    pub fn quic(self) -> Self {
+        Self {
+            protocol: Protocol::Quic,
             ..self
         }
     }

@@ -3,6 +3,7 @@
 //! Cuttable links use network namespaces if the machine allows them (root, iproute2). Otherwise each pair of processes
 //! talks through its own TCP proxy, and gossip is disabled so that no process bypasses it. A cut proxy delays data
 //! instead of dropping it, which the product must tolerate too. `OPRC_TEST_LINKS` selects `namespaces` or `proxies`.
+//! The proxies cannot carry QUIC, so a test that cuts such links is skipped without namespaces.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::namespaces::{Namespace, Namespaces};
 use crate::proxy::Flow;
-use crate::{Proxy, free_port};
+use crate::{Proxy, free_port, skip};
 
 /// A process of a cluster, by its number from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,8 +35,27 @@ impl Party {
     }
 }
 
+/// The protocol of the mesh.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Tcp,
+    Quic,
+}
+
+impl Protocol {
+    /// The protocol that `OPRC_TEST_MESH` names; TCP by default.
+    pub(crate) fn from_environment() -> Self {
+        match std::env::var("OPRC_TEST_MESH").as_deref() {
+            Ok("tcp") | Err(_) => Self::Tcp,
+            Ok("quic") => Self::Quic,
+            Ok(other) => panic!("OPRC_TEST_MESH is `tcp` or `quic`, not `{other}`"),
+        }
+    }
+}
+
 /// The network of one cluster.
 pub(crate) struct Links {
+    protocol: Protocol,
     kind: Kind,
     members: Mutex<BTreeMap<Party, Member>>,
 }
@@ -60,19 +80,21 @@ struct Member {
 
 impl Links {
     /// Links that no test will cut.
-    pub(crate) fn open() -> Self {
+    pub(crate) fn open(protocol: Protocol) -> Self {
         Self {
+            protocol,
             kind: Kind::Open,
             members: Mutex::default(),
         }
     }
 
     /// Links that can be cut; `dir` is for files.
-    pub(crate) fn cuttable(dir: &Path) -> Self {
+    pub(crate) fn cuttable(protocol: Protocol, dir: &Path) -> Self {
         let wanted = std::env::var("OPRC_TEST_LINKS").unwrap_or_default();
         let kind = match Namespaces::open() {
             Ok(network) if wanted != "proxies" => Kind::Namespaces(network),
             Err(why) if wanted == "namespaces" => panic!("no network namespaces here: {why}"),
+            _ if protocol == Protocol::Quic => skip("only network namespaces can cut QUIC links"),
             refused => {
                 if let Err(why) = refused {
                     println!("no network namespaces here ({why}): links are cut by TCP proxies");
@@ -87,6 +109,7 @@ impl Links {
             }
         };
         Self {
+            protocol,
             kind,
             members: Mutex::default(),
         }
@@ -132,7 +155,11 @@ impl Links {
 
     /// The party's endpoint for mesh connections.
     pub(crate) fn mesh(&self, party: Party) -> String {
-        format!("tcp/{}", lock(&self.members)[&party].mesh)
+        let address = lock(&self.members)[&party].mesh;
+        match self.protocol {
+            Protocol::Tcp => format!("tcp/{address}"),
+            Protocol::Quic => format!("quic/{address}"),
+        }
     }
 
     /// The endpoint by which `from` reaches `to`; `None` if `to` opens the connection.

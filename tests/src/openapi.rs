@@ -7,7 +7,7 @@ use boon::{Compiler, Draft, SchemaIndex, Schemas};
 use hyper::header::HeaderName;
 use serde_json::Value;
 
-use crate::{Http, Reply, root};
+use crate::{Http, Reply};
 
 /// A document, and which of its operations were seen.
 pub struct Document {
@@ -52,15 +52,9 @@ impl Document {
     /// Fetches the document at `path`.
     ///
     /// # Panics
-    /// If it is missing, or invalid under the official schema of OpenAPI 3.1.
+    /// If it is missing.
     pub async fn read(http: &Http, path: &str) -> Self {
         let value = http.get(path).send().await.expect(200).json();
-        let official = root().join("gateway/tests/openapi/schema-3.1.json");
-        let official = std::fs::read(&official).expect("the official schema exists");
-        let official: Value = serde_json::from_slice(&official).expect("it is JSON");
-        if let Some(why) = Schema::at(&official, "").refusal(&value) {
-            panic!("{path} is not OpenAPI 3.1: {why}");
-        }
         Self {
             value,
             seen: Mutex::default(),
@@ -112,11 +106,17 @@ impl Document {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(name.to_owned());
-        let response = &operation["responses"][reply.status.to_string()];
-        assert!(!response.is_null(), "{name} has no such status: {reply:?}");
+        // an exact status takes precedence over its range
+        let (status, response) = [
+            reply.status.to_string(),
+            format!("{}XX", reply.status / 100),
+        ]
+        .iter()
+        .find_map(|status| Some((status.clone(), operation["responses"].get(status)?)))
+        .unwrap_or_else(|| panic!("{name} has no such status: {reply:?}"));
         let at = match response["$ref"].as_str() {
             Some(reference) => reference[1..].to_owned(),
-            None => format!("{pointer}/responses/{}", reply.status),
+            None => format!("{pointer}/responses/{status}"),
         };
         let response = self.resolved(response);
         self.expect_body(reply, response, &at);

@@ -246,7 +246,7 @@ impl Cli {
         }));
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = spawn(command).expect("oprc starts");
-        let waited = oprc_allocator::spawn_blocking(move || child.wait_with_output());
+        let waited = tokio::task::spawn_blocking(move || child.wait_with_output());
         let Output {
             status,
             stdout,
@@ -320,8 +320,6 @@ pub(crate) fn tied(program: impl AsRef<OsStr>) -> Command {
             command.env_remove(name);
         }
     }
-    // Tests share a machine, so latency says nothing about one server. Tests of overload override this with a flag.
-    command.env("OPRC_MIN_CONCURRENCY", "100000");
     // client commands must not use a proxy for a server on this machine
     for name in ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"] {
         command.env_remove(name);

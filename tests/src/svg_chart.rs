@@ -28,12 +28,7 @@ const MARGIN: f64 = 56.0;
 /// Values that fit below a chart.
 const TICKS_MAX: u32 = 8;
 
-/// Draws the charts side by side. `axis` is the label of their horizontal axis.
-pub fn svg(axis: &str, charts: &[Chart<'_>]) -> String {
-    svg_in_rows(axis, charts, charts.len())
-}
-
-/// The same in rows of `columns` charts.
+/// Draws the charts in rows of `columns`. `axis` is the label of their horizontal axis.
 pub fn svg_in_rows(axis: &str, charts: &[Chart<'_>], columns: usize) -> String {
     let wide = columns as f64 * (WIDTH + 2.0 * MARGIN);
     let mut text = format!(
@@ -142,13 +137,14 @@ mod tests {
     #[test]
     fn a_chart_holds_its_lines() {
         let lines = vec![("one", "red", vec![(1.0, 10.0), (2.0, 0.0)])];
-        let drawn = svg(
+        let drawn = svg_in_rows(
             "load",
             &[Chart {
                 title: "T",
                 unit: "ms",
                 lines,
             }],
+            1,
         );
         assert!(
             drawn.starts_with("<svg") && drawn.ends_with("</svg>\n"),

@@ -38,7 +38,7 @@ pub async fn in_terminal(args: &[&str], dir: &Path, env: &[(&str, &str)]) -> Str
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let child = spawn(command).expect("script starts");
-    let output = oprc_allocator::spawn_blocking(move || child.wait_with_output());
+    let output = tokio::task::spawn_blocking(move || child.wait_with_output());
     let output = output
         .await
         .expect("the task ends")

@@ -4,7 +4,7 @@
 //! from any process namespace.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{LazyLock, Once};
@@ -30,7 +30,8 @@ pub fn free_port() -> u16 {
     loop {
         let offset = NEXT.fetch_add(1, Ordering::Relaxed);
         assert!(offset < BLOCK_PORTS, "no free port from {first} on");
-        if TcpListener::bind(("127.0.0.1", first + offset)).is_ok() {
+        let address = ("127.0.0.1", first + offset);
+        if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
             return first + offset;
         }
     }

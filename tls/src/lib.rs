@@ -1,6 +1,4 @@
 //! TLS with peers that may be hostile.
-//!
-//! This is a crate of its own, because `vendor/zenoh-link-tls` needs it too.
 
 mod chain_limit;
 mod client_config;

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Limits")]
 pub(crate) struct LimitArgs {
-    /// Maximum number of concurrent calls; the gateway admits fewer when latency grows
+    /// Maximum number of concurrent calls of one class; the gateway admits a sixteenth more in total
     #[arg(
         long,
         env = "OPRC_MAX_CONCURRENCY",
@@ -25,33 +25,7 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) max_concurrency: u32,
-    /// Number of concurrent calls that are always admitted
-    ///
-    /// With the value of --max-concurrency the limit is fixed.
-    #[arg(
-        long,
-        env = "OPRC_MIN_CONCURRENCY",
-        value_name = "CALLS",
-        default_value_t = GatewayConfig::default().concurrency_min as u32,
-        value_parser = clap::value_parser!(u32).range(1..=100_000),
-        hide_short_help = true
-    )]
-    pub(crate) min_concurrency: u32,
-    /// Time that calls may wait in queues before the gateway admits fewer
-    ///
-    /// A shorter time keeps admitted calls faster under overload, and rejects more calls.
-    #[arg(
-        long,
-        env = "OPRC_MAX_QUEUE_DELAY",
-        value_name = "DURATION",
-        default_value = "500ms",
-        value_parser = duration::parse,
-        hide_short_help = true
-    )]
-    pub(crate) max_queue_delay: Duration,
-    /// Maximum number of connections; another one replaces the oldest unauthenticated one, or the one that was idle longest
-    ///
-    /// With --auth, callers share them, and up to 1024 more are spare.
+    /// Maximum number of connections; the gateway closes another one at once
     #[arg(
         long,
         env = "OPRC_MAX_CONNECTIONS",
@@ -74,19 +48,7 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) max_streams: u32,
-    /// Memory for responses that clients have not read yet, in MiB
-    ///
-    /// Above half of it the gateway aborts the slowest responses; above all of it, it rejects requests.
-    #[arg(
-        long,
-        env = "OPRC_RESPONSE_BUFFER_MIB",
-        value_name = "MIB",
-        default_value_t = (GatewayConfig::default().response_buffer_bytes_max >> 20) as u32,
-        value_parser = clap::value_parser!(u32).range(16..=1_048_576),
-        hide_short_help = true
-    )]
-    pub(crate) response_buffer_mib: u32,
-    /// Time after which an idle connection is closed
+    /// Time after which the gateway closes a connection whose client sends no request, or reads nothing of a response
     #[arg(
         long,
         env = "OPRC_IDLE_TIMEOUT",
@@ -96,7 +58,7 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) idle_timeout: Duration,
-    /// Time to receive the headers of a request, and the first request of a connection
+    /// Time to receive the headers of the first request of a connection
     #[arg(
         long,
         env = "OPRC_HEADER_TIMEOUT",
@@ -116,17 +78,6 @@ pub(crate) struct LimitArgs {
         hide_short_help = true
     )]
     pub(crate) body_timeout: Duration,
-    /// Minimum data rate of a client, in bytes per second; 0 for none
-    ///
-    /// It is measured over 10 s for request bodies and over 30 s for responses.
-    #[arg(
-        long,
-        env = "OPRC_MIN_DATA_RATE",
-        value_name = "BYTES_PER_S",
-        default_value_t = GatewayConfig::default().bytes_per_s_min,
-        hide_short_help = true
-    )]
-    pub(crate) min_data_rate: u64,
     /// Web origin that may use the API (CORS), such as `https://app.example`, or * for all; can be repeated
     #[arg(
         long,
@@ -163,7 +114,7 @@ pub(crate) struct LimitArgs {
     /// Network of the reverse proxies in front of the gateway, such as `10.0.0.0/8`; can be repeated
     ///
     /// For requests from this network, the gateway takes the address of the client from `X-Forwarded-For`.
-    /// The audit log records this address, and it decides the shares of clients without a key.
+    /// The audit log records this address.
     #[arg(
         long,
         env = "OPRC_TRUSTED_PROXY",
@@ -201,15 +152,11 @@ impl LimitArgs {
                 .map_err(|error| Failure::Usage(format!("--trusted-proxy: {error}")))?,
             default_consistency: self.default_consistency.into(),
             concurrency_max: self.max_concurrency as usize,
-            concurrency_min: self.min_concurrency as usize,
-            queue_delay_ms_max: ms(self.max_queue_delay),
             connections_max: self.max_connections as usize,
             open_streams_max: self.max_streams as usize,
-            response_buffer_bytes_max: (self.response_buffer_mib as usize) << 20,
             idle_ms: ms(self.idle_timeout),
             header_ms: ms(self.header_timeout),
             body_ms: ms(self.body_timeout),
-            bytes_per_s_min: self.min_data_rate,
             ..GatewayConfig::default()
         })
     }

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 const SUBJECT_CLAIM: &str = "sub";
 /// RFC 8693, 4.2.
 const SCOPES_CLAIM: &str = "scope";
-/// Subjects are often end users. Without a limit, four of them can take all call slots or HTTP handlers.
+/// Subjects are often end users. Without a limit, one of them can take all call slots.
 const CONCURRENCY_DEFAULT: u64 = 64;
 
 /// Which JWTs a gateway accepts.

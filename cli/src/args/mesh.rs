@@ -46,7 +46,7 @@ pub(crate) struct MeshListenArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = MESH_HEADING)]
 pub(crate) struct LinkArgs {
-    /// Mesh endpoint of another process to connect to, such as tls/10.0.0.1:7447; can be repeated
+    /// Mesh endpoint of another process to connect to, such as quic/10.0.0.1:7447; can be repeated
     #[arg(
         long,
         env = "OPRC_JOIN",
@@ -54,6 +54,15 @@ pub(crate) struct LinkArgs {
         value_delimiter = ','
     )]
     pub(crate) join: Vec<String>,
+    /// Further host name or IP address by which others reach the quic/ endpoints of this process; can be repeated
+    #[arg(
+        long,
+        env = "OPRC_MESH_NAME",
+        value_name = "NAME",
+        value_delimiter = ',',
+        hide_short_help = true
+    )]
+    pub(crate) mesh_name: Vec<String>,
     /// Zenoh configuration file, for your own certificates on the mesh
     #[arg(
         long,

@@ -57,7 +57,7 @@ impl Directory {
         operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let path = self.0.join(file);
-        oprc_allocator::spawn_blocking(move || operation(&path)).await?
+        tokio::task::spawn_blocking(move || operation(&path)).await?
     }
 }
 

@@ -16,7 +16,8 @@ pub(super) fn with_certificates(
     args: &ClientArgs,
 ) -> Result<ClientBuilder, Failure> {
     if args.server.scheme() != "https" {
-        return Ok(builder);
+        // Otherwise the client reads the authorities of the system, and fails on a machine without any.
+        return Ok(builder.tls_certs_only([]));
     }
     let read = |file: &Path| {
         fs::read(file).map_err(|source| Failure::Read {
@@ -31,9 +32,7 @@ pub(super) fn with_certificates(
         if certificates.is_empty() {
             return Err(invalid(file));
         }
-        builder = certificates
-            .into_iter()
-            .fold(builder, ClientBuilder::add_root_certificate);
+        builder = builder.tls_certs_merge(certificates);
     }
     if let Some(file) = &args.client_cert {
         builder = builder.identity(Identity::from_pem(&read(file)?).map_err(|_| invalid(file))?);

@@ -94,6 +94,8 @@ impl Client {
     }
 
     fn build(args: &ClientArgs, builder: reqwest::ClientBuilder) -> Result<Self, Failure> {
+        #[cfg(test)]
+        crate::crypto_provider::install();
         let server = &args.server;
         let builder = with_certificates(builder, args)?;
         let credentials = credentials(args)?.map(|value| (AUTHORIZATION, value));

@@ -150,6 +150,7 @@ async fn serve(
         async move { response }
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    crate::crypto_provider::install();
     let client = EveryTypeClient::new(&format!("http://{}", listener.local_addr().unwrap()));
     tokio::spawn(async move { axum::serve(listener, Router::new().fallback(handler)).await });
     (
@@ -165,6 +166,7 @@ const UNAVAILABLE: (StatusCode, &str) = (
 
 #[test]
 fn debug_output_omits_the_api_key() {
+    crate::crypto_provider::install();
     let client = EveryTypeClient::new("http://127.0.0.1:1").with_api_key("oprc_secret");
     let text = format!("{:?}", client.object("alice"));
     assert!(

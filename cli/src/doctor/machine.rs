@@ -41,9 +41,8 @@ fn open_files(connections_max: Result<usize, Failure>) -> Finding {
     match connections_max {
         Err(failure) => Finding::error(OPEN_FILES, failure.with_sources()).remedy(remedy),
         Ok(connections) if connections < GatewayConfig::default().connections_max => {
-            let detail = format!(
-                "a gateway that is started here with --auth accepts only {connections} connections"
-            );
+            let detail =
+                format!("a gateway that is started here accepts only {connections} connections");
             Finding::warning(OPEN_FILES, detail).remedy(remedy)
         }
         Ok(_) => Finding::ok(

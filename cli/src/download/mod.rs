@@ -1,24 +1,19 @@
 //! Downloads a component from a web server or an OCI registry. The server of oprc never does: it gets components only from
 //! its clients.
 //!
-//! A [`Reference`] names the component. [`http_client`] limits redirects and sizes and checks digests, [`oci_registry`] follows
-//! the OCI Distribution Specification, and [`registry_login`] finds the user name and password.
+//! A [`Reference`] names the component. [`web_file`] and [`oci_registry`] fetch it, and [`registry_login`] finds the user name and
+//! password.
 
-mod auth_challenge;
 mod component_reference;
 mod download_error;
-mod http_client;
 mod oci_registry;
 mod registry_login;
+mod transfer;
+mod web_file;
 
 use bytes::Bytes;
 use component_reference::Location;
 pub(crate) use component_reference::Reference;
-use download_error::DownloadError;
-use http_client::HttpClient;
-use indicatif::ProgressBar;
-use oprc_types::id::Digest;
-use oprc_types::limits::COMPONENT_BYTES_MAX;
 
 use crate::args::DownloadArgs;
 use crate::failure::Failure;
@@ -34,7 +29,7 @@ pub(crate) struct Download {
 /// Downloads a component.
 ///
 /// # Errors
-/// It cannot be read, has more than [`COMPONENT_BYTES_MAX`] bytes, or another digest than the reference.
+/// It cannot be read, has more than [`oprc_types::limits::COMPONENT_BYTES_MAX`] bytes, or another digest than the reference.
 pub(crate) async fn download(
     reference: &Reference,
     args: &DownloadArgs,
@@ -52,7 +47,12 @@ pub(crate) async fn download(
         ));
     }
     let progress = output::byte_progress(&format!("downloading {reference}"));
-    let result = fetch(reference, args, progress.clone()).await;
+    // The digest is that of what the reference names: a file, or the manifest of an image.
+    let expected = reference.digest;
+    let result = match &reference.location {
+        Location::File(url) => web_file::download(url, expected, args.plain_http, &progress).await,
+        Location::Image(image) => oci_registry::pull(image, expected, args, &progress).await,
+    };
     progress.finish_and_clear();
     let (component, digest) = result
         .map_err(|error| Failure::operation(format!("cannot download {reference}"), error))?;
@@ -60,21 +60,4 @@ pub(crate) async fn download(
         component,
         pinned: reference.pinned(digest),
     })
-}
-
-/// Returns the component, and the digest of what the reference names: a file, or the manifest of an image.
-async fn fetch(
-    reference: &Reference,
-    args: &DownloadArgs,
-    progress: ProgressBar,
-) -> Result<(Bytes, Digest), DownloadError> {
-    let http = HttpClient::new(args.plain_http, progress)?;
-    match &reference.location {
-        Location::File(url) => {
-            let response = http.get(url, "*/*", None).await?;
-            http.read(response, COMPONENT_BYTES_MAX, reference.digest)
-                .await
-        }
-        Location::Image(image) => oci_registry::pull(&http, image, reference.digest, args).await,
-    }
 }

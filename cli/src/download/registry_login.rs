@@ -6,6 +6,7 @@ use std::{env, fs, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oci_client::secrets::RegistryAuth;
 use serde::Deserialize;
 
 use super::download_error::DownloadError;
@@ -24,9 +25,8 @@ struct DockerLogin {
     auth: String,
 }
 
-/// `USER:PASSWORD` in Base64: from the flags, otherwise from Docker's configuration. `None` if neither has a login for the
-/// host.
-pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<Option<String>, DownloadError> {
+/// The login for a host: from the flags, otherwise from Docker's configuration. Anonymous if neither has one.
+pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<RegistryAuth, DownloadError> {
     // The manifest of a project names the host, and its author need not be the owner of the password.
     let is_own_host = args
         .registry_host
@@ -35,15 +35,18 @@ pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<Option<String>, Do
     if is_own_host
         && let (Some(user), Some(password)) = (&args.registry_user, &args.registry_password)
     {
-        return Ok(Some(
-            STANDARD.encode(format!("{user}:{}", password.reveal())),
+        return Ok(RegistryAuth::Basic(
+            user.clone(),
+            password.reveal().to_owned(),
         ));
     }
     let Some(file) = docker_config_file() else {
-        return Ok(None);
+        return Ok(RegistryAuth::Anonymous);
     };
     let text = match fs::read(&file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok(RegistryAuth::Anonymous);
+        }
         result => result,
     };
     let login = text.and_then(|text| find_in_docker_config(&text, host));
@@ -62,13 +65,26 @@ fn docker_config_file() -> Option<PathBuf> {
     Some(dir.or_else(default)?.join("config.json"))
 }
 
-fn find_in_docker_config(text: &[u8], host: &str) -> io::Result<Option<String>> {
+fn find_in_docker_config(text: &[u8], host: &str) -> io::Result<RegistryAuth> {
     let config: DockerConfig = serde_json::from_slice(text)?;
     let mut logins = config
         .auths
         .into_iter()
         .filter(|(key, login)| host_of(key) == host && !login.auth.is_empty());
-    Ok(logins.next().map(|(_, login)| login.auth))
+    let Some((_, login)) = logins.next() else {
+        return Ok(RegistryAuth::Anonymous);
+    };
+    decode(&login.auth).ok_or_else(|| {
+        io::Error::other(format!(
+            "the login for {host} is not USER:PASSWORD in Base64"
+        ))
+    })
+}
+
+fn decode(auth: &str) -> Option<RegistryAuth> {
+    let text = String::from_utf8(STANDARD.decode(auth).ok()?).ok()?;
+    let (user, password) = text.split_once(':')?;
+    Some(RegistryAuth::Basic(user.to_owned(), password.to_owned()))
 }
 
 /// The host of a key: `ghcr.io`, or a URL such as `https://index.docker.io/v1/`, the key of Docker Hub.
@@ -96,16 +112,20 @@ mod tests {
             "credsStore": "desktop"
         }"#;
         let login = |host: &str| find_in_docker_config(config, host).unwrap();
-        assert_eq!(login("ghcr.io").as_deref(), Some("Z2g6MQ=="));
-        assert_eq!(login("docker.io").as_deref(), Some("aHViOjE="));
+        let of = |user: &str| RegistryAuth::Basic(user.to_owned(), "1".to_owned());
+        assert_eq!(login("ghcr.io"), of("gh"));
+        assert_eq!(login("docker.io"), of("hub"));
         for host in ["localhost:5000", "localhost", "io", ""] {
-            assert_eq!(login(host), None, "{host}");
+            assert_eq!(login(host), RegistryAuth::Anonymous, "{host}");
         }
     }
 
     #[test]
     fn configuration_can_have_no_logins() {
-        assert_eq!(find_in_docker_config(b"{}", "ghcr.io").unwrap(), None);
+        assert_eq!(
+            find_in_docker_config(b"{}", "ghcr.io").unwrap(),
+            RegistryAuth::Anonymous
+        );
         assert!(find_in_docker_config(b"auths", "ghcr.io").is_err());
     }
 }

@@ -74,9 +74,9 @@ impl OpenFiles {
         usize::try_from(self.limit - reserved).unwrap_or(usize::MAX)
     }
 
-    /// Limits the connections of clients, and logs it if that changes the configured maximum. The result depends on `config.access`.
+    /// Limits the connections of clients, and logs it if that changes the configured maximum.
     pub(super) fn limit_connections(self, config: GatewayConfig) -> GatewayConfig {
-        let connections_max = config.connections_within(self.connections_max());
+        let connections_max = self.connections_max();
         if config.connections_max <= connections_max {
             return config;
         }
@@ -133,19 +133,6 @@ mod tests {
             (512, configured)
         );
         assert_eq!(limits(None), (512, configured));
-    }
-
-    #[test]
-    fn spare_places_of_a_gateway_with_keys_need_files_too() {
-        let config = GatewayConfig {
-            access: oprc_gateway::Access::Keys {
-                root: None,
-                jwt: None,
-            },
-            ..GatewayConfig::default()
-        };
-        let files = OpenFiles::new(Some(1_024)).unwrap();
-        assert_eq!(files.limit_connections(config).connections_max, 256);
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub(super) fn of_node(
 /// The configuration of a process that belongs to no cluster. `auth` is whether this process requires API keys.
 ///
 /// # Errors
-/// The secret is not valid, or other users can read its file. Or a TLS endpoint has no certificate. Or an
+/// The secret is not valid, or other users can read its file. Or a QUIC endpoint has no certificate. Or an
 /// endpoint accepts connections without a secret, and either other machines can reach it, or clients could use
 /// it to avoid the authentication. The flag --allow-anonymous-mesh permits both.
 pub(super) fn of_links(
@@ -61,6 +61,7 @@ pub(super) fn of_links(
 ) -> Result<MeshConfig, Failure> {
     let LinkArgs {
         join,
+        mesh_name,
         zenoh_config,
         secret: args,
     } = links;
@@ -76,6 +77,7 @@ pub(super) fn of_links(
     let config = MeshConfig {
         listen,
         connect,
+        names: mesh_name,
         zenoh_config,
         secret,
         handshakes_max: Some(OpenFiles::raise_limit()?.handshakes_max()),
@@ -104,7 +106,7 @@ pub(super) fn of_links(
 /// Checks the endpoints to listen on if there is no secret and no Zenoh configuration. Zenoh would only report a TLS error.
 fn check_certificates(listen: &[String]) -> Result<(), Failure> {
     // settings after `#` can name the certificate of a single endpoint
-    let has_none = |endpoint: &&String| endpoint.starts_with("tls/") && !endpoint.contains('#');
+    let has_none = |endpoint: &&String| endpoint.starts_with("quic/") && !endpoint.contains('#');
     match listen.iter().find(has_none) {
         None => Ok(()),
         Some(endpoint) => Err(Failure::Usage(format!(
@@ -140,7 +142,7 @@ pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
     if !endpoints.is_empty() {
         tracing::warn!(
             endpoints = endpoints.join(", "),
-            "the mesh is not encrypted, and a stranger at the address of a member can join it: replace tcp/ with tls/ in all processes"
+            "the mesh is not encrypted, and a stranger at the address of a member can join it: replace tcp/ with quic/ in all processes"
         );
     }
 }
@@ -175,6 +177,7 @@ mod tests {
     fn links(secret: MeshSecretArgs) -> LinkArgs {
         LinkArgs {
             join: Vec::new(),
+            mesh_name: Vec::new(),
             zenoh_config: None,
             secret,
         }
@@ -231,16 +234,16 @@ mod tests {
     }
 
     #[test]
-    fn tls_endpoint_needs_a_secret_or_a_certificate() {
-        assert!(at("tls/10.0.0.1:7447", false, secret_flag(SECRET)).is_ok());
-        let error = at("tls/10.0.0.1:7447", false, MeshSecretArgs::default()).unwrap_err();
+    fn quic_endpoint_needs_a_secret_or_a_certificate() {
+        assert!(at("quic/10.0.0.1:7447", false, secret_flag(SECRET)).is_ok());
+        let error = at("quic/10.0.0.1:7447", false, MeshSecretArgs::default()).unwrap_err();
         assert!(
-            error.contains("tls/10.0.0.1:7447") && error.contains("--zenoh-config"),
+            error.contains("quic/10.0.0.1:7447") && error.contains("--zenoh-config"),
             "{error}"
         );
         assert!(
             at(
-                "tls/127.0.0.1:7447#listen_certificate_file=c.pem",
+                "quic/127.0.0.1:7447#listen_certificate_file=c.pem",
                 false,
                 MeshSecretArgs::default()
             )
@@ -253,7 +256,7 @@ mod tests {
             zenoh_config: Some(file),
             ..links(MeshSecretArgs::default())
         };
-        assert!(of_links(links, vec!["tls/127.0.0.1:7447".into()], false).is_ok());
+        assert!(of_links(links, vec!["quic/127.0.0.1:7447".into()], false).is_ok());
     }
 
     #[test]
@@ -262,6 +265,7 @@ mod tests {
         let secret = secret_flag(SECRET);
         let links = LinkArgs {
             join,
+            mesh_name: Vec::new(),
             zenoh_config: None,
             secret,
         };

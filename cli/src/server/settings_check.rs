@@ -1,7 +1,5 @@
 //! Checks the settings of a server as its start does, without starting it.
 
-use oprc_gateway::{Access, GatewayConfig};
-
 use super::file_descriptor_limit::OpenFiles;
 use super::{authentication, gateway, mesh_config, secret_keys};
 use crate::args::{Command, GatewayArgs, StoreArgs, TlsArgs};
@@ -65,19 +63,12 @@ pub(crate) fn store_args(command: &Command) -> Option<&StoreArgs> {
     }
 }
 
-/// The number of connections that a gateway with `--auth` could accept besides its spare places, if it was started like this process.
+/// The number of connections that a gateway could accept, if it was started like this process.
 ///
 /// # Errors
 /// No server could start, because it could open too few files.
 pub(crate) fn connections_max() -> Result<usize, Failure> {
-    let config = GatewayConfig {
-        access: Access::Keys {
-            root: None,
-            jwt: None,
-        },
-        ..GatewayConfig::default()
-    };
-    Ok(config.connections_within(OpenFiles::raise_limit()?.connections_max()))
+    Ok(OpenFiles::raise_limit()?.connections_max())
 }
 
 #[cfg(test)]
@@ -125,7 +116,10 @@ mod tests {
                 "oprc router --mesh-listen tcp/0.0.0.0:7447",
                 "--mesh-secret-file",
             ),
-            ("oprc up --mesh-listen tls/127.0.0.1:7447", "--zenoh-config"),
+            (
+                "oprc up --mesh-listen quic/127.0.0.1:7447",
+                "--zenoh-config",
+            ),
             (
                 "oprc up --tls-cert /absent/cert --tls-key /absent/key",
                 "starting the gateway",

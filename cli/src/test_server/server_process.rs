@@ -175,10 +175,8 @@ impl Connection {
             }
         }
         command.env("OPRC_SECRETS_KEY_FILE", files.secrets_key());
-        // the defaults are for a machine that only runs the server
-        command
-            .env("OPRC_DISK_RESERVE_MIB", "64")
-            .env("OPRC_MIN_CONCURRENCY", "100000");
+        // the default is for a machine that only runs the server
+        command.env("OPRC_DISK_RESERVE_MIB", "64");
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

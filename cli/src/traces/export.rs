@@ -10,7 +10,7 @@ use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracerProvider,
 };
 
-use super::span_queue::{BoundedProcessor, QUEUE_SPANS_MAX, ReportingExporter};
+use super::failure_log::LoggingExporter;
 use crate::args::TraceArgs;
 use crate::failure::Failure;
 
@@ -18,7 +18,10 @@ use crate::failure::Failure;
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two batches, unless a batch is full earlier.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);
-const BATCH_SPANS_MAX: usize = 512;
+/// Collectors reject requests above 4 MiB by default. A batch reaches that only if its spans have about the most text that they may.
+const BATCH_SPANS_MAX: usize = 128;
+/// Capacity of the queue.
+const QUEUE_SPANS_MAX: usize = 8_192;
 /// Time to export the remaining spans when the process ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -49,7 +52,7 @@ fn start(args: &TraceArgs, command: &'static str) -> Result<Option<SdkTracerProv
     let exporter = exporter.with_timeout(EXPORT_TIMEOUT).build();
     let exporter = exporter
         .map_err(|error| Failure::operation(format!("exporting traces to {endpoint}"), error))?;
-    let (exporter, queue) = ReportingExporter::new(exporter, endpoint.to_string());
+    let exporter = LoggingExporter::new(exporter, endpoint.to_string());
     let batches = BatchConfigBuilder::default()
         .with_max_queue_size(QUEUE_SPANS_MAX)
         .with_max_export_batch_size(BATCH_SPANS_MAX)
@@ -69,7 +72,7 @@ fn start(args: &TraceArgs, command: &'static str) -> Result<Option<SdkTracerProv
         .with_resource(resource)
         // the sampling decision is made earlier: a call that is not sampled has no span
         .with_sampler(Sampler::AlwaysOn)
-        .with_span_processor(BoundedProcessor::new(batches, queue))
+        .with_span_processor(batches)
         .build();
     let tracer = BoxedTracer::new(Box::new(provider.tracer("oprc")));
     oprc_telemetry::trace::install(tracer, args.trace_sample_ratio);
@@ -77,22 +80,54 @@ fn start(args: &TraceArgs, command: &'static str) -> Result<Option<SdkTracerProv
     Ok(Some(provider))
 }
 
-/// Exports the remaining spans for up to [`FLUSH_TIMEOUT`]. The shutdown blocks, so it has its own thread,
-/// which is abandoned after the timeout.
+/// Exports the remaining spans for up to [`FLUSH_TIMEOUT`].
 async fn flush(provider: SdkTracerProvider) {
-    let (sender, finished) = tokio::sync::oneshot::channel();
-    let thread = std::thread::Builder::new()
-        .name("oprc-traces".into())
-        .spawn(move || {
-            let _ = sender.send(provider.shutdown_with_timeout(FLUSH_TIMEOUT)); // fails after the timeout below
-        });
-    let result = match thread {
-        Ok(_) => tokio::time::timeout(FLUSH_TIMEOUT, finished).await,
-        Err(error) => return tracing::warn!(%error, "the last spans were not exported"),
-    };
-    match result {
-        Ok(Ok(Ok(()))) => {}
-        Ok(Ok(Err(error))) => tracing::warn!(%error, "the last spans were not exported"),
-        Ok(Err(_)) | Err(_) => tracing::warn!("the last spans were not exported in time"),
+    let shutdown = move || provider.shutdown_with_timeout(FLUSH_TIMEOUT);
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(shutdown).await {
+        tracing::warn!(%error, "the last spans were not exported");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use opentelemetry_sdk::error::OTelSdkResult;
+    use opentelemetry_sdk::trace::SpanData;
+    use oprc_telemetry::trace::{self, SpanKind};
+    use oprc_types::limits::KIB;
+
+    use super::*;
+
+    #[derive(Debug, Default, Clone)]
+    struct ExportedSpans(Arc<Mutex<Vec<SpanData>>>);
+
+    impl opentelemetry_sdk::trace::SpanExporter for ExportedSpans {
+        fn export(&self, batch: Vec<SpanData>) -> impl Future<Output = OTelSdkResult> + Send {
+            self.0.lock().unwrap().extend(batch);
+            std::future::ready(Ok(()))
+        }
+    }
+
+    #[test]
+    fn texts_of_a_span_are_limited() {
+        let exported = ExportedSpans::default();
+        let provider = SdkTracerProvider::builder().with_simple_exporter(exported.clone());
+        let tracer = provider.build().tracer("test");
+        trace::install(BoxedTracer::new(Box::new(tracer)), 0.0);
+        // Each character has 3 bytes.
+        let text = || String::from_utf8_lossy(&[0xff; 4 * KIB]).into_owned();
+        let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+        let span = trace::Span::from_traceparent(parent);
+        let span = span.child(SpanKind::Internal, || text().into());
+        span.set(|| [KeyValue::new("attribute", text())]);
+        for _ in 0..32 {
+            span.event("log", || [KeyValue::new("message", text())]);
+        }
+        span.end();
+        let span = exported.0.lock().unwrap().remove(0);
+        assert_eq!(span.name.len(), KIB - 1);
+        assert_eq!(span.attributes[0].value.as_str().len(), KIB - 1);
+        assert_eq!(span.events.len(), 2);
     }
 }

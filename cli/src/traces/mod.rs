@@ -1,10 +1,9 @@
 //! Exports the spans of a server to an OpenTelemetry collector, by OTLP over gRPC.
 //!
-//! Calls do not wait for the export: finished spans go into a bounded queue, and a thread sends them in
-//! batches. When the collector is unavailable or slow and the queue is full, spans are dropped, and a warning
-//! says how many.
+//! Calls do not wait for the export: finished spans go into the bounded queue of the SDK's batch processor, whose thread sends
+//! them. When the collector is unavailable or slow, spans are dropped.
 
 mod export;
-mod span_queue;
+mod failure_log;
 
 pub(crate) use export::export_during;

@@ -2,12 +2,10 @@
 //! validity.
 
 use std::collections::HashMap;
-use std::ops::Deref;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
-use hyper::header::{AUTHORIZATION, HeaderMap};
+use axum::http::header::{AUTHORIZATION, HeaderMap};
 use oprc_mesh::Directory;
 use oprc_types::access::{
     Action, ApiKey, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token, TokenHash, bearer_token,
@@ -23,17 +21,13 @@ use super::caller::{Caller, Principal};
 use super::errors::{
     jwt_rejected, keys_not_loaded, malformed, no_scopes, unauthenticated, unconfirmed,
 };
-use super::jwt::{IssuerKeysError, JwtVerifier, VerifiedToken, is_jwt};
+use super::jwt::{IssuerKeysError, JwtVerifier};
 use super::permission::Permission;
 use super::required_credentials::Access;
-use crate::admission::{BlockingQueue, NoUnits, WaitingRoom};
-use crate::http::api_error::ApiError;
-use crate::http::client_address::ClientSource;
+use crate::error::{ApiError, Result};
 
 /// Interval at which open streams check whether their credentials have expired.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// JWTs whose signatures wait for their check; with one more, a JWT of the source with the most is `overloaded`.
-pub(super) const UNCHECKED_JWTS_MAX: usize = 1_024;
 
 /// Identifies the callers of a gateway.
 pub(crate) struct Authenticator {
@@ -43,10 +37,6 @@ pub(crate) struct Authenticator {
     root_name: Arc<str>,
     key_index: RwLock<Arc<KeyIndex>>,
     jwt: Option<Arc<JwtVerifier>>,
-    /// Checks signatures on half of the processors. A check can take a millisecond, and anyone can make up tokens.
-    signature_checks: BlockingQueue,
-    /// Limits the JWTs in `signature_checks`.
-    pub(super) unchecked_jwts: Arc<WaitingRoom>,
 }
 
 /// The keys of one catalog revision, by the ids of their tokens.
@@ -77,15 +67,12 @@ impl Authenticator {
             } => Some(Arc::new(JwtVerifier::new((**config).clone())?)),
             Access::Keys { jwt: None, .. } | Access::Open => None,
         };
-        let processors = available_parallelism().map_or(1, usize::from);
         Ok(Self {
             access,
             all_scopes: Arc::new(Scopes::all()),
             root_name: caller_name(ROOT_KEY),
             key_index: RwLock::default(),
             jwt,
-            signature_checks: BlockingQueue::new(processors.div_ceil(2)),
-            unchecked_jwts: WaitingRoom::new(UNCHECKED_JWTS_MAX),
         })
     }
 
@@ -102,7 +89,7 @@ impl Authenticator {
         &self,
         text: Option<&str>,
         view: &CatalogView,
-    ) -> Result<Caller, ApiError> {
+    ) -> Result<Caller> {
         if matches!(self.access, Access::Open) {
             return Ok(Caller {
                 principal: None,
@@ -118,24 +105,20 @@ impl Authenticator {
     /// Identifies the sender of a request.
     ///
     /// # Errors
-    /// As [`Self::authenticate_token`]; `overloaded` if too many new JWTs of `source` wait for their check.
-    /// `denied` for a JWT without scopes, so that other users of the issuer get no shares of the gateway.
+    /// As [`Self::authenticate_token`]; `denied` for a JWT without scopes, which is meant for another service of the issuer.
     pub(crate) async fn authenticate(
         &self,
         headers: &HeaderMap,
-        source: ClientSource,
-        view: impl Deref<Target = CatalogView>,
-    ) -> Result<Caller, ApiError> {
+        view: &CatalogView,
+    ) -> Result<Caller> {
         let text = self.bearer_token(headers)?;
-        let (Some(jwt), Some(text)) = (&self.jwt, text.filter(|text| is_jwt(text))) else {
-            return self.authenticate_token(text, &view);
+        let (Some(jwt), Some(text)) = (&self.jwt, text.filter(|text| text.contains('.'))) else {
+            return self.authenticate_token(text, view);
         };
-        drop(view); // a new JWT can wait for seconds
-        let token = match jwt.known_result(text, now_ms()) {
-            Some(result) => result.map_err(jwt_rejected)?,
-            // boxed, because it is rare and would enlarge the future of every connection
-            None => Box::pin(self.verify_new_jwt(jwt, text, source)).await?,
-        };
+        // boxed, because it would enlarge the future of every request
+        let token = Box::pin(jwt.verify_or_refresh(text))
+            .await
+            .map_err(|rejection| jwt_rejected(&rejection))?;
         if token.scopes().is_empty() {
             return Err(no_scopes());
         }
@@ -145,50 +128,8 @@ impl Authenticator {
         })
     }
 
-    /// Verifies a JWT that is not cached, within the share of `source`.
-    async fn verify_new_jwt(
-        &self,
-        jwt: &Arc<JwtVerifier>,
-        text: &str,
-        source: ClientSource,
-    ) -> Result<Arc<VerifiedToken>, ApiError> {
-        let check = self.check_signature(jwt, text, source);
-        let result = self.unchecked_jwts.wait(source, check).await;
-        result.ok_or_else(|| {
-            NoUnits::AllInUse(UNCHECKED_JWTS_MAX).error("new tokens that wait for their check")
-        })?
-    }
-
-    /// Checks a JWT in the turn of `source`. If it names an unknown key of the issuer, the gateway refreshes the keys.
-    async fn check_signature(
-        &self,
-        jwt: &Arc<JwtVerifier>,
-        text: &str,
-        source: ClientSource,
-    ) -> Result<Arc<VerifiedToken>, ApiError> {
-        let network = format!("{:?}", source.network());
-        let connection = format!("{:?}", source.connection);
-        let verify = || {
-            let jwt = jwt.clone();
-            let text = text.to_owned();
-            let work = move || jwt.verify(&text, now_ms()).map_err(jwt_rejected);
-            self.signature_checks
-                .run_for_member(&network, &connection, work)
-        };
-        let may_need_keys = jwt.has_unknown_key(text);
-        let result = verify().await;
-        // another request may have refreshed the keys while the result was on its way
-        if result.is_err()
-            && may_need_keys
-            && (jwt.refresh_keys_for(text).await || !jwt.has_unknown_key(text))
-        {
-            return verify().await;
-        }
-        result
-    }
-
     /// The bearer token in the headers; `None` if the gateway requires no credentials.
-    fn bearer_token<'h>(&self, headers: &'h HeaderMap) -> Result<Option<&'h str>, ApiError> {
+    fn bearer_token<'h>(&self, headers: &'h HeaderMap) -> Result<Option<&'h str>> {
         match self.access {
             Access::Open => Ok(None),
             Access::Keys { .. } => {
@@ -272,18 +213,15 @@ impl Authenticator {
     ///
     /// # Errors
     /// `unauthenticated`.
-    pub(crate) fn revalidate(
-        &self,
-        caller: &Caller,
-        view: &CatalogView,
-    ) -> Result<Caller, ApiError> {
+    pub(crate) fn revalidate(&self, caller: &Caller, view: &CatalogView) -> Result<Caller> {
         match (&caller.principal, &self.jwt) {
             (None, _) => Ok(caller.clone()),
             (Some(Principal::Key { token, .. }), _) => self
                 .find_key(token, view, now_ms())
                 .ok_or_else(|| unauthenticated("the API key has expired or was revoked")),
             (Some(Principal::Jwt(token)), Some(jwt)) => {
-                jwt.revalidate(token, now_ms()).map_err(jwt_rejected)?;
+                jwt.revalidate(token, now_ms())
+                    .map_err(|rejection| jwt_rejected(&rejection))?;
                 Ok(caller.clone())
             }
             (Some(Principal::Jwt(_)), None) => Err(malformed()),

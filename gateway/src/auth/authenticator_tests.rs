@@ -109,11 +109,7 @@ fn authenticate(
     revision: u64,
 ) -> Result<Caller, ApiError> {
     authenticator
-        .authenticate(
-            &headers(pairs),
-            ClientSource::default(),
-            &view(revision, Vec::new()),
-        )
+        .authenticate(&headers(pairs), &view(revision, Vec::new()))
         .now_or_never()
         .unwrap()
 }

@@ -9,7 +9,7 @@ use oprc_types::rate_limits::RateLimits;
 
 use super::jwt::VerifiedToken;
 use super::permission::Permission;
-use crate::http::api_error::ApiError;
+use crate::error::{ApiError, Result};
 
 /// The caller of a request. By default it is anonymous and has no permissions.
 #[derive(Debug, Clone, Default)]
@@ -48,14 +48,6 @@ impl Caller {
             Some(Principal::Key { name, .. }) => name,
             Some(Principal::Jwt(token)) => token.caller(),
         }
-    }
-
-    /// As [`Self::name`], for data that outlives the request; `None` for an anonymous caller.
-    pub(crate) fn shared_name(&self) -> Option<Arc<str>> {
-        self.principal.as_ref().map(|principal| match principal {
-            Principal::Key { name, .. } => name.clone(),
-            Principal::Jwt(token) => token.caller().into(),
-        })
     }
 
     /// The public part of the caller's token, if the catalog has its key.
@@ -150,7 +142,7 @@ impl Caller {
     ///
     /// # Errors
     /// `denied`, with the name of the missing scope.
-    pub(crate) fn check(&self, permission: Permission<'_>) -> Result<(), ApiError> {
+    pub(crate) fn check(&self, permission: Permission<'_>) -> Result<()> {
         match permission {
             Permission::AnyInClass(class) if !self.scopes.allow_any_action(class) => {
                 Err(self.missing_scope(&format!("read:{class}")))

@@ -6,7 +6,7 @@ use oprc_types::error::Execution;
 use oprc_types::id::ClassName;
 
 use super::caller::Caller;
-use crate::http::api_error::ApiError;
+use crate::error::Result;
 
 impl Caller {
     /// Checks that the caller may reach everything that the manifest allows to the class, and limits the class to what the
@@ -18,7 +18,7 @@ impl Caller {
         &self,
         class: &ClassName,
         settings: &mut ClassSettings,
-    ) -> Result<(), ApiError> {
+    ) -> Result<()> {
         settings
             .limit_to(&self.scopes, class)
             .map_err(|MissingScope(scope)| self.missing_scope(&scope))?;

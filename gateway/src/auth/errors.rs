@@ -3,7 +3,7 @@
 use oprc_types::error::{Code, Execution};
 
 use super::jwt::JwtRejection;
-use crate::http::api_error::ApiError;
+use crate::error::ApiError;
 
 pub(super) fn unauthenticated(detail: &str) -> ApiError {
     let hint = "send an API key as `Authorization: Bearer oprc_...`; \
@@ -29,8 +29,8 @@ pub(super) fn malformed() -> ApiError {
 }
 
 /// All invalid JWTs get the same response, which gives no hints to attackers. The reason is in the log.
-pub(super) fn jwt_rejected(rejection: JwtRejection) -> ApiError {
-    if rejection == JwtRejection::NoKeys {
+pub(super) fn jwt_rejected(rejection: &JwtRejection) -> ApiError {
+    if *rejection == JwtRejection::NoKeys {
         return keys_not_loaded("the keys of the JWT issuer");
     }
     tracing::debug!(reason = %rejection, "JWT rejected");

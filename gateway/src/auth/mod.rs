@@ -11,7 +11,6 @@ mod new_token;
 mod permission;
 mod rejection_log;
 mod required_credentials;
-pub(crate) mod required_permission;
 #[cfg(test)]
 mod tests;
 mod unconfirmed_keys;

@@ -6,10 +6,6 @@ use oprc_types::id::ClassName;
 /// The permission that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission<'r> {
-    /// No credentials: the response only says whether the gateway works.
-    Public,
-    /// Valid credentials. The response depends on the caller, or the body decides which permission is needed.
-    Authenticated,
     /// Permission for any action in the class.
     AnyInClass(&'r ClassName),
     /// Permission for this action in the class.

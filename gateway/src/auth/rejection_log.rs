@@ -6,12 +6,12 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
-use hyper::header::{AUTHORIZATION, HeaderMap};
+use axum::http::header::{AUTHORIZATION, HeaderMap};
 use oprc_types::access::{Token, bearer_token};
 use oprc_types::error::{Code, Problem};
 use parking_lot::Mutex;
 
-use crate::line_budget::LineBudget;
+use crate::log_budget::LineBudget;
 
 /// A line has this much of the reason, which can contain text of the client.
 const REASON_CHARS_MAX: usize = 400;

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use futures::future::AbortHandle;
 use jsonwebtoken::Algorithm;
 use oprc_types::access::{Action, Token};
 use oprc_types::catalog::CatalogView;
@@ -11,11 +10,9 @@ use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use serde_json::{Value, json};
 
-use super::authenticator::UNCHECKED_JWTS_MAX;
 use super::jwt::test_issuer::{TestIssuer, claims, config, key_set};
 use super::{Access, Authenticator, Caller, KeySource, Permission};
-use crate::http::api_error::ApiError;
-use crate::http::client_address::ClientSource;
+use crate::error::ApiError;
 use crate::testing::headers;
 
 fn root() -> Token {
@@ -52,9 +49,7 @@ async fn authenticate(
     view: &CatalogView,
 ) -> Result<Caller, ApiError> {
     let headers = headers(&[("authorization", &format!("Bearer {token}"))]);
-    authenticator
-        .authenticate(&headers, ClientSource::default(), view)
-        .await
+    authenticator.authenticate(&headers, view).await
 }
 
 /// Code and detail of the rejection of a token.
@@ -183,21 +178,4 @@ async fn every_invalid_jwt_gets_the_same_response() {
     })
     .unwrap();
     assert_eq!(error(&without_keys, &valid).await.0, Code::Unavailable);
-}
-
-#[tokio::test]
-async fn full_queue_of_signature_checks_keeps_no_other_source_out() {
-    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
-    let (authenticator, _folder) = with_issuer(&issuer);
-    let attacker = ClientSource::of_peer("192.0.2.1:5".parse().unwrap());
-    let (abort, _) = AbortHandle::new_pair();
-    let enter = || authenticator.unchecked_jwts.enter(attacker, abort.clone());
-    let _places: Vec<_> = (0..UNCHECKED_JWTS_MAX).map(|_| enter()).collect();
-    assert!(!abort.is_aborted());
-    let _one_more = enter();
-    assert!(abort.is_aborted());
-    let new = issuer.sign(&valid_claims(&[]));
-    for token in [new.as_str(), root().reveal()] {
-        authenticate(&authenticator, token, &view()).await.unwrap();
-    }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use proptest::prelude::*;
 
-use crate::handlers::invoke::InvokeDocument;
-use crate::handlers::object_json::{WriteKind, read_object};
+use crate::rest::calls::invoke::InvokeDocument;
+use crate::rest::objects::json::{WriteKind, read_object};
 
 /// Elements of documents in any order.
 fn elements() -> impl Strategy<Value = String> {

@@ -1,7 +1,7 @@
 //! Headers.
 
-use hyper::header::{HeaderMap, HeaderValue};
-use hyper::{Request, Version};
+use axum::http::header::{HeaderMap, HeaderValue};
+use axum::http::{Request, Version};
 use oprc_telemetry::trace::TraceParent;
 use oprc_types::access::bearer_token;
 use oprc_types::id::ClassName;
@@ -9,14 +9,14 @@ use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
 use crate::config::GatewayConfig;
-use crate::handlers::async_invocations::prefers_async;
-use crate::handlers::class_http_redirects::{check_target, refresh_target};
-use crate::handlers::invoke::guest_headers;
-use crate::http::csrf_protection;
-use crate::http::request::deadline::{Deadline, TIMEOUT_HEADER};
-use crate::http::request::etag;
-use crate::http::request::idempotency_key::{IdempotencyKey, is_valid_id};
-use crate::http::request::media_type::{accepted_form, body_form, expect_json, expect_no_encoding};
+use crate::deadline::{Deadline, TIMEOUT_HEADER};
+use crate::http::etag;
+use crate::http::idempotency_key::{IdempotencyKey, is_valid_id};
+use crate::http::media_type::{accepted_form, body_form, expect_json, expect_no_encoding};
+use crate::http::prefers_async;
+use crate::layers::origin;
+use crate::rest::calls::guest_headers::guest_headers;
+use crate::rest::class_http::redirects::{check_target, refresh_target};
 
 /// The headers that the gateway parses.
 const NAMES: [&str; 11] = [
@@ -127,6 +127,6 @@ proptest! {
         let request = Request::builder().version(version).header("host", host).header("sec-fetch-site", site);
         let request = request.header("origin", "https://evil.example").body(()).unwrap();
         let (parts, ()) = request.into_parts();
-        prop_assert!(csrf_protection::check(&GatewayConfig::default(), &parts).is_err());
+        prop_assert!(origin::check(&GatewayConfig::default(), &parts).is_err());
     }
 }

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use oprc_types::id::{ClassName, ObjectId};
 use proptest::prelude::*;
 
-use crate::handlers::async_invocation_id::AsyncInvocationId;
-use crate::http::request::page_token::{self, ListingKind};
+use crate::http::page_token::{self, ListingKind};
+use crate::http::path::Segment as _;
+use crate::rest::calls::async_id::AsyncInvocationId;
 
 /// Replaces the byte at `position`, unless the result is no longer text.
 fn damage(text: &str, position: prop::sample::Index, byte: u8) -> String {
@@ -18,7 +19,7 @@ fn damage(text: &str, position: prop::sample::Index, byte: u8) -> String {
 proptest! {
     #[test]
     fn any_text_is_rejected_or_has_one_form(text in "AQ[A-Za-z0-9_-]{0,60}|\\PC{0,20}") {
-        if let Ok(id) = AsyncInvocationId::parse(&text) {
+        if let Ok(id) = AsyncInvocationId::from_text(&text) {
             prop_assert_eq!(id.to_string(), text.clone());
         }
         if let Ok(name) = page_token::decode(ListingKind::Class, &text) {
@@ -40,9 +41,8 @@ proptest! {
         let object = ObjectId::parse(&object).unwrap();
         let fingerprint = Bytes::from_static(b"12345678");
         let id = AsyncInvocationId::new(&class, Some(&object), &key, &fingerprint).unwrap();
-        prop_assume!(byte != b'%'); // An escape is another form of the same path segment.
         let text = damage(&id.to_string(), position, byte);
-        if let Ok(read) = AsyncInvocationId::parse(&text) {
+        if let Ok(read) = AsyncInvocationId::from_text(&text) {
             prop_assert_eq!(read.to_string(), text);
         }
     }

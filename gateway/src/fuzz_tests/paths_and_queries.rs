@@ -1,19 +1,16 @@
 //! Paths and queries.
 
-use hyper::Method;
+use axum::http::Uri;
 use oprc_types::catalog::Class;
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::{ObjectQuery, parse_condition};
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::prelude::*;
 
-use crate::auth::Permission;
-use crate::auth::required_permission::required_permission;
-use crate::event_stream::SubscriptionRequest;
-use crate::handlers::manifest_params::{DeployOptions, manifest_from_query};
-use crate::http::request::page_token::ListingKind;
-use crate::http::request::query_params::{Page, Query};
-use crate::http::router::parse_path;
+use crate::http::PageParams;
+use crate::http::page_token::ListingKind;
+use crate::http::{dot_segments, path, query};
 
 fn path() -> impl Strategy<Value = String> {
     let segments = [
@@ -109,14 +106,15 @@ fn query() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn resource_of_the_api_is_shown_on_one_line_and_never_public(path in path()) {
-        let Ok(resource) = parse_path(&path) else { return Ok(()) };
-        prop_assert!(!resource.to_string().contains(char::is_control), "{:?}", resource);
-        for method in [Method::GET, Method::PUT, Method::POST, Method::PATCH, Method::DELETE] {
-            if let Ok((verb, _)) = resource.operation(&method) {
-                let is_public = required_permission(&resource, verb) == Permission::Public;
-                prop_assert!(!is_public || !path.starts_with("/api"), "{:?}", resource);
-            }
+    fn accepted_identifier_is_shown_on_one_line(path in path()) {
+        let _ = dot_segments::check(&path);
+        for segment in path.split('/') {
+            let texts = [
+                path::parse::<ClassName>(segment).map(|name| name.to_string()),
+                path::parse::<ObjectId>(segment).map(|id| id.to_string()),
+                path::parse::<FieldKey>(segment).map(|key| key.to_string()),
+            ];
+            prop_assert!(!texts.iter().flatten().any(|text| text.contains(char::is_control)), "{}", segment);
         }
     }
 
@@ -124,22 +122,19 @@ proptest! {
     fn encoded_parameters_are_decoded_unchanged(values in prop::collection::vec("\\PC{0,12}", 0..5)) {
         let encode = |value: &String| format!("a={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
         let query = values.iter().map(encode).collect::<Vec<_>>().join("&");
-        let query = Query::parse(Some(&query), &["a"]).unwrap();
-        prop_assert_eq!(query.all("a").collect::<Vec<_>>(), values);
+        let pairs = query::pairs(&format!("/?{query}").parse().unwrap()).unwrap();
+        prop_assert_eq!(pairs.into_iter().map(|(_, value)| value).collect::<Vec<_>>(), values);
     }
 
     #[test]
     fn any_query_is_rejected_or_within_its_limits(query in query()) {
-        for kind in [ListingKind::Object, ListingKind::Class, ListingKind::Version] {
-            if let Ok(page) = Page::parse(Some(&query), kind) {
-                prop_assert!((1..=PAGE_ITEMS_MAX).contains(&page.limit));
-            }
+        if let Ok(uri) = format!("/?{query}").parse::<Uri>()
+            && query::pairs(&uri).is_ok()
+            && let Ok(params) = axum_extra::extract::Query::<PageParams>::try_from_uri(&uri)
+            && let Ok(page) = params.page(ListingKind::Object)
+        {
+            prop_assert!((1..=PAGE_ITEMS_MAX).contains(&page.limit));
         }
-        if let Ok(DeployOptions { canary: Some(percent), .. }) = DeployOptions::beside_manifest(Some(&query)) {
-            prop_assert!((1..100).contains(&percent));
-        }
-        let _ = manifest_from_query(Some(&query));
-        let _ = SubscriptionRequest::new(query.clone(), query.clone(), &query);
         if let Ok(condition) = parse_condition(&query) {
             prop_assert!(query.starts_with(&condition.field) && query.ends_with(&condition.value));
         }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hyper::HeaderMap;
-use hyper::header::HeaderValue;
+use axum::http::HeaderMap;
+use axum::http::header::HeaderValue;
 use oprc_types::limits::{DEADLINE_MS_MAX, PAGE_ITEMS_MAX};
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -15,7 +15,7 @@ use super::request_parsing::{
     consistency, deadline, first_page, idempotency_key, payload, precondition_headers, result_form,
 };
 use crate::auth::Caller;
-use crate::http::request::etag;
+use crate::http::etag;
 
 fn damage(mut bytes: Vec<u8>, changes: &[(Index, u8)]) -> Vec<u8> {
     for (position, byte) in changes {
@@ -58,7 +58,7 @@ proptest! {
             prop_assert!((1..=PAGE_ITEMS_MAX).contains(&page.limit));
         }
         let headers = HeaderMap::from_iter([(
-            hyper::header::HeaderName::from_static("grpc-timeout"),
+            axum::http::header::HeaderName::from_static("grpc-timeout"),
             HeaderValue::try_from(text).unwrap(),
         )]);
         if let Ok(deadline) = deadline(&headers) {

@@ -1,30 +1,31 @@
 //! `oprc.v1.InvocationService`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::HeaderMap;
+use axum::http::HeaderMap;
 use oprc_types::access::Action;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::limits::INVOCATION_WAIT_MS_MAX;
 use oprc_types::wire::{Invocation, InvocationState, Invoked, PayloadForm};
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Request, Response, Status};
 
+use super::pb;
 use super::pb::call_result::Value;
 use super::pb::invocation_service_server::InvocationService;
-use super::request_parsing::{self, GrpcRequest, idempotency_key, result_form};
-use super::{pb, status};
-use crate::auth::{Caller, Permission};
-use crate::handlers::async_invocation_id::AsyncInvocationId;
-use crate::handlers::async_invocations;
-use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
-use crate::handlers::invoke::guest_headers;
-use crate::http::api_error::ApiError;
+use super::request_parsing::{consistency, idempotency_key, payload, result_form};
+use super::status::{problem_message, respond, subject};
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{JSON, OCTETS, Segment as _};
 use crate::metrics::Protocol;
-use crate::shared_state::GatewayState;
+use crate::rest::calls::async_id::AsyncInvocationId;
+use crate::rest::calls::asynchronous;
+use crate::rest::calls::guest_headers::guest_headers;
+use crate::rest::calls::request::{InvocationRequest, MethodAddress};
 
 /// The implementation of the service.
-pub(super) struct Invocations(pub(super) Arc<GatewayState>);
+pub(super) struct Invocations;
 
 #[tonic::async_trait]
 impl InvocationService for Invocations {
@@ -32,106 +33,76 @@ impl InvocationService for Invocations {
         &self,
         request: Request<pb::InvokeRequest>,
     ) -> Result<Response<pb::InvokeResponse>, Status> {
-        self.run(GrpcRequest::new(request))
-            .await
-            .map(Response::new)
-            .map_err(status::from_error)
+        let subject = subject_of(request.get_ref().call.as_ref());
+        respond(invoke(request).await, "invoke", &subject)
     }
 
     async fn submit(
         &self,
         request: Request<pb::SubmitRequest>,
     ) -> Result<Response<pb::SubmitResponse>, Status> {
-        self.run_async(GrpcRequest::new(request))
-            .await
-            .map(Response::new)
-            .map_err(status::from_error)
+        let subject = subject_of(request.get_ref().call.as_ref());
+        respond(submit(request).await, "invoke", &subject)
     }
 
     async fn get_invocation(
         &self,
         request: Request<pb::GetInvocationRequest>,
     ) -> Result<Response<pb::GetInvocationResponse>, Status> {
-        let request = GrpcRequest::new(request);
-        let id = request.message.id.clone();
-        let found = self.read(request).await.map(Response::new);
-        found.map_err(|error| status::from_error(error.on("read invocation", id)))
+        let id = &request.get_ref().id;
+        respond(read(&request).await, "read invocation", id)
     }
 }
 
-impl Invocations {
-    async fn run(
-        &self,
-        request: GrpcRequest<pb::InvokeRequest>,
-    ) -> Result<pb::InvokeResponse, ApiError> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = request;
-        let consistency = request_parsing::consistency(message.consistency)?;
-        let call = ParsedCall::parse(message.call)?;
-        let request = call.authorize(&headers, &caller)?;
-        let result = match request.address.check_consistency(consistency) {
-            Ok(()) => request.run(&self.0, deadline, consistency).await,
-            Err(error) => Err(error),
-        };
-        let invoked = result.map_err(|error| error.on("invoke", request.address))?;
-        Ok(pb::InvokeResponse {
-            replayed: invoked.replayed,
-            stale_ms: invoked.stale_ms,
-            class_version: invoked.class_version,
-            result: Some(call_result(invoked)),
-            invocation_id: request.id.invocation,
-        })
-    }
+async fn invoke(request: Request<pb::InvokeRequest>) -> Result<pb::InvokeResponse> {
+    let (metadata, extensions, message) = request.into_parts();
+    let consistency = consistency(message.consistency)?;
+    let mut call = ParsedCall::parse(message.call)?;
+    let request = call.authorize(&metadata.into_headers(), &extensions)?;
+    request.address.check_consistency(consistency)?;
+    let invoked = request.run(consistency).await?;
+    Ok(pb::InvokeResponse {
+        replayed: invoked.replayed,
+        stale_ms: invoked.stale_ms,
+        class_version: invoked.class_version,
+        result: Some(call_result(invoked)),
+        invocation_id: request.id.invocation,
+    })
+}
 
-    async fn run_async(
-        &self,
-        request: GrpcRequest<pb::SubmitRequest>,
-    ) -> Result<pb::SubmitResponse, ApiError> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = request;
-        let call = ParsedCall::parse(message.call)?;
-        let mut request = call.authorize(&headers, &caller)?;
-        let submitted = async_invocations::submit(&self.0, deadline.at, &mut request).await;
-        let (id, invocation) = submitted.map_err(|error| error.on("invoke", request.address))?;
-        let replayed = invocation.replayed;
-        let invocation = Some(invocation_message(&id, invocation));
-        Ok(pb::SubmitResponse {
-            invocation,
-            invocation_id: request.id.invocation,
-            replayed,
-        })
-    }
+async fn submit(request: Request<pb::SubmitRequest>) -> Result<pb::SubmitResponse> {
+    let (metadata, extensions, message) = request.into_parts();
+    let mut call = ParsedCall::parse(message.call)?;
+    let mut request = call.authorize(&metadata.into_headers(), &extensions)?;
+    let (id, invocation) = asynchronous::submit(&mut request).await?;
+    Ok(pb::SubmitResponse {
+        replayed: invocation.replayed,
+        invocation: Some(invocation_message(&id, invocation)),
+        invocation_id: request.id.invocation,
+    })
+}
 
-    async fn read(
-        &self,
-        request: GrpcRequest<pb::GetInvocationRequest>,
-    ) -> Result<pb::GetInvocationResponse, ApiError> {
-        let GrpcRequest {
-            message,
-            deadline,
-            caller,
-            ..
-        } = request;
-        let id = AsyncInvocationId::parse(&message.id)?;
-        caller.check(Permission::InClass(Action::Call, &id.class))?;
-        if message.wait_ms > INVOCATION_WAIT_MS_MAX {
-            let detail = format!("wait_ms exceeds the limit of {INVOCATION_WAIT_MS_MAX}");
-            return Err(ApiError::invalid(detail).hint("repeat the request to wait longer"));
-        }
-        let wait = Duration::from_millis(message.wait_ms);
-        let invocation =
-            async_invocations::wait_until_finished(&self.0, &caller, deadline, &id, wait).await?;
-        Ok(pb::GetInvocationResponse {
-            invocation: Some(invocation_message(&id, invocation)),
-        })
+async fn read(request: &Request<pb::GetInvocationRequest>) -> Result<pb::GetInvocationResponse> {
+    let (context, message) = (Context::of(request.extensions())?, request.get_ref());
+    let id = AsyncInvocationId::from_text(&message.id)?;
+    context.check(Permission::InClass(Action::Call, &id.class))?;
+    if message.wait_ms > INVOCATION_WAIT_MS_MAX {
+        let detail = format!("wait_ms exceeds the limit of {INVOCATION_WAIT_MS_MAX}");
+        return Err(ApiError::invalid(detail).hint("repeat the request to wait longer"));
+    }
+    let wait = Duration::from_millis(message.wait_ms);
+    let invocation = asynchronous::wait_until_finished(context, &id, wait).await?;
+    let invocation = Some(invocation_message(&id, invocation));
+    Ok(pb::GetInvocationResponse { invocation })
+}
+
+fn subject_of(call: Option<&pb::Call>) -> String {
+    let Some(call) = call else {
+        return "call".to_owned();
+    };
+    match &call.object {
+        Some(object) => subject(&[&call.class_name, "/", object, ".", &call.method]),
+        None => subject(&[&call.class_name, ".", &call.method]),
     }
 }
 
@@ -144,62 +115,39 @@ struct ParsedCall {
 }
 
 impl ParsedCall {
-    fn parse(call: Option<pb::Call>) -> Result<Self, ApiError> {
-        let message = call.ok_or_else(|| {
-            ApiError::invalid("the request contains no call").on("invoke", "call")
-        })?;
-        let parse_names = || {
-            let object = message.object.as_deref().map(ObjectId::parse).transpose()?;
-            Ok::<_, ApiError>((
-                ClassName::parse(&message.class_name)?,
-                object,
-                MethodName::parse(&message.method)?,
-            ))
-        };
-        let (class, object, method) = parse_names().map_err(|error| {
-            let object = message
-                .object
-                .as_ref()
-                .map_or(String::new(), |object| format!("/{object}"));
-            error.on(
-                "invoke",
-                format!("{}{object}.{}", message.class_name, message.method),
-            )
-        })?;
+    fn parse(call: Option<pb::Call>) -> Result<Self> {
+        let message = call.ok_or_else(|| ApiError::invalid("the request contains no call"))?;
         Ok(Self {
-            class,
-            object,
-            method,
+            class: ClassName::parse(&message.class_name)?,
+            object: message.object.as_deref().map(ObjectId::parse).transpose()?,
+            method: MethodName::parse(&message.method)?,
             message,
         })
     }
 
-    /// Checks that the caller may make the call, and parses the rest of it.
+    /// Checks that the caller may make the call, and parses the rest of it. The request takes the arguments out of the message.
     fn authorize<'a>(
-        &'a self,
+        &'a mut self,
         headers: &HeaderMap,
-        caller: &'a Caller,
-    ) -> Result<InvocationRequest<'a>, ApiError> {
-        let address = MethodAddress {
-            class: &self.class,
-            object: self.object.as_ref(),
-            method: &self.method,
-        };
-        let parse = || {
-            caller.check(Permission::InClass(Action::Call, &self.class))?;
-            let (payload, form) = request_parsing::payload(self.message.payload.clone());
-            Ok::<_, ApiError>(InvocationRequest {
-                address,
-                payload,
-                form,
-                id: idempotency_key(&self.message.idempotency_key, headers, caller)?,
-                accept: result_form(self.message.accept)?,
-                caller,
-                headers: guest_headers(headers)?,
-                protocol: Protocol::Grpc,
-            })
-        };
-        parse().map_err(|error| error.on("invoke", address))
+        extensions: &'a Extensions,
+    ) -> Result<InvocationRequest<'a>> {
+        let context = Context::of(extensions)?;
+        context.check(Permission::InClass(Action::Call, &self.class))?;
+        let (payload, form) = payload(self.message.payload.take());
+        Ok(InvocationRequest {
+            address: MethodAddress {
+                class: &self.class,
+                object: self.object.as_ref(),
+                method: &self.method,
+            },
+            payload,
+            form,
+            id: idempotency_key(&self.message.idempotency_key, headers, &context.caller)?,
+            accept: result_form(self.message.accept)?,
+            context,
+            headers: guest_headers(headers)?,
+            protocol: Protocol::Grpc,
+        })
     }
 }
 
@@ -215,8 +163,8 @@ fn call_result(invoked: Invoked) -> pb::CallResult {
     });
     let media_type = match &value {
         None => "",
-        Some(Value::Json(_)) => "application/json",
-        Some(Value::Raw(_)) => "application/octet-stream",
+        Some(Value::Json(_)) => JSON,
+        Some(Value::Raw(_)) => OCTETS,
     };
     pb::CallResult {
         value,
@@ -236,7 +184,7 @@ fn invocation_message(id: &AsyncInvocationId, invocation: Invocation) -> pb::Inv
     pb::Invocation {
         id: id.to_string(),
         state: state as i32,
-        problem: problem.map(|problem| status::problem_message(problem, &id.invocation)),
+        problem: problem.map(|problem| problem_message(problem, &id.invocation)),
         attempts: invocation.attempts,
         result: invocation.invoked.map(call_result),
     }
@@ -279,14 +227,8 @@ mod tests {
             method: "m".into(),
             ..pb::Call::default()
         };
-        let error = ParsedCall::parse(Some(call)).err().unwrap();
-        assert_eq!(
-            (
-                error.problem().operation.as_str(),
-                error.problem().subject.as_str()
-            ),
-            ("invoke", "1/o.m")
-        );
+        assert_eq!(subject_of(Some(&call)), "1/o.m");
+        assert!(ParsedCall::parse(Some(call)).is_err());
         assert!(ParsedCall::parse(None).is_err());
     }
 }

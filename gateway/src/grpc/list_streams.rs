@@ -1,280 +1,180 @@
-//! Listings as streams of pages. The gateway fetches a page when the client has received the previous one. So
-//! a client that stops reading occupies the memory of its largest page, and no capacity for calls.
+//! Listings as streams of pages. The gateway fetches a page when the client has received the previous one. So a client that
+//! stops reading occupies the memory of one page, and no capacity for calls.
 
-use std::sync::Arc;
+use std::future::ready;
+use std::time::Duration;
 
-use futures::stream::{BoxStream, Stream, StreamExt as _, try_unfold};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use oprc_types::access::Action;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
-use oprc_types::rate_limits::RateLimits;
-use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Status;
+use tonic::{Extensions, Request, Response, Status};
 
 use super::object_messages::{self, object_state};
-use super::request_parsing::{GrpcRequest, first_page};
-use super::status::short;
-use super::{pb, status};
-use crate::admission::{CallerShare, RequestKind, RequestPermit, StreamBuffer};
-use crate::auth::{Caller, Permission};
-use crate::handlers::{fields, object_listing};
-use crate::http::api_error::ApiError;
-use crate::http::request::deadline::Deadline;
-use crate::http::request::query_params::Page;
-use crate::shared_state::GatewayState;
+use super::pb;
+use super::request_parsing::{authorize, first_page};
+use super::status::{respond, status_of, subject};
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::Page;
+use crate::limits::{Load, Permit, RequestPermit};
+use crate::rest::objects::{fields, listing};
 
-type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;
+/// The messages of a listing.
+pub(super) type Pages<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Streams all fields of an object.
-pub(super) fn list_fields(
-    state: Arc<GatewayState>,
-    request: GrpcRequest<pb::ListFieldsRequest>,
-) -> Result<ResponseStream<pb::ListFieldsResponse>, Status> {
-    let GrpcRequest {
-        message,
-        caller,
-        deadline,
-        ..
-    } = request;
-    let to_status = to_status(
-        "list fields",
-        format!("{}/{}", short(&message.class_name), short(&message.object)),
+pub(super) async fn list_fields(
+    request: Request<pb::ListFieldsRequest>,
+) -> Result<Response<Pages<pb::ListFieldsResponse>>, Status> {
+    let (_, extensions, message) = request.into_parts();
+    let subject = subject(&[&message.class_name, "/", &message.object]);
+    let page = first_page(
+        message.prefix,
+        message.after,
+        message.page_size,
+        message.consistency,
     );
-    let open = || {
-        let class = ClassName::parse(&message.class_name)?;
-        let object = ObjectId::parse(&message.object)?;
-        caller.check(Permission::InClass(Action::Read, &class))?;
-        let page = first_page(
-            message.prefix,
-            message.after,
-            message.page_size,
-            message.consistency,
-        )?;
-        Ok::<_, ApiError>((
-            object,
-            PageCursor::open(state, caller, deadline, class, page)?,
-        ))
-    };
-    let (object, cursor) = open().map_err(&to_status)?;
-    let pages = cursor.pages(move |cursor| {
+    let opened = Cursor::open(&extensions, &message.class_name, page)
+        .and_then(|cursor| Ok((cursor, ObjectId::parse(&message.object)?)));
+    let (cursor, object) = respond(opened, "list fields", &subject)?.into_inner();
+    let fetch = move |cursor: Cursor| {
         let object = object.clone();
         async move {
-            let PageCursor {
-                state,
-                caller,
-                class,
-                page,
-                ..
-            } = &cursor;
-            let found = fields::fetch_page(
-                state,
-                caller.name(),
-                cursor.page_deadline(),
-                class,
-                &object,
-                page,
-            )
-            .await?;
-            let last = found
-                .items
-                .last()
-                .filter(|_| found.more)
-                .map(|last| last.key.clone());
+            let found =
+                fields::fetch_page(&cursor.context, &cursor.class, &object, &cursor.page).await?;
+            let last = found.items.last().filter(|_| found.more);
+            let next = last.map(|last| cursor.after(&last.key));
             let response = pb::ListFieldsResponse {
                 state: Some(object_state(found.tag)?),
                 fields: object_messages::fields(found.items),
                 stale_ms: found.stale_ms,
             };
-            Ok((response, last.map(|last| cursor.next(last)).transpose()?))
+            Ok((response, next))
         }
-    });
-    Ok(pages.map(move |page| page.map_err(&to_status)).boxed())
+    };
+    Ok(pages(cursor, fetch, "list fields", subject).await)
 }
 
 /// Streams all objects of a class.
-pub(super) fn list_objects(
-    state: Arc<GatewayState>,
-    request: GrpcRequest<pb::ListRequest>,
-) -> Result<ResponseStream<pb::ListResponse>, Status> {
-    let GrpcRequest {
-        message,
-        caller,
-        deadline,
-        ..
-    } = request;
-    let to_status = to_status("list objects", short(&message.class_name).to_owned());
-    let open = || {
-        let class = ClassName::parse(&message.class_name)?;
-        caller.check(Permission::InClass(Action::Read, &class))?;
-        let page = first_page(
-            message.prefix,
-            message.after,
-            message.page_size,
-            message.consistency,
-        )?;
-        PageCursor::open(state, caller, deadline, class, page)
-    };
-    let pages = open().map_err(&to_status)?.pages(|cursor| async move {
-        let PageCursor {
-            state,
-            caller,
-            class,
-            page,
-            ..
-        } = &cursor;
-        let found =
-            object_listing::fetch_page(state, caller.name(), cursor.page_deadline(), class, page)
-                .await?;
-        let last = found
-            .items
-            .last()
-            .filter(|_| found.more)
-            .map(|last| last.id.clone());
-        let mut objects = Vec::with_capacity(found.items.len());
+pub(super) async fn list_objects(
+    request: Request<pb::ListRequest>,
+) -> Result<Response<Pages<pb::ListResponse>>, Status> {
+    let (_, extensions, message) = request.into_parts();
+    let subject = subject(&[&message.class_name]);
+    let page = first_page(
+        message.prefix,
+        message.after,
+        message.page_size,
+        message.consistency,
+    );
+    let opened = Cursor::open(&extensions, &message.class_name, page);
+    let cursor = respond(opened, "list objects", &subject)?.into_inner();
+    let fetch = |cursor: Cursor| async move {
+        let found = listing::fetch_page(&cursor.context, &cursor.class, &cursor.page).await?;
+        let last = found.items.last().filter(|_| found.more);
+        let next = last.map(|last| cursor.after(&last.id));
+        let mut objects = Vec::new();
         for entry in found.items {
             objects.push(pb::ListedObject {
                 id: entry.id,
                 state: Some(object_state(entry.tag)?),
             });
         }
-        let response = pb::ListResponse {
-            objects,
-            stale_ms: found.stale_ms,
-        };
-        Ok((response, last.map(|last| cursor.next(last)).transpose()?))
+        let stale_ms = found.stale_ms;
+        Ok((pb::ListResponse { objects, stale_ms }, next))
+    };
+    Ok(pages(cursor, fetch, "list objects", subject).await)
+}
+
+/// Streams the pages from `cursor` on. `fetch` returns a page and the cursor of the next one.
+///
+/// The first page is part of the request, which the layers have admitted. Each further one counts as a call of its own.
+async fn pages<T, F>(
+    cursor: Cursor,
+    fetch: impl Fn(Cursor) -> F + Clone + Send + 'static,
+    operation: &'static str,
+    subject: String,
+) -> Response<Pages<T>>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<(T, Option<Cursor>)>> + Send + 'static,
+{
+    let first = fetch(cursor);
+    let (first, next) = match first.await {
+        Ok((page, next)) => (Ok(page), next),
+        Err(error) => (Err(error), None),
+    };
+    let further = stream::try_unfold(next, move |cursor| {
+        let fetch = fetch.clone();
+        // A task, so that the page frees its permits even if the client stops reading meanwhile.
+        let page = AbortOnDropHandle::new(tokio::spawn(async move {
+            let Some(mut cursor) = cursor else {
+                return Ok(None);
+            };
+            let _permit = cursor.admit_page().await?;
+            let page = fetch(cursor);
+            page.await.map(Some)
+        }));
+        async { page.await.map_err(|_| shutting_down())? }
     });
-    Ok(pages.map(move |page| page.map_err(&to_status)).boxed())
+    let pages = stream::once(ready(first)).chain(further);
+    let failed = move |error: ApiError| status_of(error.on(operation, &subject));
+    Response::new(pages.map(move |page| page.map_err(&failed)).boxed())
 }
 
 /// The position in a listing.
-struct PageCursor {
-    state: Arc<GatewayState>,
-    caller: Caller,
-    deadline: Deadline,
+struct Cursor {
+    context: Context,
     class: ClassName,
     /// The page to fetch next.
     page: Page,
-    /// The request itself has counted for the rate of the caller, so its first page does not.
-    is_first_page: bool,
-    _permit: CallerShare,
+    _stream: Permit,
 }
 
-impl PageCursor {
-    fn open(
-        state: Arc<GatewayState>,
-        caller: Caller,
-        deadline: Deadline,
-        class: ClassName,
-        page: Page,
-    ) -> Result<Self, ApiError> {
-        let permit = state.hubs.acquire_permit(caller.name());
-        let permit = permit.map_err(|reached| reached.error("open streams"))?;
+impl Cursor {
+    /// An error of `page` is reported only if the caller has the permission.
+    fn open(extensions: &Extensions, class: &str, page: Result<Page>) -> Result<Self> {
+        let (context, class) = authorize(extensions, Action::Read, class)?;
         Ok(Self {
-            state,
-            caller,
-            deadline,
+            context: context.clone(),
             class,
-            page,
-            is_first_page: true,
-            _permit: permit,
+            page: page?,
+            _stream: context.state.limits.streams.take(1)?,
         })
-    }
-
-    /// Streams the pages from here on. `fetch` returns a page and the cursor of the next one.
-    fn pages<T, F>(
-        self,
-        fetch: impl Fn(Self) -> F + Clone + Send + 'static,
-    ) -> impl Stream<Item = Result<T, ApiError>> + Send + 'static
-    where
-        T: prost::Message + 'static,
-        F: Future<Output = Result<(T, Option<Self>), ApiError>> + Send + 'static,
-    {
-        let mut buffer = StreamBuffer::new(&self.state.stream_buffers, self.caller.name());
-        let pages = try_unfold(Some(self), move |cursor| {
-            let fetch = fetch.clone();
-            async move {
-                // Otherwise tonic would ask for this page, or drop `buffer` at the end, before it sends the previous page.
-                yield_now().await;
-                let Some(cursor) = cursor else {
-                    return Ok(None);
-                };
-                // A client can keep the stream from being polled. A task leaves the queue for the rate, and frees its slot, anyway.
-                let tasks = cursor.state.background_tasks.clone();
-                let page = async move {
-                    cursor.wait_for_rate().await?;
-                    let _permit = cursor.admit_page()?;
-                    let page = fetch(cursor);
-                    page.await
-                };
-                let fetched = AbortOnDropHandle::new(tasks.spawn(page)).await;
-                fetched.map_err(|_| shutting_down())?.map(Some)
-            }
-        });
-        pages.map(move |page: Result<T, ApiError>| {
-            let page = page?;
-            let reserved = buffer.reserve(page.encoded_len());
-            reserved.map_err(|reached| reached.error("bytes in buffers of streams"))?;
-            Ok(page)
-        })
-    }
-
-    /// The deadline of the next page: that of the client for the whole stream, otherwise the default for each
-    /// page.
-    fn page_deadline(&self) -> Instant {
-        self.deadline.with_default_ms(DEADLINE_MS_DEFAULT)
-    }
-
-    /// Waits until the rate of the caller permits the page. Fails if the gateway shuts down meanwhile.
-    async fn wait_for_rate(&self) -> Result<(), ApiError> {
-        if self.is_first_page {
-            return Ok(());
-        }
-        let Self { state, caller, .. } = self;
-        tokio::select! {
-            () = state.admission.wait_for_rate(caller.name(), caller.rate_limits()) => Ok(()),
-            () = state.shutdown.cancelled() => Err(shutting_down()),
-        }
-    }
-
-    /// Checks that the key has not been revoked, and counts the page as one of its concurrent calls. Its rate has counted the page
-    /// already.
-    fn admit_page(&self) -> Result<RequestPermit, ApiError> {
-        let Self { state, class, .. } = self;
-        let caller = state
-            .authenticator
-            .revalidate(&self.caller, &state.catalog())?;
-        caller.check(Permission::InClass(Action::Read, class))?;
-        let limits = RateLimits {
-            calls_per_s: 0,
-            ..caller.rate_limits()
-        };
-        state
-            .admission
-            .admit_request(RequestKind::Call, caller.name(), limits)
     }
 
     /// The cursor of the page after the item `last`.
-    fn next(mut self, last: String) -> Result<Self, ApiError> {
-        if self.state.shutdown.is_cancelled() {
-            return Err(shutting_down());
+    fn after(mut self, last: &str) -> Self {
+        last.clone_into(&mut self.page.after);
+        self
+    }
+
+    /// Checks the permission again, and admits a further page. It waits for the rate of the caller, because a rejection would end the
+    /// stream. A deadline of the client is for the whole stream, the default for each page.
+    async fn admit_page(&mut self) -> Result<RequestPermit> {
+        let context = &mut self.context;
+        while !context.state.shutdown.is_cancelled() {
+            let caller = context.present_caller()?;
+            caller.check(Permission::InClass(Action::Read, &self.class))?;
+            context.deadline.at = context.deadline.with_default_ms(DEADLINE_MS_DEFAULT);
+            match context.state.limits.admit_request(&caller, Load::Call) {
+                // only the rate names a time
+                Err(error) if error.problem().retry_after_ms > 0 => {
+                    sleep(Duration::from_millis(error.problem().retry_after_ms)).await;
+                }
+                admitted => return admitted,
+            }
         }
-        self.page.after = last;
-        self.is_first_page = false;
-        Ok(self)
+        Err(shutting_down())
     }
 }
 
 fn shutting_down() -> ApiError {
     ApiError::new(Code::Unavailable, "the gateway is shutting down")
         .hint("repeat the request with the last item as `after`")
-}
-
-fn to_status(
-    operation: &'static str,
-    subject: String,
-) -> impl Fn(ApiError) -> Status + Send + Sync + 'static {
-    move |error| status::from_error(error.on(operation, &subject))
 }

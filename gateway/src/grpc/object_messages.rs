@@ -4,11 +4,11 @@ use oprc_types::error::Code;
 use oprc_types::wire::{Field, Tag};
 
 use super::pb;
-use crate::http::api_error::ApiError;
-use crate::http::request::etag;
+use crate::error::{ApiError, Result};
+use crate::http::etag;
 
 /// The version of an object and its etag, which is the same as in REST.
-pub(super) fn object_state(tag: Tag) -> Result<pb::ObjectState, ApiError> {
+pub(super) fn object_state(tag: Tag) -> Result<pb::ObjectState> {
     let etag = etag::render(tag)?;
     let etag = etag
         .to_str()

@@ -1,369 +1,304 @@
 //! `oprc.v1.ObjectService`.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use hyper::HeaderMap;
 use oprc_types::access::Action;
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::{FieldWrite, WriteMode};
-use tonic::{Request, Response, Status};
+use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::indexes::ObjectQuery;
+use oprc_types::wire::{FieldWrite, QueryMatch, WriteMode};
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request, Response, Status};
 
+use super::list_streams::{self, Pages};
 use super::object_messages::{self, object_state};
+use super::pb;
 use super::pb::object_service_server::ObjectService;
-use super::request_parsing::{GrpcRequest, consistency, idempotency_key, precondition_headers};
-use super::{list_streams, pb, queries, status};
-use crate::auth::{Caller, Permission};
-use crate::handlers::fields;
-use crate::handlers::object_json::FieldWrites;
-use crate::handlers::objects;
-use crate::handlers::objects::ObjectWrite;
-use crate::http::api_error::ApiError;
-use crate::http::request::deadline::Deadline;
-use crate::http::request::etag;
-use crate::http::request::etag::ReadCondition;
-use crate::shared_state::GatewayState;
+use super::request_parsing::{
+    authorize, consistency, first_page, idempotency_key, precondition_headers,
+};
+use super::status::{respond, subject};
+use crate::error::Result;
+use crate::http::{ReadCondition, etag};
+use crate::rest::objects::count::{ObjectCount, count_objects};
+use crate::rest::objects::json::FieldWrites;
+use crate::rest::objects::whole::{self, ObjectWrite};
+use crate::rest::objects::{fields, query};
 
 /// The implementation of the service.
-pub(super) struct Objects(pub(super) Arc<GatewayState>);
+pub(super) struct Objects;
 
 #[tonic::async_trait]
 impl ObjectService for Objects {
-    type ListFieldsStream = BoxStream<'static, Result<pb::ListFieldsResponse, Status>>;
-    type ListStream = BoxStream<'static, Result<pb::ListResponse, Status>>;
+    type ListFieldsStream = Pages<pb::ListFieldsResponse>;
+    type ListStream = Pages<pb::ListResponse>;
 
     async fn get(
         &self,
         request: Request<pb::GetRequest>,
     ) -> Result<Response<pb::GetResponse>, Status> {
-        let request = GrpcRequest::new(request);
-        let read = self.read(&request).await;
-        let pb::GetRequest {
-            class_name: class,
-            object,
-            ..
-        } = &request.message;
-        let to_status = |error: ApiError| {
-            status::from_error(error.on("read object", format!("{class}/{object}")))
-        };
-        Ok(Response::new(read.map_err(to_status)?))
-    }
-
-    async fn put(
-        &self,
-        request: Request<pb::PutRequest>,
-    ) -> Result<Response<pb::PutResponse>, Status> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = GrpcRequest::new(request);
-        let write = WriteRequest {
-            operation: "replace object",
-            class: message.class_name,
-            object: message.object,
-            mode: WriteMode::Replace,
-            fields: field_writes(message.fields, Vec::new()),
-            options: message.options.unwrap_or_default(),
-        };
-        let result = Some(self.write(write, &headers, &caller, deadline).await?);
-        Ok(Response::new(pb::PutResponse { result }))
-    }
-
-    async fn patch(
-        &self,
-        request: Request<pb::PatchRequest>,
-    ) -> Result<Response<pb::PatchResponse>, Status> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = GrpcRequest::new(request);
-        let write = WriteRequest {
-            operation: "change object",
-            class: message.class_name,
-            object: message.object,
-            mode: WriteMode::Merge,
-            fields: field_writes(message.set, message.delete),
-            options: message.options.unwrap_or_default(),
-        };
-        let result = Some(self.write(write, &headers, &caller, deadline).await?);
-        Ok(Response::new(pb::PatchResponse { result }))
-    }
-
-    async fn delete(
-        &self,
-        request: Request<pb::DeleteRequest>,
-    ) -> Result<Response<pb::DeleteResponse>, Status> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = GrpcRequest::new(request);
-        let write = WriteRequest {
-            operation: "delete object",
-            class: message.class_name,
-            object: message.object,
-            mode: WriteMode::Delete,
-            fields: Ok(Vec::new()),
-            options: message.options.unwrap_or_default(),
-        };
-        let result = Some(self.write(write, &headers, &caller, deadline).await?);
-        Ok(Response::new(pb::DeleteResponse { result }))
+        let message = request.get_ref();
+        let subject = subject(&[&message.class_name, "/", &message.object]);
+        respond(read(request).await, "read object", &subject)
     }
 
     async fn get_field(
         &self,
         request: Request<pb::GetFieldRequest>,
     ) -> Result<Response<pb::GetFieldResponse>, Status> {
-        let request = GrpcRequest::new(request);
-        let read = self.read_field(&request).await;
-        let pb::GetFieldRequest {
-            class_name: class,
-            object,
-            key,
-            ..
-        } = &request.message;
-        let to_status = |error: ApiError| {
-            status::from_error(error.on("read field", format!("{class}/{object}.{key}")))
+        let message = request.get_ref();
+        let subject = subject(&[&message.class_name, "/", &message.object, ".", &message.key]);
+        respond(read_field(request).await, "read field", &subject)
+    }
+
+    async fn put(
+        &self,
+        request: Request<pb::PutRequest>,
+    ) -> Result<Response<pb::PutResponse>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let write = WriteRequest {
+            class: message.class_name,
+            object: message.object,
+            mode: WriteMode::Replace,
+            set: message.fields,
+            delete: Vec::new(),
+            options: message.options,
         };
-        Ok(Response::new(read.map_err(to_status)?))
+        let result = write.run("replace object", metadata, &extensions).await?;
+        Ok(result.map(|result| pb::PutResponse { result }))
+    }
+
+    async fn patch(
+        &self,
+        request: Request<pb::PatchRequest>,
+    ) -> Result<Response<pb::PatchResponse>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let write = WriteRequest {
+            class: message.class_name,
+            object: message.object,
+            mode: WriteMode::Merge,
+            set: message.set,
+            delete: message.delete,
+            options: message.options,
+        };
+        let result = write.run("change object", metadata, &extensions).await?;
+        Ok(result.map(|result| pb::PatchResponse { result }))
+    }
+
+    async fn delete(
+        &self,
+        request: Request<pb::DeleteRequest>,
+    ) -> Result<Response<pb::DeleteResponse>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let write = WriteRequest {
+            class: message.class_name,
+            object: message.object,
+            mode: WriteMode::Delete,
+            set: Vec::new(),
+            delete: Vec::new(),
+            options: message.options,
+        };
+        let result = write.run("delete object", metadata, &extensions).await?;
+        Ok(result.map(|result| pb::DeleteResponse { result }))
     }
 
     async fn put_field(
         &self,
         request: Request<pb::PutFieldRequest>,
     ) -> Result<Response<pb::PutFieldResponse>, Status> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = GrpcRequest::new(request);
+        let (metadata, extensions, message) = request.into_parts();
+        let (key, value) = (message.key, message.value);
         let write = WriteRequest {
-            operation: "write field",
             class: message.class_name,
             object: message.object,
             mode: WriteMode::Merge,
-            fields: field_writes(
-                vec![pb::Field {
-                    key: message.key,
-                    value: message.value,
-                }],
-                Vec::new(),
-            ),
-            options: message.options.unwrap_or_default(),
+            set: vec![pb::Field { key, value }],
+            delete: Vec::new(),
+            options: message.options,
         };
-        let result = Some(self.write(write, &headers, &caller, deadline).await?);
-        Ok(Response::new(pb::PutFieldResponse { result }))
+        let result = write.run("write field", metadata, &extensions).await?;
+        Ok(result.map(|result| pb::PutFieldResponse { result }))
     }
 
     async fn delete_field(
         &self,
         request: Request<pb::DeleteFieldRequest>,
     ) -> Result<Response<pb::DeleteFieldResponse>, Status> {
-        let GrpcRequest {
-            message,
-            headers,
-            deadline,
-            caller,
-        } = GrpcRequest::new(request);
+        let (metadata, extensions, message) = request.into_parts();
         let write = WriteRequest {
-            operation: "delete field",
             class: message.class_name,
             object: message.object,
             mode: WriteMode::DeleteField,
-            fields: field_writes(Vec::new(), vec![message.key]),
-            options: message.options.unwrap_or_default(),
+            set: Vec::new(),
+            delete: vec![message.key],
+            options: message.options,
         };
-        let result = Some(self.write(write, &headers, &caller, deadline).await?);
-        Ok(Response::new(pb::DeleteFieldResponse { result }))
+        let result = write.run("delete field", metadata, &extensions).await?;
+        Ok(result.map(|result| pb::DeleteFieldResponse { result }))
     }
 
     async fn list_fields(
         &self,
         request: Request<pb::ListFieldsRequest>,
     ) -> Result<Response<Self::ListFieldsStream>, Status> {
-        list_streams::list_fields(self.0.clone(), GrpcRequest::new(request)).map(Response::new)
+        list_streams::list_fields(request).await
     }
 
     async fn list(
         &self,
         request: Request<pb::ListRequest>,
     ) -> Result<Response<Self::ListStream>, Status> {
-        list_streams::list_objects(self.0.clone(), GrpcRequest::new(request)).map(Response::new)
+        list_streams::list_objects(request).await
     }
 
     async fn find(
         &self,
         request: Request<pb::FindRequest>,
     ) -> Result<Response<pb::FindResponse>, Status> {
-        let class = request.get_ref().class_name.clone();
-        let found = queries::find(&self.0, GrpcRequest::new(request)).await;
-        found
-            .map(Response::new)
-            .map_err(|error| status::from_error(error.on("find objects", class)))
+        let subject = subject(&[&request.get_ref().class_name]);
+        respond(find(request).await, "find objects", &subject)
     }
 
     async fn count(
         &self,
         request: Request<pb::CountRequest>,
     ) -> Result<Response<pb::CountResponse>, Status> {
-        let class = request.get_ref().class_name.clone();
-        let counted = queries::count(&self.0, GrpcRequest::new(request)).await;
-        counted
-            .map(Response::new)
-            .map_err(|error| status::from_error(error.on("count objects", class)))
+        let subject = subject(&[&request.get_ref().class_name]);
+        respond(count(request).await, "count objects", &subject)
     }
 }
 
-impl Objects {
-    async fn read(
-        &self,
-        request: &GrpcRequest<pb::GetRequest>,
-    ) -> Result<pb::GetResponse, ApiError> {
-        let GrpcRequest {
-            message,
-            caller,
-            deadline,
-            ..
-        } = request;
-        let class = ClassName::parse(&message.class_name)?;
-        let object = ObjectId::parse(&message.object)?;
-        caller.check(Permission::InClass(Action::Read, &class))?;
-        let consistency = consistency(message.consistency)?;
-        let conditions = precondition_headers(message.precondition.as_ref())?;
-        let found = objects::fetch(
-            &self.0,
-            caller.name(),
-            deadline.at,
-            &class,
-            &object,
-            consistency,
-        )
-        .await?;
-        let not_modified = etag::for_read(&conditions, found.tag)? == ReadCondition::NotModified;
-        let fields = if not_modified {
-            Vec::new()
-        } else {
-            object_messages::fields(found.fields)
-        };
-        let state = Some(object_state(found.tag)?);
-        Ok(pb::GetResponse {
-            state,
-            fields,
-            not_modified,
-            stale_ms: found.stale_ms,
-        })
+async fn read(request: Request<pb::GetRequest>) -> Result<pb::GetResponse> {
+    let (_, extensions, message) = request.into_parts();
+    let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
+    let object = ObjectId::parse(&message.object)?;
+    let conditions = precondition_headers(message.precondition.as_ref())?;
+    let mut found =
+        whole::fetch(context, &class, &object, consistency(message.consistency)?).await?;
+    let not_modified = etag::for_read(&conditions, found.tag)? == ReadCondition::NotModified;
+    if not_modified {
+        found.fields.clear();
     }
+    Ok(pb::GetResponse {
+        state: Some(object_state(found.tag)?),
+        fields: object_messages::fields(found.fields),
+        not_modified,
+        stale_ms: found.stale_ms,
+    })
+}
 
-    async fn read_field(
-        &self,
-        request: &GrpcRequest<pb::GetFieldRequest>,
-    ) -> Result<pb::GetFieldResponse, ApiError> {
-        let GrpcRequest {
-            message,
-            caller,
-            deadline,
-            ..
-        } = request;
-        let class = ClassName::parse(&message.class_name)?;
-        let object = ObjectId::parse(&message.object)?;
-        caller.check(Permission::InClass(Action::Read, &class))?;
-        let key = FieldKey::parse(&message.key)?;
-        let consistency = consistency(message.consistency)?;
-        let conditions = precondition_headers(message.precondition.as_ref())?;
-        let field = fields::fetch(
-            &self.0,
-            caller.name(),
-            deadline.at,
-            &class,
-            &object,
-            &key,
-            consistency,
-        )
-        .await?;
-        let not_modified = etag::for_read(&conditions, field.tag)? == ReadCondition::NotModified;
-        let value = if not_modified {
-            Bytes::new()
-        } else {
-            field.value
-        };
-        let state = Some(object_state(field.tag)?);
-        Ok(pb::GetFieldResponse {
-            state,
-            value,
-            not_modified,
-            stale_ms: field.stale_ms,
-        })
+async fn read_field(request: Request<pb::GetFieldRequest>) -> Result<pb::GetFieldResponse> {
+    let (_, extensions, message) = request.into_parts();
+    let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
+    let object = ObjectId::parse(&message.object)?;
+    let key = FieldKey::parse(&message.key)?;
+    let consistency = consistency(message.consistency)?;
+    let conditions = precondition_headers(message.precondition.as_ref())?;
+    let mut field = fields::fetch(context, &class, &object, &key, consistency).await?;
+    let not_modified = etag::for_read(&conditions, field.tag)? == ReadCondition::NotModified;
+    if not_modified {
+        field.value.clear();
     }
+    Ok(pb::GetFieldResponse {
+        state: Some(object_state(field.tag)?),
+        value: field.value,
+        not_modified,
+        stale_ms: field.stale_ms,
+    })
+}
 
-    async fn write(
-        &self,
-        request: WriteRequest,
-        headers: &HeaderMap,
-        caller: &Caller,
-        deadline: Deadline,
-    ) -> Result<pb::WriteResult, Status> {
-        let WriteRequest {
-            operation,
-            class,
-            object,
-            mode,
-            fields,
-            options,
-        } = request;
-        let subject = format!("{}/{}", status::short(&class), status::short(&object));
+async fn find(request: Request<pb::FindRequest>) -> Result<pb::FindResponse> {
+    let (_, extensions, message) = request.into_parts();
+    let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
+    let first = first_page(
+        String::new(),
+        String::new(),
+        message.page_size,
+        message.consistency,
+    )?;
+    let after = match message.cursor.as_str() {
+        "" => Bytes::new(),
+        cursor => query::position(cursor)?,
+    };
+    let wanted = ObjectQuery {
+        conditions: message.conditions,
+        order: message.order,
+        fields: message.fields,
+        after,
+    };
+    let page = query::find(context, &class, wanted, first.limit, first.consistency).await?;
+    let next = query::next_cursor(&page).unwrap_or_default();
+    let objects = page.items.into_iter().map(found_object);
+    Ok(pb::FindResponse {
+        objects: objects.collect::<Result<_, _>>()?,
+        next,
+        stale_ms: page.stale_ms,
+    })
+}
+
+fn found_object(found: QueryMatch) -> Result<pb::FoundObject> {
+    Ok(pb::FoundObject {
+        id: found.object.id,
+        state: Some(object_state(found.object.tag)?),
+        fields: object_messages::fields(found.fields),
+        omitted: found.omitted,
+    })
+}
+
+async fn count(request: Request<pb::CountRequest>) -> Result<pb::CountResponse> {
+    let (_, extensions, message) = request.into_parts();
+    let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
+    let consistency = consistency(message.consistency)?;
+    let counted = count_objects(context, &class, message.conditions, consistency);
+    let (ObjectCount { count, more }, stale_ms) = counted.await?;
+    Ok(pb::CountResponse {
+        count,
+        more,
+        stale_ms,
+    })
+}
+
+/// What the messages of all writes have in common.
+struct WriteRequest {
+    class: String,
+    object: String,
+    mode: WriteMode,
+    set: Vec<pb::Field>,
+    delete: Vec<String>,
+    options: Option<pb::WriteOptions>,
+}
+
+impl WriteRequest {
+    /// Returns the member `result` of the response.
+    async fn run(
+        self,
+        operation: &str,
+        metadata: MetadataMap,
+        extensions: &Extensions,
+    ) -> Result<Response<Option<pb::WriteResult>>, Status> {
+        let subject = subject(&[&self.class, "/", &self.object]);
         let result = async {
-            let class = ClassName::parse(&class)?;
-            let object = ObjectId::parse(&object)?;
-            caller.check(Permission::InClass(Action::Invoke, &class))?;
-            let id = idempotency_key(&options.idempotency_key, headers, caller)?;
+            let (context, class) = authorize(extensions, Action::Invoke, &self.class)?;
+            let object = ObjectId::parse(&self.object)?;
+            let (options, headers) = (self.options.unwrap_or_default(), metadata.into_headers());
+            let id = idempotency_key(&options.idempotency_key, &headers, &context.caller)?;
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite {
-                mode,
-                fields: fields?,
+                mode: self.mode,
+                fields: field_writes(self.set, self.delete)?,
                 precondition: etag::for_write(&conditions)?,
             };
-            let written = objects::apply_write(
-                &self.0,
-                caller.name(),
-                deadline.at,
-                &class,
-                &object,
-                write,
-                &id,
-            )
-            .await?;
-            Ok::<_, ApiError>(pb::WriteResult {
+            let written = whole::apply_write(context, &class, &object, write, &id).await?;
+            Ok(Some(pb::WriteResult {
                 state: written.tag.map(object_state).transpose()?,
                 created: written.created,
                 replayed: written.replayed,
                 invocation_id: id.invocation,
-            })
+            }))
         };
-        result
-            .await
-            .map_err(|error| status::from_error(error.on(operation, subject)))
+        respond(result.await, operation, &subject)
     }
 }
 
-/// A write with unparsed names.
-struct WriteRequest {
-    operation: &'static str,
-    class: String,
-    object: String,
-    mode: WriteMode,
-    /// An error is reported only after the caller's permission was checked.
-    fields: Result<Vec<FieldWrite>, ApiError>,
-    options: pb::WriteOptions,
-}
-
-fn field_writes(set: Vec<pb::Field>, deleted: Vec<String>) -> Result<Vec<FieldWrite>, ApiError> {
+fn field_writes(set: Vec<pb::Field>, deleted: Vec<String>) -> Result<Vec<FieldWrite>> {
     let mut writes = FieldWrites::default();
     for field in set {
         writes.add(field.key, Some(field.value))?;

@@ -2,47 +2,50 @@
 
 use std::time::Duration;
 
+use axum::http::header::{CONTENT_TYPE, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, Method, Version};
 use bytes::Bytes;
-use hyper::HeaderMap;
-use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
-use oprc_types::limits::{
-    DEADLINE_MS_MAX, FIELD_KEY_BYTES_MAX, OBJECT_ID_BYTES_MAX, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX,
-};
+use oprc_types::access::Action;
+use oprc_types::id::ClassName;
+use oprc_types::limits::{DEADLINE_MS_MAX, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use oprc_types::wire::{Consistency, PayloadForm};
 use tokio::time::Instant;
-use tonic::Request;
+use tonic::Extensions;
 
 use super::pb;
-use crate::auth::Caller;
-use crate::http::api_error::ApiError;
-use crate::http::request::body::detached;
-use crate::http::request::deadline::Deadline;
-use crate::http::request::idempotency_key::IdempotencyKey;
-use crate::http::request::query_params::Page;
+use crate::auth::{Caller, Permission};
+use crate::context::Context;
+use crate::deadline::Deadline;
+use crate::error::{ApiError, Result};
+use crate::http::{IdempotencyKey, Page};
 
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// An admitted request with its message.
-pub(super) struct GrpcRequest<T> {
-    pub(super) message: T,
-    pub(super) headers: HeaderMap,
-    pub(super) deadline: Deadline,
-    pub(super) caller: Caller,
+/// Whether the request uses gRPC. The gateway does not support gRPC-Web, whose media types begin in the same way.
+pub(crate) fn is_grpc<B>(request: &axum::http::Request<B>) -> bool {
+    let media_type = request
+        .headers()
+        .get(CONTENT_TYPE)
+        .map(HeaderValue::as_bytes);
+    let suffix = media_type.and_then(|media_type| media_type.strip_prefix(b"application/grpc"));
+    request.version() == Version::HTTP_2
+        && request.method() == Method::POST
+        && suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';')))
 }
 
-impl<T> GrpcRequest<T> {
-    /// Takes deadline and caller from the extensions, where the dispatcher stores them.
-    pub(super) fn new(request: Request<T>) -> Self {
-        let (metadata, extensions, message) = request.into_parts();
-        let deadline = extensions.get::<Deadline>().copied();
-        Self {
-            message,
-            headers: metadata.into_headers(),
-            deadline: deadline.unwrap_or_else(|| Deadline::default_from(Instant::now())),
-            // the default caller has no permission
-            caller: extensions.get::<Caller>().cloned().unwrap_or_default(),
-        }
-    }
+/// Checks that the caller of a request may do `action` in the class that its message names. Returns the context and the class.
+///
+/// # Errors
+/// `invalid` for a malformed name; `unauthenticated`, `denied`.
+pub(super) fn authorize<'a>(
+    extensions: &'a Extensions,
+    action: Action,
+    class: &str,
+) -> Result<(&'a Context, ClassName)> {
+    let context = Context::of(extensions)?;
+    let class = ClassName::parse(class)?;
+    context.check(Permission::InClass(action, &class))?;
+    Ok((context, class))
 }
 
 /// The deadline from the header `grpc-timeout`. A timeout past the maximum is shortened, not rejected,
@@ -50,7 +53,7 @@ impl<T> GrpcRequest<T> {
 ///
 /// # Errors
 /// `invalid` for a malformed timeout.
-pub(super) fn deadline(headers: &HeaderMap) -> Result<Deadline, ApiError> {
+pub(crate) fn deadline(headers: &HeaderMap) -> Result<Deadline> {
     let now = Instant::now();
     let Some(value) = headers.get(TIMEOUT) else {
         return Ok(Deadline::default_from(now));
@@ -86,7 +89,7 @@ fn parse_timeout(text: &str) -> Option<Duration> {
 ///
 /// # Errors
 /// `invalid` for an unknown value.
-pub(super) fn consistency(number: i32) -> Result<Option<Consistency>, ApiError> {
+pub(super) fn consistency(number: i32) -> Result<Option<Consistency>> {
     match pb::Consistency::try_from(number) {
         Ok(pb::Consistency::Unspecified) => Ok(None),
         Ok(pb::Consistency::Lease) => Ok(Some(Consistency::Lease)),
@@ -100,7 +103,7 @@ pub(super) fn consistency(number: i32) -> Result<Option<Consistency>, ApiError> 
 ///
 /// # Errors
 /// `invalid` for an unknown value.
-pub(super) fn result_form(number: i32) -> Result<PayloadForm, ApiError> {
+pub(super) fn result_form(number: i32) -> Result<PayloadForm> {
     match pb::ResultForm::try_from(number) {
         Ok(pb::ResultForm::Unspecified | pb::ResultForm::Json) => Ok(PayloadForm::Json),
         Ok(pb::ResultForm::Raw) => Ok(PayloadForm::Raw),
@@ -113,7 +116,7 @@ pub(super) fn payload(payload: Option<pb::call::Payload>) -> (Bytes, PayloadForm
     match payload {
         None => (Bytes::new(), PayloadForm::Json),
         Some(pb::call::Payload::Json(text)) => (text.into(), PayloadForm::Json),
-        Some(pb::call::Payload::Raw(bytes)) => (detached(bytes), PayloadForm::Raw),
+        Some(pb::call::Payload::Raw(bytes)) => (bytes, PayloadForm::Raw),
     }
 }
 
@@ -125,7 +128,7 @@ pub(super) fn idempotency_key(
     field: &str,
     headers: &HeaderMap,
     caller: &Caller,
-) -> Result<IdempotencyKey, ApiError> {
+) -> Result<IdempotencyKey> {
     let in_metadata = IdempotencyKey::from_headers(headers, caller.name())?;
     if field.is_empty() {
         return Ok(in_metadata);
@@ -143,9 +146,7 @@ pub(super) fn idempotency_key(
 ///
 /// # Errors
 /// `invalid` for a text that cannot be a header value.
-pub(super) fn precondition_headers(
-    precondition: Option<&pb::Precondition>,
-) -> Result<HeaderMap, ApiError> {
+pub(super) fn precondition_headers(precondition: Option<&pb::Precondition>) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     let Some(pb::Precondition {
         if_match,
@@ -168,20 +169,13 @@ pub(super) fn precondition_headers(
 /// The first page of a listing. `size` is the number of items per page; 0 stands for the default.
 ///
 /// # Errors
-/// `invalid` for a size or a name past the maximum, and for an unknown consistency.
+/// `invalid` for a size past the maximum, and for an unknown consistency.
 pub(super) fn first_page(
     prefix: String,
     after: String,
     size: u32,
     consistency: i32,
-) -> Result<Page, ApiError> {
-    // a stream keeps both until its client reads the first page, and only then checks them further
-    let bytes_max = FIELD_KEY_BYTES_MAX.max(OBJECT_ID_BYTES_MAX);
-    if prefix.len().max(after.len()) > bytes_max {
-        return Err(ApiError::invalid(format!(
-            "prefix and after may have up to {bytes_max} bytes"
-        )));
-    }
+) -> Result<Page> {
     let limit = if size == 0 {
         PAGE_ITEMS_DEFAULT
     } else {
@@ -284,17 +278,42 @@ mod tests {
     }
 
     #[test]
-    fn listing_keeps_no_oversized_name() {
-        let name = |excess| "a".repeat(FIELD_KEY_BYTES_MAX + excess);
-        assert!(first_page(name(0), name(0), 0, 0).is_ok());
-        assert!(first_page(name(1), name(0), 0, 0).is_err());
-        assert!(first_page(name(0), name(1), 0, 0).is_err());
-    }
-
-    #[test]
-    fn raw_arguments_do_not_keep_their_message() {
-        let message = Bytes::from(vec![7; 100]);
-        let (arguments, _) = payload(Some(pb::call::Payload::Raw(message.slice(..1))));
-        assert!(arguments == [7][..] && message.is_unique());
+    fn grpc_is_a_post_over_http2_with_its_media_type() {
+        let request = |media_type: &str, version, method: &Method| {
+            let request = axum::http::Request::builder()
+                .method(method)
+                .version(version)
+                .header(CONTENT_TYPE, media_type);
+            is_grpc(&request.body(()).unwrap())
+        };
+        for media_type in [
+            "application/grpc",
+            "application/grpc+proto",
+            "application/grpc;x=y",
+        ] {
+            assert!(
+                request(media_type, Version::HTTP_2, &Method::POST),
+                "{media_type}"
+            );
+            assert!(
+                !request(media_type, Version::HTTP_11, &Method::POST),
+                "{media_type}"
+            );
+            assert!(
+                !request(media_type, Version::HTTP_2, &Method::GET),
+                "{media_type}"
+            );
+        }
+        for media_type in [
+            "application/grpc-web",
+            "application/grpcx",
+            "application/json",
+            "",
+        ] {
+            assert!(
+                !request(media_type, Version::HTTP_2, &Method::POST),
+                "{media_type}"
+            );
+        }
     }
 }

@@ -3,16 +3,16 @@
 
 use std::collections::HashMap;
 
-use hyper::HeaderMap;
+use axum::http::HeaderMap;
 use oprc_types::error::{Execution, Problem};
 use oprc_types::text::truncated;
 use prost_types::{Any, Duration};
-use tonic::Status;
+use tonic::{Code, Response, Status};
 use tonic_types::pb::{DebugInfo, ErrorInfo, RetryInfo, Status as StatusMessage};
 
 use super::pb;
-use crate::http::api_error::{ApiError, hint, public, retry_after_ms};
-use crate::internal_error_log::log_if_internal;
+use crate::error::{ApiError, Result, hint, public, retry_after_ms};
+use crate::log_budget::log_if_internal;
 
 /// The domain of the error codes in `ErrorInfo`.
 const DOMAIN: &str = "oprc";
@@ -24,7 +24,7 @@ const FUNCTION_ERROR_BYTES_MAX: usize = 1_536;
 
 /// The status of a failed call.
 #[allow(clippy::needless_pass_by_value, reason = "`map_err` passes a value")]
-pub(super) fn from_error(error: ApiError) -> Status {
+pub(crate) fn status_of(error: ApiError) -> Status {
     log_if_internal(error.problem());
     let problem = error.problem();
     let code = public(problem.kind()).grpc_code();
@@ -56,31 +56,56 @@ pub(super) fn from_error(error: ApiError) -> Status {
         details,
     };
     let encoded = prost::Message::encode_to_vec(&status);
-    Status::with_details(tonic::Code::from_i32(code), detail, encoded.into())
+    Status::with_details(Code::from_i32(code), detail, encoded.into())
 }
 
-/// The beginning of a name that is not validated yet, for the subject of an error. It is longer than each valid name.
-pub(super) fn short(name: &str) -> &str {
-    &name[..name.floor_char_boundary(2 * TEXT_BYTES_MAX)]
+/// The response to a call, or the status of its error, which gets the operation and its subject.
+pub(super) fn respond<T>(
+    result: Result<T>,
+    operation: &str,
+    subject: &str,
+) -> Result<Response<T>, Status> {
+    result
+        .map(Response::new)
+        .map_err(|error| status_of(error.on(operation, subject)))
 }
 
-/// The status of a call to a service that does not exist. It does not repeat the name, because the client needs no key.
-pub(super) fn unknown_service() -> Status {
-    Status::unimplemented("the gateway has no service of this name")
+/// The subject of an error, from names that are not validated yet, and so can be very long.
+pub(super) fn subject(parts: &[&str]) -> String {
+    let shortened = parts
+        .iter()
+        .map(|part| &part[..part.floor_char_boundary(2 * TEXT_BYTES_MAX)]);
+    shortened.collect()
 }
 
-/// Shortens the message of the status in these headers or trailers. tonic repeats input of the client in its own statuses.
-pub(super) fn shorten_message(headers: &mut HeaderMap) {
-    // percent-encoding takes up to three bytes for one
-    if headers
-        .get(Status::GRPC_MESSAGE)
-        .is_some_and(|message| message.len() > 3 * TEXT_BYTES_MAX)
-        && let Some(status) = Status::from_header_map(headers)
-    {
-        let message = truncated(status.message(), TEXT_BYTES_MAX);
-        let added = Status::new(status.code(), message).add_header(headers);
-        debug_assert!(added.is_ok(), "an encoded message is a valid header");
-    }
+/// The status in the head of a response. Only a call that has failed before its first message has one there.
+pub(crate) fn status_code(headers: &HeaderMap) -> Code {
+    let status = headers.get("grpc-status");
+    status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()))
+}
+
+/// [`status_code`] as a label of metrics.
+pub(crate) fn status_name(headers: &HeaderMap) -> &'static str {
+    const NAMES: [&str; 17] = [
+        "ok",
+        "cancelled",
+        "unknown",
+        "invalid-argument",
+        "deadline-exceeded",
+        "not-found",
+        "already-exists",
+        "permission-denied",
+        "resource-exhausted",
+        "failed-precondition",
+        "aborted",
+        "out-of-range",
+        "unimplemented",
+        "internal",
+        "unavailable",
+        "data-loss",
+        "unauthenticated",
+    ];
+    NAMES[status_code(headers) as usize]
 }
 
 /// The problem as a message, with all its texts.
@@ -188,7 +213,7 @@ mod tests {
             let error = ApiError::new(code, "why")
                 .execution(Execution::NotRun)
                 .on("invoke", "A/b.c");
-            let status = from_error(error);
+            let status = status_of(error);
             let public_code = public(code);
             assert_eq!(status.code() as i32, public_code.grpc_code(), "{code:?}");
             assert_eq!(status.message(), "why");
@@ -230,9 +255,7 @@ mod tests {
             replayed: true,
             ..Problem::new(Code::FunctionError, "no")
         };
-        let problem = problem_of(&from_error(
-            ApiError::from(function_error).invocation("i-1"),
-        ));
+        let problem = problem_of(&status_of(ApiError::from(function_error).invocation("i-1")));
         assert_eq!(
             (problem.error.as_str(), problem.invocation_id.as_str()),
             ("{\"a\":1}", "i-1")
@@ -242,13 +265,13 @@ mod tests {
             backtrace: "0: a\n1: b".into(),
             ..Problem::new(Code::Trap, "trapped")
         };
-        let details = from_error(trap.into()).get_error_details();
+        let details = status_of(trap.into()).get_error_details();
         assert_eq!(
             details.debug_info().unwrap().stack_entries,
             ["0: a", "1: b"]
         );
         let unavailable = Problem::new(Code::Unavailable, "lost").retry_after_ms(1_500);
-        let delay = from_error(unavailable.into())
+        let delay = status_of(unavailable.into())
             .get_error_details()
             .retry_info()
             .unwrap()
@@ -264,7 +287,7 @@ mod tests {
             hint: long.clone(),
             ..Problem::new(Code::FunctionError, long.clone()).on(&long, &long)
         };
-        let status = from_error(ApiError::from(largest).invocation(&"k".repeat(1_100)));
+        let status = status_of(ApiError::from(largest).invocation(&"k".repeat(1_100)));
         let header = status.details().len().div_ceil(3) * 4 + status.message().len() * 3;
         assert!(header < 8 * 1024, "{header}");
         assert!(problem_of(&status).shortened);

@@ -1,25 +1,14 @@
-//! Generates the OpenAPI 3.1 documents: one for the REST interface ([`gateway_document`]), and one for each
-//! class with the types of its methods ([`class_document`]).
-//!
-//! The schemas of bodies are derived from the types of the handlers ([`schemas`]). Limits and error codes
-//! come from the same constants that the gateway enforces. The parameters, headers and errors of each
-//! operation are listed in [`operations`]; a test compares this list with the router.
+//! The OpenAPI 3.1 documents. That of the gateway comes from the `#[utoipa::path]` of the handlers, and [`gateway_document`] adds what
+//! all operations share. Each class has one with the types of its methods ([`class_document`]).
 
-mod assemble;
 mod class_document;
 mod gateway_document;
-mod operation;
-mod operations;
+pub(crate) mod handlers;
 mod parameters;
-mod response_headers;
-mod responses;
-#[cfg(test)]
-mod route_tests;
-mod schemas;
 #[cfg(test)]
 mod tests;
 mod wit_examples;
 mod wit_schemas;
 
-pub(crate) use self::class_document::class_document;
-pub(crate) use self::gateway_document::gateway_document;
+pub(crate) use self::gateway_document::{Document, base};
+pub(crate) use self::parameters::header;

@@ -10,9 +10,12 @@ use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::assemble::collect_references;
-use super::wit_schemas::{SchemaCollector, SchemaDirection};
-use super::{class_document, gateway_document, schemas};
+use super::wit_schemas::{SchemaCollector, SchemaDirection, shared_schemas};
+use crate::routes::gateway_document;
+
+fn class_document(class: &Class) -> Value {
+    super::class_document::class_document(&gateway_document(), class)
+}
 
 /// Validates values against one schema.
 struct Validator {
@@ -35,7 +38,7 @@ impl Validator {
 
     /// For a schema that may reference the shared components.
     fn of_schema(schema: &Value) -> Self {
-        let document = json!({ "components": { "schemas": schemas::schemas() }, "schema": schema });
+        let document = json!({ "components": { "schemas": shared_schemas() }, "schema": schema });
         Self::new(&document, "/schema")
     }
 
@@ -106,7 +109,6 @@ const TYPES: &[&str] = &[
     "result",
     "result<_, record { x: s32 }>",
     "result<u64>",
-    "a type of a newer version",
     "",
 ];
 
@@ -123,19 +125,7 @@ fn documents() -> [Value; 3] {
     ]
 }
 
-#[test]
-fn documents_are_valid_openapi() {
-    let official: Value =
-        serde_json::from_str(include_str!("../../tests/openapi/schema-3.1.json")).unwrap();
-    let validator = Validator::new(&official, "");
-    for document in documents() {
-        validator.expect(&document);
-    }
-    let invalid = json!({ "openapi": "3.1.0", "info": { "title": "x" }, "paths": {} });
-    assert!(!validator.accepts(&invalid), "the validator works");
-}
-
-/// The official schema of OpenAPI does not check the schemas in a document.
+/// `make openapi-check` validates the documents as a whole.
 #[test]
 fn schemas_are_valid_and_references_exist() {
     let meta =
@@ -156,7 +146,7 @@ fn schemas_are_valid_and_references_exist() {
         for reference in references {
             assert!(document.pointer(&reference[1..]).is_some(), "{reference}");
         }
-        for kind in ["schemas", "parameters", "headers", "responses"] {
+        for kind in ["schemas", "responses"] {
             for name in document["components"][kind].as_object().unwrap().keys() {
                 assert!(
                     name.bytes()
@@ -165,6 +155,17 @@ fn schemas_are_valid_and_references_exist() {
                 );
             }
         }
+    }
+}
+
+fn collect_references(value: &Value, references: &mut Vec<String>) {
+    references.extend(value["$ref"].as_str().map(str::to_owned));
+    let members = value
+        .as_object()
+        .into_iter()
+        .flat_map(|members| members.values());
+    for part in members.chain(value.as_array().into_iter().flatten()) {
+        collect_references(part, references);
     }
 }
 
@@ -362,8 +363,7 @@ fn arguments_are_an_object_or_an_array() {
 thread_local! {
     /// The schemas of the parameters that are names. Compiling one takes far longer than a validation.
     static NAME_PATTERNS: std::collections::BTreeMap<&'static str, Validator> = {
-        let parameters = super::parameters::parameters();
-        let pattern = |name| (name, Validator::of_schema(&parameters[name]["schema"]));
+        let pattern = |name| (name, Validator::of_schema(&super::parameters::in_path(name)["schema"]));
         ["class", "method", "id", "key"].map(pattern).into()
     };
 }

@@ -1,220 +1,151 @@
-//! Serves one connection: TLS handshake, then HTTP/1.1 or HTTP/2, until the client leaves, a timeout expires
-//! or the gateway shuts down. After an upgrade to a WebSocket, the connection lasts as long as the socket.
+//! The limits of connections that hyper does not have: their number, and the time for which a client may do nothing.
 
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
-use hyper::Request;
+use axum::Router;
+use axum::http::{Request, Version};
+use axum::response::Response;
+use axum_server::accept::Accept;
 use hyper::body::Incoming;
-use hyper::header::UPGRADE;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio::time::{Instant, Sleep, sleep};
+use tower::util::BoxCloneSyncService;
+use tower::{ServiceExt, service_fn};
 
-use crate::http::client_address::ConnectionEnds;
-use crate::http::connection_places::PlaceClaim;
-use crate::http::counted_io::{ByteCounts, CountedIo};
-use crate::http::request::incoming_body::IncomingBody;
-use crate::http::upgraded_sessions::UpgradedSessions;
-use crate::server::connection_monitor::{ConnectionActivity, ConnectionMonitor};
-use crate::server::connection_timeouts::ConnectionAction;
-use crate::server::eviction::evicted;
-use crate::server::http2::Http2Server;
-use crate::server::http2_send_places::ConnectionPlaces;
-use crate::server::responder::{HEAD_BYTES_MAX, Responder};
-#[cfg(target_os = "linux")]
-use crate::server::send_queue;
-use crate::server::tls::Tls;
-use crate::shared_state::GatewayState;
+use super::http2_idle::Activity;
+use crate::context::Addresses;
+use crate::limits::Permit;
+use crate::state::GatewayState;
 
-/// Serves connections; all connections share its settings.
+/// Closes a connection beyond the limit, and adds the [`Addresses`] to the requests of any other.
 #[derive(Clone)]
-pub(crate) struct ConnectionHandler {
-    state: Arc<GatewayState>,
-    tls: Option<Arc<Tls>>,
-    /// Gets the tasks of HTTP/2 streams.
-    tasks: TaskTracker,
-    /// Closes every connection at once when cancelled.
-    abort: CancellationToken,
-}
+pub(super) struct Acceptor(pub(super) Arc<GatewayState>);
 
-impl ConnectionHandler {
-    pub(crate) fn new(
-        state: Arc<GatewayState>,
-        tls: Option<Arc<Tls>>,
-        tasks: TaskTracker,
-        abort: CancellationToken,
-    ) -> Self {
-        Self {
-            state,
-            tls,
-            tasks,
-            abort,
-        }
-    }
+impl Accept<TcpStream, Router> for Acceptor {
+    type Stream = Connection;
+    type Service = BoxCloneSyncService<Request<Incoming>, Response, Infallible>;
+    type Future = Ready<io::Result<(Connection, Self::Service)>>;
 
-    /// Serves a connection until it is closed.
-    pub(crate) async fn serve(self, stream: TcpStream, peer: SocketAddr) {
-        let state = self.state.clone();
-        let guard = state.connection_places.open();
-        tokio::select! {
-            biased;
-            reason = evicted(&state, peer, &guard.0) => {
-                tracing::debug!(reason, "connection aborted");
-            }
-            () = self.serve_socket(stream, guard.0.clone()) => {}
-        }
-    }
-
-    async fn serve_socket(self, stream: TcpStream, claim: Arc<PlaceClaim>) {
-        // a sandbox can lack these options, and must still serve
-        #[cfg(target_os = "linux")]
-        if let Err(error) = send_queue::limit(&stream, self.state.config.bytes_per_s_min) {
-            tracing::debug!(%error, "cannot limit the send queue");
-        }
-        let ends = match stream
-            .set_nodelay(true)
-            .and_then(|()| ConnectionEnds::of(&stream))
-        {
-            Ok(ends) => ends,
-            Err(error) => return tracing::debug!(%error, "connection closed before it was served"),
-        };
-        match self.tls.clone() {
-            None => self.serve_http(stream, ends, claim).await,
-            Some(tls) => {
-                let accepted = self
-                    .state
-                    .shutdown
-                    .clone()
-                    .run_until_cancelled_owned(tls.accept(stream))
-                    .await;
-                if let Some(Some(stream)) = accepted {
-                    self.serve_http(stream, ends, claim).await;
-                }
-            }
-        }
-    }
-
-    async fn serve_http(
-        self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        ends: ConnectionEnds,
-        claim: Arc<PlaceClaim>,
-    ) {
-        let byte_counts = Arc::new(ByteCounts::default());
-        let activity = Arc::new(ConnectionActivity::new(
-            byte_counts.clone(),
-            &self.state.admission.response_memory,
-        ));
-        let mut monitor = ConnectionMonitor::new(&self.state, &claim, activity.clone());
-        let upgraded = UpgradedSessions::new(
-            self.abort.clone(),
-            claim.lost().clone(),
-            byte_counts.clone(),
-        );
-        let responder = Responder {
-            state: self.state.clone(),
-            activity,
-            ends,
-            claim: claim.clone(),
-            outcomes: Arc::default(),
-        };
-        let stream = CountedIo::new(stream, byte_counts);
-        let close = self.state.shutdown.child_token();
-        let mut connection = pin!(self.serve_requests(stream, responder, &upgraded, &close));
-        loop {
-            tokio::select! {
-                biased;
-                result = &mut connection => {
-                    if let Err(error) = result {
-                        tracing::debug!(%error, "connection failed");
+    fn accept(&self, stream: TcpStream, router: Router) -> Self::Future {
+        ready(self.open(stream).map(|(connection, addresses)| {
+            let activity = connection.activity.clone();
+            let service = service_fn(move |mut request: Request<Incoming>| {
+                request.extensions_mut().insert(addresses);
+                let (router, activity) = (router.clone(), activity.clone());
+                async move {
+                    match request.version() {
+                        Version::HTTP_2 => Ok(activity.serve(router, request).await),
+                        _ => router.oneshot(request).await,
                     }
-                    drop(monitor); // otherwise it could take the place of an idle connection in the queue for eviction
-                    return upgraded.ended().await;
                 }
-                () = self.abort.cancelled() => return,
-                () = claim.lost().cancelled(), if !close.is_cancelled() => close.cancel(),
-                action = monitor.next_action() => match action {
-                    ConnectionAction::Keep => {}
-                    ConnectionAction::Close => close.cancel(),
-                    ConnectionAction::Abort(reason) => {
-                        return tracing::debug!(reason, "connection aborted");
-                    }
-                },
-            }
-        }
-    }
-
-    /// Serves requests in the version of HTTP that the client uses. After `close` was cancelled, it only finishes those in progress.
-    async fn serve_requests(
-        &self,
-        mut stream: CountedIo<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
-        responder: Responder,
-        upgraded: &UpgradedSessions,
-        close: &CancellationToken,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let Some(is_http2) = close.run_until_cancelled(stream.detect_http2()).await else {
-            return Ok(());
-        };
-        if !is_http2? {
-            return Ok(serve_http1(stream, responder, upgraded, close).await?);
-        }
-        let server = Http2Server {
-            responder,
-            send_places: ConnectionPlaces::new(),
-            tasks: self.tasks.clone(),
-            abort: self.abort.clone(),
-        };
-        Ok(Box::pin(server.serve(stream, close)).await?)
+            });
+            (connection, BoxCloneSyncService::new(service))
+        }))
     }
 }
 
-async fn serve_http1(
-    stream: CountedIo<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
-    responder: Responder,
-    upgraded: &UpgradedSessions,
-    close: &CancellationToken,
-) -> hyper::Result<()> {
-    let pacing = responder.pacing().map(Mutex::new); // hyper calls the service through a shared reference
-    let byte_counts = stream.counts().clone();
-    let service = service_fn(|mut request: Request<Incoming>| {
-        // After a response that leaves the body unread, hyper starts the next request without a flush. Its buffer for heads
-        // has no limit.
-        if byte_counts.is_write_blocked() {
-            close.cancel();
-        }
-        if request.headers().contains_key(UPGRADE) {
-            request.extensions_mut().insert(upgraded.clone());
-        }
-        let pacer = pacing
-            .as_ref()
-            .and_then(|pacing| pacing.lock().start_request());
-        let responder = responder.clone();
-        async move {
-            if let Some(pacer) = pacer {
-                // otherwise the wait would count as idle time, or as a slow head
-                let _active = responder.activity.clone().begin_request();
-                pacer.wait_for_request().await;
-            }
-            responder.respond(request.map(IncomingBody::Http1)).await
-        }
-    });
-    // `connection_timeouts` limits the time for a head: hyper's timeout would include the time between requests
-    let connection = http1::Builder::new()
-        .max_buf_size(HEAD_BYTES_MAX)
-        .header_read_timeout(None)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut connection = pin!(connection.with_upgrades());
-    tokio::select! {
-        biased;
-        result = &mut connection => return result,
-        () = close.cancelled() => connection.as_mut().graceful_shutdown(),
+impl Acceptor {
+    fn open(&self, stream: TcpStream) -> io::Result<(Connection, Addresses)> {
+        let permit = self.0.limits.connections.take(1);
+        let permit = permit.map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        stream.set_nodelay(true)?;
+        // a socket for IPv6 shows IPv4 addresses in another form
+        let canonical =
+            |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+        let peer = canonical(stream.peer_addr()?);
+        let addresses = Addresses {
+            peer,
+            gateway: canonical(stream.local_addr()?),
+            client: peer.ip(),
+        };
+        let timeout = Duration::from_millis(self.0.config.idle_ms);
+        let connection = Connection {
+            stream,
+            timeout,
+            stall: None,
+            activity: Arc::default(),
+            idle_check: Box::pin(sleep(timeout)),
+            _permit: permit,
+        };
+        Ok((connection, addresses))
     }
-    connection.await
+}
+
+/// A socket that fails if a write makes no progress for `timeout`, or if it has had no [`Activity`] for that long. It keeps its permit
+/// also as a WebSocket.
+pub(super) struct Connection {
+    stream: TcpStream,
+    timeout: Duration,
+    /// Runs while the socket accepts no bytes.
+    stall: Option<Pin<Box<Sleep>>>,
+    activity: Arc<Activity>,
+    idle_check: Pin<Box<Sleep>>,
+    _permit: Permit,
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        while read.is_pending() && self.idle_check.as_mut().poll(cx).is_ready() {
+            if self.activity.was_idle() {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+            let next = Instant::now() + self.timeout;
+            self.idle_check.as_mut().reset(next);
+        }
+        read
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        if let Poll::Ready(result) = &written {
+            self.activity.record_write(*result.as_ref().unwrap_or(&0));
+            self.stall = None;
+            return written;
+        }
+        let timeout = self.timeout;
+        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(timeout)));
+        stall
+            .as_mut()
+            .poll(cx)
+            .map(|()| Err(io::ErrorKind::TimedOut.into()))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
 }

@@ -1,17 +1,213 @@
-//! Listening sockets and connections: TLS, HTTP/1.1 and HTTP/2, timeouts and shutdown.
+//! The gateway as a process component: binds its address, serves the router with hyper, and drains at shutdown.
 
-pub(crate) mod connection;
-mod connection_monitor;
-mod connection_pacer;
-mod connection_timeouts;
-mod eviction;
-mod http2;
-mod http2_frame_allowance;
-mod http2_response;
-mod http2_retained_streams;
-mod http2_send_places;
-pub(crate) mod listener;
-mod responder;
-#[cfg(target_os = "linux")]
-mod send_queue;
-pub(crate) mod tls;
+mod connection;
+mod http2_idle;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum_server::tls_rustls::RustlsAcceptor;
+use axum_server::{Handle, Server};
+use futures::FutureExt;
+use futures::future::join_all;
+use hyper_util::rt::TokioTimer;
+use oprc_mesh::{Mesh, MeshError, QueryServer};
+use oprc_types::limits::{KIB, MIB};
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::time::timeout;
+
+use self::connection::Acceptor;
+use crate::auth::{Access, Authenticator, IssuerKeysError, report_unconfirmed_keys};
+use crate::config::GatewayConfig;
+use crate::state::GatewayState;
+use crate::tls::{Tls, TlsError};
+use crate::{routes, zenoh_api};
+
+/// Connections that wait in the operating system, which can have a lower limit (`net.core.somaxconn` on Linux).
+const BACKLOG_MAX: u32 = 4_096;
+/// Largest request head (request line and headers). A larger one gets 431.
+const HEAD_BYTES_MAX: usize = 64 * KIB;
+/// Concurrent requests of an HTTP/2 connection.
+const STREAMS_MAX: u32 = 256;
+/// Bytes that an HTTP/2 client may send ahead, for one request and for all together.
+const WINDOW_BYTES: u32 = MIB as u32;
+/// Interval of HTTP/2 pings, and the time for the answer.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Why a gateway cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum GatewayError {
+    /// The address cannot be bound.
+    #[error("listening on {listen}: {source}")]
+    Listen {
+        /// The configured address.
+        listen: SocketAddr,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The API on the mesh cannot be declared.
+    #[error(transparent)]
+    Mesh(#[from] MeshError),
+    /// The TLS files cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The keys of the JWT issuer cannot be used.
+    #[error(transparent)]
+    Jwt(#[from] IssuerKeysError),
+}
+
+/// A gateway that listens; [`Gateway::run`] serves its connections.
+pub struct Gateway {
+    listener: TcpListener,
+    local_addr: SocketAddr,
+    state: Arc<GatewayState>,
+    tls: Option<Arc<Tls>>,
+    queries: QueryServer,
+}
+
+impl Gateway {
+    /// Binds the address and starts to answer queries on the mesh. Connections wait in the backlog of the
+    /// operating system until [`Gateway::run`].
+    ///
+    /// # Errors
+    /// [`GatewayError`].
+    pub async fn bind(config: GatewayConfig, mesh: Mesh) -> Result<Self, GatewayError> {
+        let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
+        let authenticator = Authenticator::new(config.access.clone())?;
+        let listen = config.listen;
+        let listen_error = |source| GatewayError::Listen { listen, source };
+        let listener = bind_listener(listen).map_err(listen_error)?;
+        let local_addr = listener.local_addr().map_err(listen_error)?;
+        let state = Arc::new(GatewayState::new(config, authenticator, mesh));
+        let queries = zenoh_api::serve(&state).await?;
+        Ok(Self {
+            listener,
+            local_addr,
+            state,
+            tls,
+            queries,
+        })
+    }
+
+    /// The address that the gateway listens on, with its actual port.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.local_addr
+    }
+
+    /// Serves until `shutdown` completes. Then the gateway accepts no more connections, waits up to [`GatewayConfig::drain_ms`] for the
+    /// requests in progress, and closes the remaining connections.
+    pub async fn run(self, shutdown: impl Future<Output = ()> + Send + 'static) {
+        let Self {
+            listener,
+            state,
+            tls,
+            queries,
+            ..
+        } = self;
+        spawn_background_tasks(&state, tls.as_ref());
+        let handle = Handle::new();
+        let mut serving = Box::pin(serve(listener, &state, tls.as_deref(), handle.clone()));
+        tokio::select! {
+            () = shutdown => {}
+            () = &mut serving => return,
+        }
+        queries.stop();
+        state.shutdown.cancel();
+        handle.graceful_shutdown(None);
+        state.tasks.close();
+        let drained = async {
+            serving.await;
+            queries.drained().await;
+            state.tasks.wait().await;
+        };
+        if timeout(Duration::from_millis(state.config.drain_ms), drained)
+            .await
+            .is_err()
+        {
+            let connections = state.limits.connections.in_use();
+            tracing::warn!(
+                connections,
+                "drain timeout expired: aborting the requests in progress"
+            );
+            handle.shutdown();
+            state.abort.cancel();
+            queries.abort();
+            state.tasks.wait().await;
+        }
+    }
+}
+
+/// Starts the tasks that keep certificates and keys up to date until the shutdown.
+fn spawn_background_tasks(state: &GatewayState, tls: Option<&Arc<Tls>>) {
+    let mut tasks = Vec::new();
+    if let Some(tls) = tls {
+        tasks.push(
+            tls.clone()
+                .reload_on_change(state.metrics.reloads.clone())
+                .boxed(),
+        );
+    }
+    tasks.extend(state.authenticator.refresh_keys().map(FutureExt::boxed));
+    if matches!(state.config.access, Access::Keys { .. }) {
+        tasks.push(report_unconfirmed_keys(state.mesh.clone()).boxed());
+    }
+    let until_shutdown = state
+        .shutdown
+        .clone()
+        .run_until_cancelled_owned(join_all(tasks));
+    state.spawn(until_shutdown.map(drop));
+}
+
+/// Serves connections until `handle` has ended them all.
+async fn serve(
+    listener: TcpListener,
+    state: &Arc<GatewayState>,
+    tls: Option<&Tls>,
+    handle: Handle<SocketAddr>,
+) {
+    let first_request = Duration::from_millis(state.config.header_ms);
+    let mut server = Server::from_listener(listener)
+        .handle(handle)
+        .first_request_timeout(first_request);
+    server
+        .http_builder()
+        .http1()
+        .timer(TokioTimer::new())
+        // this time begins when the previous response ends
+        .header_read_timeout(Duration::from_millis(state.config.idle_ms))
+        .max_buf_size(HEAD_BYTES_MAX)
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEAD_BYTES_MAX as u32)
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_INTERVAL);
+    let app = routes::router(state).into_make_service();
+    let acceptor = Acceptor(state.clone());
+    let result = match tls {
+        None => server.acceptor(acceptor).serve(app).await,
+        Some(tls) => {
+            let acceptor = RustlsAcceptor::new(tls.config.clone()).acceptor(acceptor);
+            server.acceptor(acceptor).serve(app).await
+        }
+    };
+    if let Err(error) = result {
+        tracing::error!(%error, "the gateway cannot serve connections");
+    }
+}
+
+/// As [`TcpListener::bind`], whose backlog has only 128 places.
+fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.set_reuseaddr(true)?; // a restart must not wait for the connections of the previous process
+    socket.bind(address)?;
+    socket.listen(BACKLOG_MAX)
+}

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::key_expressions::{Operation, expect_no_parameters, operation, parse};
+use super::key_expressions::{expect_no_parameters, parse};
 use super::query_attachment::QueryAttachment;
 
 /// A value in some of the attachments. No error may repeat it.
@@ -72,10 +72,9 @@ fn attachment() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn resource_of_a_key_has_the_operation_of_its_query(key in key()) {
-        if let Ok(resource) = parse(&key) {
-            let Operation { verb, name } = operation(&resource);
-            prop_assert!(resource.operations().contains(&(verb, name)), "{:?}", resource);
+    fn accepted_key_is_in_the_key_space_and_has_no_wildcard(key in key()) {
+        if parse(&key).is_ok() {
+            prop_assert!(key.starts_with("oprc/api/") && !key.contains('*'));
         }
         let _ = expect_no_parameters(&key);
     }

@@ -1,12 +1,16 @@
-//! Parses the keys of Zenoh queries into the resources of the REST API. Segments are percent-decoded, because
+//! Parses the keys of Zenoh queries into the resources that they name. Segments are percent-decoded, because
 //! ids and keys of fields may contain characters that key expressions do not allow: `*`, `$`, `?`, `#`, `/`, and `@`
 //! as the first one.
 
-use oprc_types::error::Code;
+use std::fmt;
 
-use crate::http::api_error::ApiError;
-use crate::http::request::path_params;
-use crate::http::router::{Resource, Verb};
+use oprc_types::access::Action;
+use oprc_types::error::Code;
+use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+
+use crate::auth::Permission;
+use crate::error::{ApiError, Result};
+use crate::http::path;
 
 /// The prefix of all keys.
 const ROOT: &str = "oprc/api/";
@@ -16,71 +20,72 @@ const SEGMENTS_MAX: usize = 6;
 const SUPPORTED_KEYS: &str = "use oprc/api/CLASS/objects/ID, oprc/api/CLASS/objects/ID/fields/KEY, \
      oprc/api/CLASS/objects/ID/invokes/METHOD or oprc/api/CLASS/invokes/FUNCTION";
 
+/// What a query reads or calls.
+#[derive(Debug)]
+pub(super) enum Resource {
+    Object(ClassName, ObjectId),
+    Field(ClassName, ObjectId, FieldKey),
+    /// A method of an object, or a function.
+    Method(ClassName, Option<ObjectId>, MethodName),
+}
+
+impl Resource {
+    /// The name of the same operation in REST, and the permission that it needs.
+    pub(super) const fn operation(&self) -> (&'static str, Permission<'_>) {
+        match self {
+            Self::Object(class, _) => ("read object", Permission::InClass(Action::Read, class)),
+            Self::Field(class, ..) => ("read field", Permission::InClass(Action::Read, class)),
+            Self::Method(class, ..) => ("invoke", Permission::InClass(Action::Call, class)),
+        }
+    }
+}
+
+/// The subject of errors.
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Object(class, object) => write!(f, "{class}/{object}"),
+            Self::Field(class, object, key) => write!(f, "{class}/{object}.{key}"),
+            Self::Method(class, Some(object), method) => write!(f, "{class}/{object}.{method}"),
+            Self::Method(class, None, function) => write!(f, "{class}.{function}"),
+        }
+    }
+}
+
 /// The resource that `key` names.
 ///
 /// # Errors
 /// `invalid` for wildcards and invalid names, `not-found` for an unknown key.
-pub(super) fn parse(key: &str) -> Result<Resource, ApiError> {
+pub(super) fn parse(key: &str) -> Result<Resource> {
     if key.contains('*') {
-        return Err(
-            ApiError::invalid("a key with a wildcard names no single resource")
-                .hint(SUPPORTED_KEYS),
-        );
+        let error = ApiError::invalid("a key with a wildcard names no single resource");
+        return Err(error.hint(SUPPORTED_KEYS));
     }
     let unknown_key = || ApiError::new(Code::NotFound, "unknown key").hint(SUPPORTED_KEYS);
-    let path = key.strip_prefix(ROOT).ok_or_else(unknown_key)?;
-    let mut segments = [""; SEGMENTS_MAX];
-    let mut count = 0;
-    for (segment, slot) in path.split('/').zip(&mut segments) {
-        *slot = segment;
-        count += 1;
-    }
-    Ok(match &segments[..count] {
-        [c, "objects", o, "invokes", m] => Resource::Call(
-            path_params::class(c)?,
-            path_params::object(o)?,
-            path_params::method(m)?,
+    let rest = key.strip_prefix(ROOT).ok_or_else(unknown_key)?;
+    let segments: Vec<_> = rest.split('/').take(SEGMENTS_MAX).collect();
+    Ok(match segments[..] {
+        [class, "objects", id] => Resource::Object(path::parse(class)?, path::parse(id)?),
+        [class, "objects", id, "fields", key] => {
+            Resource::Field(path::parse(class)?, path::parse(id)?, path::parse(key)?)
+        }
+        [class, "objects", id, "invokes", method] => Resource::Method(
+            path::parse(class)?,
+            Some(path::parse(id)?),
+            path::parse(method)?,
         ),
-        [c, "objects", o] => Resource::Object(path_params::class(c)?, path_params::object(o)?),
-        [c, "objects", o, "fields", f] => Resource::Field(
-            path_params::class(c)?,
-            path_params::object(o)?,
-            path_params::field(f)?,
-        ),
-        [c, "invokes", m] => Resource::Function(path_params::class(c)?, path_params::method(m)?),
+        [class, "invokes", function] => {
+            Resource::Method(path::parse(class)?, None, path::parse(function)?)
+        }
         _ => return Err(unknown_key()),
     })
-}
-
-/// The operation of REST to which a query corresponds.
-pub(super) struct Operation {
-    pub(super) verb: Verb,
-    pub(super) name: &'static str,
-}
-
-/// The operation of a query on `resource`.
-pub(super) const fn operation(resource: &Resource) -> Operation {
-    match resource {
-        Resource::Call(..) | Resource::Function(..) => Operation {
-            verb: Verb::Post,
-            name: "invoke",
-        },
-        Resource::Field(..) => Operation {
-            verb: Verb::Get,
-            name: "read field",
-        },
-        _ => Operation {
-            verb: Verb::Get,
-            name: "read object",
-        },
-    }
 }
 
 /// Rejects parameters in the selector, except for Zenoh's own, which begin with `_`.
 ///
 /// # Errors
 /// `invalid`.
-pub(super) fn expect_no_parameters(parameters: &str) -> Result<(), ApiError> {
+pub(super) fn expect_no_parameters(parameters: &str) -> Result<()> {
     let mut names = parameters
         .split(';')
         .map(|pair| pair.split('=').next().unwrap_or_default());
@@ -102,35 +107,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_correspond_to_rest_paths() {
-        for (key, path) in [
-            (
-                "oprc/api/A/objects/b/invokes/m",
-                "/api/v1/classes/A/objects/b/invoke/m",
-            ),
+    fn keys_correspond_to_rest_operations() {
+        for (key, operation, subject) in [
+            ("oprc/api/A/objects/b/invokes/m", "invoke", "A/b.m"),
             (
                 "oprc/api/A/objects/a:b@c~d+e=f-g.h",
-                "/api/v1/classes/A/objects/a:b@c~d+e=f-g.h",
+                "read object",
+                "A/a:b@c~d+e=f-g.h",
             ),
-            ("oprc/api/A/objects/b", "/api/v1/classes/A/objects/b"),
-            (
-                "oprc/api/A/objects/b/fields/k",
-                "/api/v1/classes/A/objects/b/fields/k",
-            ),
+            ("oprc/api/A/objects/b", "read object", "A/b"),
+            ("oprc/api/A/objects/b/fields/k", "read field", "A/b.k"),
             (
                 "oprc/api/A/objects/b/fields/%2A%24%3F%23%2F%40",
-                "/api/v1/classes/A/objects/b/fields/%2A%24%3F%23%2F%40",
+                "read field",
+                "A/b.*$?#/@",
             ),
-            ("oprc/api/A/invokes/f", "/api/v1/classes/A/functions/f"),
+            ("oprc/api/A/invokes/f", "invoke", "A.f"),
         ] {
             let resource = parse(key).unwrap();
-            assert_eq!(
-                resource,
-                crate::http::router::parse_path(path).unwrap(),
-                "{key}"
-            );
-            let Operation { verb, name } = operation(&resource);
-            assert!(resource.operations().contains(&(verb, name)), "{key}");
+            assert_eq!(resource.operation().0, operation, "{key}");
+            assert_eq!(resource.to_string(), subject, "{key}");
         }
     }
 

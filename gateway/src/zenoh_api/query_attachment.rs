@@ -1,13 +1,12 @@
 //! The options of a Zenoh query: a JSON object in the attachment, and the encoding of the payload. They are
 //! converted to the headers that a REST request would have, so that the same code parses both.
 
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use oprc_types::wire::Consistency;
 use serde::Deserialize;
 
-use crate::http::api_error::ApiError;
-use crate::http::request::deadline::TIMEOUT_HEADER;
-use crate::http::request::query_params::{CONSISTENCY, Query};
+use crate::deadline::TIMEOUT_HEADER;
+use crate::error::{ApiError, Result};
 
 /// The attachment. Unknown members are rejected, so that a misspelled option is not ignored.
 #[derive(Debug, Default, Deserialize)]
@@ -37,7 +36,7 @@ impl QueryAttachment {
     /// # Errors
     /// `invalid` for a malformed attachment. The message never contains values of the attachment, because
     /// they may be secret.
-    pub(super) fn parse(attachment: &[u8], encoding: &str) -> Result<Self, ApiError> {
+    pub(super) fn parse(attachment: &[u8], encoding: &str) -> Result<Self> {
         let attachment = AttachmentDocument::parse(attachment)?;
         let mut headers = HeaderMap::new();
         let authorization = attachment.key.map(|key| format!("Bearer {key}"));
@@ -74,10 +73,17 @@ impl QueryAttachment {
             let value = HeaderValue::from_str(media_type).unwrap_or(HeaderValue::from_static("?"));
             headers.insert(CONTENT_TYPE, value);
         }
-        let consistency = attachment
-            .consistency
-            .map(|text| format!("{CONSISTENCY}={text}"));
-        let consistency = Query::parse(consistency.as_deref(), &[CONSISTENCY])?.consistency()?;
+        let consistency = match attachment.consistency.as_deref() {
+            None => None,
+            Some("lease") => Some(Consistency::Lease),
+            Some("linearizable") => Some(Consistency::Linearizable),
+            Some("stale") => Some(Consistency::Stale),
+            Some(_) => {
+                return Err(malformed(
+                    "consistency must be lease, linearizable or stale",
+                ));
+            }
+        };
         Ok(Self {
             headers,
             consistency,
@@ -86,7 +92,7 @@ impl QueryAttachment {
 }
 
 impl AttachmentDocument {
-    fn parse(text: &[u8]) -> Result<Self, ApiError> {
+    fn parse(text: &[u8]) -> Result<Self> {
         match text.trim_ascii_start() {
             [] => Ok(Self::default()),
             // serde would also accept an array with the members in order
@@ -126,7 +132,7 @@ fn media_type(encoding: &str) -> Option<&str> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::http::request::media_type::body_form;
+    use crate::http::media_type::body_form;
     use oprc_types::error::Code;
     use oprc_types::wire::PayloadForm;
 

@@ -1,52 +1,46 @@
-//! Answers Zenoh queries. It converts each query to the types of the REST handlers, applies the same access
-//! and admission control, and calls the same functions.
+//! Answers Zenoh queries. It converts each query to the types of the REST handlers, applies the access control and the limits that
+//! the layers apply to HTTP, and calls the same functions.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use hyper::HeaderMap;
 use oprc_mesh::{ClientQuery, ClientReply, MeshError, QueryHandler, QueryServer};
 use oprc_telemetry::metrics::OVERFLOW;
+use oprc_telemetry::trace::KeyValue;
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::REQUEST_BYTES_MAX;
-use oprc_types::wire::{Consistency, Object};
+use oprc_types::limits::{KIB, REQUEST_BYTES_MAX};
+use oprc_types::text::truncated;
 use tokio::time::Instant;
 
-use super::key_expressions;
+use super::key_expressions::{self, Resource};
 use super::query_attachment::QueryAttachment;
 use super::reply;
-use crate::admission::RequestKind;
-use crate::auth::Caller;
-use crate::auth::required_permission::required_permission;
-use crate::handlers::invocation_request::{InvocationRequest, MethodAddress};
-use crate::handlers::invoke::guest_headers;
-use crate::handlers::{fields, objects};
-use crate::http::api_error::ApiError;
-use crate::http::client_address::ClientSource;
-use crate::http::request::body::too_large;
-use crate::http::request::deadline::Deadline;
-use crate::http::request::idempotency_key::IdempotencyKey;
-use crate::http::request::media_type::{accepted_form, body_form};
-use crate::http::request_spans;
-use crate::http::router::Resource;
-use crate::internal_error_log::log_if_internal;
-use crate::metrics::{Protocol, RequestOutcome};
-use crate::shared_state::GatewayState;
+use crate::context::Context;
+use crate::deadline::Deadline;
+use crate::error::{ApiError, Result};
+use crate::http::body::UNCOUNTED_BYTES;
+use crate::http::operation::SHOWN_BYTES_MAX;
+use crate::http::{IdempotencyKey, JSON, OCTETS, accepted_form, body_form, too_large};
+use crate::limits::Load;
+use crate::log_budget::log_if_internal;
+use crate::metrics::Protocol;
+use crate::rest::calls::guest_headers::guest_headers;
+use crate::rest::calls::request::{InvocationRequest, MethodAddress};
+use crate::rest::objects::json::ObjectDocument;
+use crate::rest::objects::{fields, whole};
+use crate::spans::{record_error, server_span};
+use crate::state::GatewayState;
 
 /// The key expression of all queries; [`key_expressions`] distinguishes them.
 const KEYS: &str = "oprc/api/**";
-/// Error messages contain this much of a key.
-const KEY_CHARS_SHOWN_MAX: usize = 256;
 
 /// Starts to answer queries.
 ///
 /// # Errors
-/// As [`oprc_mesh::Mesh::answer`].
+/// As [`oprc_mesh::Mesh::serve_queries`].
 pub(crate) async fn serve(state: &Arc<GatewayState>) -> Result<QueryServer, MeshError> {
-    state
-        .mesh
-        .serve_queries(KEYS, Arc::new(ZenohApi(state.clone())))
-        .await
+    let handler = Arc::new(ZenohApi(state.clone()));
+    state.mesh.serve_queries(KEYS, handler).await
 }
 
 struct ZenohApi(Arc<GatewayState>);
@@ -56,23 +50,20 @@ impl QueryHandler for ZenohApi {
         let state = self.0.clone();
         Box::pin(async move {
             let start = Instant::now();
-            let mut operation = OVERFLOW;
-            let mut caller_name = None;
-            let result = handle(&state, &query, &mut operation, &mut caller_name).await;
-            let outcome =
-                RequestOutcome::Mesh(result.as_ref().err().map(|error| error.problem().kind()));
+            let (name, result) = match key_expressions::parse(&query.key) {
+                Ok(resource) => {
+                    let (name, _) = resource.operation();
+                    let result = trace(&state, &query, &resource).await;
+                    (name, result.map_err(|error| error.on(name, &resource)))
+                }
+                Err(error) => (OVERFLOW, Err(error)),
+            };
+            let code = result.as_ref().err().map(|error| error.problem().kind());
+            let outcome = code.map_or("ok", Code::as_str);
             state
                 .metrics
-                .requests
-                .record(operation, outcome, start.elapsed());
-            let error = match result {
-                Ok(reply) => return reply,
-                Err(error) => error,
-            };
-            let caller = caller_name.as_deref().unwrap_or_default();
-            let key = query.key.clone();
-            let encode = move |error: ApiError| error_reply(error, &key);
-            state.encoder.run_for_error(caller, error, encode).await
+                .record_request(name, Protocol::Mesh, outcome, start.elapsed());
+            result.unwrap_or_else(|error| error_reply(error, &query.key))
         })
     }
 
@@ -82,164 +73,102 @@ impl QueryHandler for ZenohApi {
 }
 
 fn error_reply(error: ApiError, key: &str) -> ClientReply {
-    let key: String = key.chars().take(KEY_CHARS_SHOWN_MAX).collect();
-    let error = error.on("query", key);
+    let error = error.on("query", truncated(key, SHOWN_BYTES_MAX));
     log_if_internal(error.problem());
     ClientReply::Error(error.document())
 }
 
-/// Handles a query. Sets `operation` for the metrics and `caller_name` once they are known.
-async fn handle(
-    state: &GatewayState,
-    query: &ClientQuery,
-    operation: &mut &'static str,
-    caller_name: &mut Option<Arc<str>>,
-) -> Result<ClientReply, ApiError> {
-    let resource = key_expressions::parse(&query.key)?;
-    let name = key_expressions::operation(&resource).name;
-    *operation = name;
-    let parse = || {
-        key_expressions::expect_no_parameters(&query.parameters)?;
-        QueryAttachment::parse(&query.attachment, &query.encoding)
-    };
-    let result = match parse() {
-        Ok(attachment) => {
-            let admitted = admit(state, query, &resource, &attachment, caller_name);
-            request_spans::trace_query(&attachment.headers, name, admitted).await
-        }
-        Err(error) => Err(error),
-    };
-    result.map_err(|error| error.on(name, &resource))
-}
-
-async fn admit(
-    state: &GatewayState,
+/// Parses the options of a query, and handles it within its span.
+async fn trace(
+    state: &Arc<GatewayState>,
     query: &ClientQuery,
     resource: &Resource,
-    attachment: &QueryAttachment,
-    caller_name: &mut Option<Arc<str>>,
-) -> Result<ClientReply, ApiError> {
-    let permission = required_permission(resource, key_expressions::operation(resource).verb);
-    let caller = state
-        .authenticate(&attachment.headers, ClientSource::default())
-        .await?;
-    *caller_name = caller.shared_name();
-    state.check_permission(&caller, permission)?;
-    let _permit =
-        state
-            .admission
-            .admit_request(RequestKind::Call, caller.name(), caller.rate_limits())?;
-    let deadline = Deadline::from_headers(&attachment.headers)?;
-    let bytes_max = caller.body_bytes_max(REQUEST_BYTES_MAX);
+) -> Result<ClientReply> {
+    key_expressions::expect_no_parameters(&query.parameters)?;
+    let options = QueryAttachment::parse(&query.attachment, &query.encoding)?;
+    let (name, _) = resource.operation();
+    let span = server_span(&options.headers, || format!("oprc/api {name}"));
+    span.set(|| {
+        [
+            KeyValue::new("rpc.system", "zenoh"),
+            KeyValue::new("rpc.method", name),
+        ]
+    });
+    let result = span.within(admit(state, query, resource, &options)).await;
+    if let Err(error) = &result {
+        record_error(&span, error.problem().kind());
+    }
+    span.end();
+    result
+}
+
+/// Runs a query if its caller has the permission, and the limits admit it.
+async fn admit(
+    state: &Arc<GatewayState>,
+    query: &ClientQuery,
+    resource: &Resource,
+    options: &QueryAttachment,
+) -> Result<ClientReply> {
+    let context = Context {
+        state: state.clone(),
+        caller: state.authenticate(&options.headers, None).await?,
+        deadline: Deadline::from_headers(&options.headers)?,
+        addresses: None,
+    };
+    let (name, permission) = resource.operation();
+    context.caller.check(permission).inspect_err(|error| {
+        context.log_denial(&format!("{name} {resource}: {}", error.problem().detail));
+    })?;
+    let _permit = state.limits.admit_request(&context.caller, Load::Call)?;
+    let bytes_max = context.caller.body_bytes_max(REQUEST_BYTES_MAX);
     if query.payload.len() > bytes_max {
         return Err(too_large(bytes_max));
     }
-    let _memory = state
-        .admission
-        .reserve_body_memory(caller.name(), query.payload.len())?;
-    let headers = &attachment.headers;
-    let consistency = attachment.consistency;
-    AdmittedQuery {
-        state,
-        query,
-        headers,
-        caller: &caller,
-        deadline,
-        consistency,
-    }
-    .run(resource)
-    .await
+    let counted_bytes = query.payload.len().saturating_sub(UNCOUNTED_BYTES);
+    let _memory = state.limits.body_memory.take(counted_bytes / KIB)?;
+    run(&context, query, resource, options).await
 }
 
-/// A query that passed access and admission control.
-struct AdmittedQuery<'a> {
-    state: &'a GatewayState,
-    query: &'a ClientQuery,
-    headers: &'a HeaderMap,
-    caller: &'a Caller,
-    deadline: Deadline,
-    /// `None` for the gateway's default.
-    consistency: Option<Consistency>,
-}
-
-impl AdmittedQuery<'_> {
-    async fn run(&self, resource: &Resource) -> Result<ClientReply, ApiError> {
-        let Self {
-            state,
-            deadline,
-            consistency,
-            ..
-        } = *self;
-        match resource {
-            Resource::Call(class, object, method) => {
-                self.invoke(MethodAddress {
-                    class,
-                    object: Some(object),
-                    method,
-                })
-                .await
-            }
-            Resource::Function(class, method) => {
-                self.invoke(MethodAddress {
-                    class,
-                    object: None,
-                    method,
-                })
-                .await
-            }
-            Resource::Object(class, object) => {
-                self.expect_no_payload()?;
-                let caller = self.caller.name();
-                let found =
-                    objects::fetch(state, caller, deadline.at, class, object, consistency).await?;
-                let Object { tag, stale_ms, .. } = found;
-                let document = objects::document(state, caller, class, object, found).await?;
-                reply::read(document, reply::JSON, tag, stale_ms)
-            }
-            Resource::Field(class, object, key) => {
-                self.expect_no_payload()?;
-                let field = fields::fetch(
-                    state,
-                    self.caller.name(),
-                    deadline.at,
-                    class,
-                    object,
-                    key,
-                    consistency,
-                )
-                .await?;
-                reply::read(field.value, reply::OCTETS, field.tag, field.stale_ms)
-            }
-            // `key_expressions::parse` returns no other resource
-            _ => Err(ApiError::new(Code::Internal, "no handler for this key")),
+async fn run(
+    context: &Context,
+    query: &ClientQuery,
+    resource: &Resource,
+    options: &QueryAttachment,
+) -> Result<ClientReply> {
+    let (headers, consistency) = (&options.headers, options.consistency);
+    match resource {
+        Resource::Method(class, object, method) => {
+            let address = MethodAddress {
+                class,
+                object: object.as_ref(),
+                method,
+            };
+            address.check_consistency(consistency)?;
+            let request = InvocationRequest {
+                address,
+                payload: query.payload.clone(),
+                form: body_form(headers)?,
+                accept: accepted_form(headers),
+                id: IdempotencyKey::from_headers(headers, context.caller.name())?,
+                context,
+                headers: guest_headers(headers)?,
+                protocol: Protocol::Mesh,
+            };
+            reply::invoked(request.run(consistency).await?, &request.id)
         }
-    }
-
-    async fn invoke(&self, address: MethodAddress<'_>) -> Result<ClientReply, ApiError> {
-        address.check_consistency(self.consistency)?;
-        let request = InvocationRequest {
-            address,
-            protocol: Protocol::Mesh,
-            payload: self.query.payload.clone(),
-            form: body_form(self.headers)?,
-            accept: accepted_form(self.headers),
-            id: IdempotencyKey::from_headers(self.headers, self.caller.name())?,
-            caller: self.caller,
-            headers: guest_headers(self.headers)?,
-        };
-        let invoked = request
-            .run(self.state, self.deadline, self.consistency)
-            .await?;
-        reply::invoked(invoked, &request.id)
-    }
-
-    fn expect_no_payload(&self) -> Result<(), ApiError> {
-        if self.query.payload.is_empty() {
-            return Ok(());
+        _ if !query.payload.is_empty() => {
+            let error = ApiError::invalid("a query that reads an object or field has no payload");
+            Err(error.hint("omit the payload, or call a method with the key .../invokes/METHOD"))
         }
-        Err(
-            ApiError::invalid("a query that reads an object or field has no payload")
-                .hint("omit the payload, or call a method with the key .../invokes/METHOD"),
-        )
+        Resource::Object(class, object) => {
+            let found = whole::fetch(context, class, object, consistency).await?;
+            let document = ObjectDocument::new(class, object, found.tag.version, &found.fields)?;
+            let text = serde_json::to_vec(&document).unwrap_or_default(); // texts and numbers always serialize
+            reply::read(text.into(), JSON, found.tag, found.stale_ms)
+        }
+        Resource::Field(class, object, key) => {
+            let field = fields::fetch(context, class, object, key, consistency).await?;
+            reply::read(field.value, OCTETS, field.tag, field.stale_ms)
+        }
     }
 }

@@ -4,16 +4,12 @@
 use bytes::Bytes;
 use oprc_mesh::ClientReply;
 use oprc_telemetry::trace;
+use oprc_types::error::Code;
 use oprc_types::wire::{Invoked, PayloadForm, Tag};
 use serde::Serialize;
 
-use crate::http::api_error::ApiError;
-use crate::http::request::etag;
-use crate::http::request::idempotency_key::IdempotencyKey;
-use crate::http::response::InvalidResponse;
-
-pub(super) const JSON: &str = "application/json";
-pub(super) const OCTETS: &str = "application/octet-stream";
+use crate::error::{ApiError, Result};
+use crate::http::{IdempotencyKey, JSON, OCTETS, etag};
 
 /// The attachment of a reply. Members without a value are omitted.
 #[derive(Default, Serialize)]
@@ -41,7 +37,7 @@ struct ReplyAttachment<'a> {
 }
 
 /// The reply to a call. For a method without a result, the payload is empty and has no encoding.
-pub(super) fn invoked(invoked: Invoked, id: &IdempotencyKey) -> Result<ClientReply, ApiError> {
+pub(super) fn invoked(invoked: Invoked, id: &IdempotencyKey) -> Result<ClientReply> {
     let attachment = ReplyAttachment {
         invocation_id: Some(&id.invocation),
         version: invoked.version,
@@ -66,7 +62,7 @@ pub(super) fn read(
     encoding: &'static str,
     tag: Tag,
     stale_ms: Option<u64>,
-) -> Result<ClientReply, ApiError> {
+) -> Result<ClientReply> {
     let etag = etag::render(tag)?;
     let attachment = ReplyAttachment {
         version: Some(tag.version),
@@ -82,8 +78,9 @@ fn reply(
     payload: Bytes,
     encoding: Option<&'static str>,
     attachment: &ReplyAttachment<'_>,
-) -> Result<ClientReply, ApiError> {
-    let attachment = serde_json::to_vec(attachment).map_err(InvalidResponse::from)?;
+) -> Result<ClientReply> {
+    let attachment = serde_json::to_vec(attachment)
+        .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
     Ok(ClientReply::Success {
         payload,
         encoding,

@@ -1,23 +1,13 @@
 //! The audit log: what the gateway records of administrators and deployers, and how it lists the records.
 
-use std::sync::atomic::Ordering;
-
 use oprc_gateway::{Access, GatewayConfig, TrustedProxies};
 use oprc_types::access::Token;
-use oprc_types::catalog::AUDIT_LOG_VERSION;
 use oprc_types::error::Code;
 use oprc_types::wire::Op;
 use serde_json::{Value, json as value};
 
 use crate::fake_host::{NODE, unknown};
-use crate::test_gateway::{TestGateway, json, problem, start, start_with};
-
-/// Starts a gateway whose hosts know the audit log.
-async fn start_audited(config: GatewayConfig) -> TestGateway {
-    let server = start_with(config).await;
-    server.host.set_log_version(AUDIT_LOG_VERSION);
-    server
-}
+use crate::test_gateway::{json, problem, start, start_with};
 
 #[tokio::test]
 async fn record_names_the_client_and_where_it_is() {
@@ -33,7 +23,7 @@ async fn record_names_the_client_and_where_it_is() {
             trusted_proxies,
             ..GatewayConfig::default()
         };
-        let server = start_audited(config).await;
+        let server = start_with(config).await;
         let drain = server.post(&format!("/cluster/nodes/{NODE}/drain"), "");
         json(
             drain
@@ -70,7 +60,7 @@ async fn record_names_the_client_and_where_it_is() {
 
 #[tokio::test]
 async fn request_is_recorded_once_for_all_partitions_and_hosts() {
-    let server = start_audited(GatewayConfig::default()).await;
+    let server = start().await;
     json(
         server.post("/classes/Counter/dead-letters/purge?id=1-2-0&id=2-2-0", ""),
         200,
@@ -93,7 +83,7 @@ async fn request_is_recorded_once_for_all_partitions_and_hosts() {
 
 #[tokio::test]
 async fn operation_that_cannot_be_recorded_does_not_begin() {
-    let server = start_audited(GatewayConfig::default()).await;
+    let server = start().await;
     server.host.fail_with([unknown(Code::Internal)]);
     let refused = problem(
         server.post("/classes/Counter/dead-letters/purge", ""),
@@ -114,41 +104,8 @@ async fn operation_that_cannot_be_recorded_does_not_begin() {
 }
 
 #[tokio::test]
-async fn hosts_without_an_audit_log_get_the_plain_operation() {
-    let server = start().await;
-    server.host.set_log_version(AUDIT_LOG_VERSION - 1);
-    json(
-        server.post(&format!("/cluster/nodes/{NODE}/drain"), ""),
-        200,
-    )
-    .await;
-    json(server.post("/classes/Counter/dead-letters/retry", ""), 200).await;
-    assert_eq!(server.host.audited(), []);
-    assert!(
-        server
-            .host
-            .received
-            .lock()
-            .unwrap()
-            .iter()
-            .any(|op| matches!(op, Op::SetHost(_)))
-    );
-    problem(server.get("/audit"), 503, "unavailable").await;
-}
-
-/// The upgrade of the last host does not change the revision of the catalog.
-#[tokio::test]
-async fn upgrade_that_the_gateway_has_not_heard_of_counts() {
-    let server = start().await;
-    server.host.hides_catalog.store(true, Ordering::Relaxed);
-    server.host.set_log_version(AUDIT_LOG_VERSION);
-    json(server.post("/classes/Counter/dead-letters/retry", ""), 200).await;
-    assert_eq!(server.host.audited().len(), 1);
-}
-
-#[tokio::test]
 async fn pages_continue_in_the_requested_order() {
-    let server = start_audited(GatewayConfig::default()).await;
+    let server = start().await;
     for (order, pages) in [
         ("oldest", [vec![1, 3], vec![5]]),
         ("newest", [vec![5, 3], vec![1]]),

@@ -1,21 +1,14 @@
 //! Configuration and secrets of classes: what the gateway sends, and that it never shows a secret.
 
-use oprc_types::catalog::CLASS_CONFIG_VERSION;
 use oprc_types::wire::Op;
 use reqwest::Method;
 use serde_json::json as value;
 
-use crate::test_gateway::{TestGateway, json, problem, start, text};
-
-async fn start_with_config() -> TestGateway {
-    let server = start().await;
-    server.host.set_log_version(CLASS_CONFIG_VERSION);
-    server
-}
+use crate::test_gateway::{json, problem, start, text};
 
 #[tokio::test]
 async fn values_and_secrets_are_listed_apart() {
-    let server = start_with_config().await;
+    let server = start().await;
     let values = json(server.get("/classes/Counter/config"), 200).await;
     let currency = value!({ "name": "CURRENCY", "value": "EUR", "changed_at_ms": null });
     assert_eq!(values, value!({ "items": [currency], "next": null }));
@@ -26,7 +19,7 @@ async fn values_and_secrets_are_listed_apart() {
 
 #[tokio::test]
 async fn change_is_recorded_without_its_values() {
-    let server = start_with_config().await;
+    let server = start().await;
     let patch =
         |path: &str, body: serde_json::Value| server.request(Method::PATCH, path).json(&body);
     let secrets = value!({ "API_KEY": "hidden", "OLD": null });
@@ -61,7 +54,7 @@ async fn change_is_recorded_without_its_values() {
 
 #[tokio::test]
 async fn invalid_change_is_rejected() {
-    let server = start_with_config().await;
+    let server = start().await;
     let patch = |body: &'static str| {
         let request = server
             .request(Method::PATCH, "/classes/Counter/secrets")
@@ -70,6 +63,4 @@ async fn invalid_change_is_rejected() {
     };
     let refused = problem(patch(r#"{"API_KEY": 12345}"#), 400, "invalid").await;
     assert!(!refused.to_string().contains("12345"), "{refused}");
-    server.host.set_log_version(CLASS_CONFIG_VERSION - 1);
-    problem(patch(r#"{"API_KEY": "hidden"}"#), 503, "unavailable").await;
 }

@@ -3,7 +3,7 @@
 use oprc_types::wire::{HandleHttp, Op};
 use reqwest::Method;
 
-use crate::test_gateway::{TestGateway, problem, start, text};
+use crate::test_gateway::{TestGateway, problem, start};
 
 /// The requests that the host received for its handler.
 fn handled(server: &TestGateway) -> Vec<HandleHttp> {
@@ -64,21 +64,6 @@ async fn request_is_forwarded_once_with_path_headers_and_body() {
     assert_eq!(handled(&server).len(), 3);
     problem(server.get("/classes/Nowhere/http/x"), 404, "not-found").await;
     assert_eq!(handled(&server).len(), 3);
-}
-
-#[tokio::test]
-async fn upload_to_an_old_host_is_rejected() {
-    let server = start().await;
-    let deploy = || server.put("/classes/New?payload_kib=2&upload_mib=1", "component");
-    problem(deploy(), 503, "unavailable").await;
-    // a host that has the log version, but not the operation
-    server.host.set_log_version(u32::MAX);
-    text(deploy(), 201).await;
-    let post = |bytes| server.post("/classes/New/http", "x".repeat(bytes));
-    assert_eq!(text(post(2048), 200).await.len(), 2048);
-    let rejected = problem(post(2049), 503, "unavailable").await;
-    let detail = rejected["detail"].as_str().unwrap();
-    assert!(detail.contains("too old for uploads"), "{rejected}");
 }
 
 #[tokio::test]

@@ -1,21 +1,12 @@
 //! Read-only classes and quarantined methods: what the gateway sends and records.
 
-use oprc_types::catalog::SUSPENSIONS_VERSION;
 use reqwest::Method;
 
-use crate::test_gateway::{problem, start, text};
+use crate::test_gateway::{start, text};
 
 #[tokio::test]
 async fn suspensions_are_recorded() {
     let server = start().await;
-    server.host.set_log_version(SUSPENSIONS_VERSION - 1);
-    problem(
-        server.request(Method::PUT, "/classes/Counter/read-only"),
-        503,
-        "unavailable",
-    )
-    .await;
-    server.host.set_log_version(SUSPENSIONS_VERSION);
     for path in [
         "/classes/Counter/read-only",
         "/classes/Counter/quarantine/echo",

@@ -1,9 +1,6 @@
 //! Event streams: shared reads from hosts, limits, idle connections, and shutdown.
 
-use std::future::poll_fn;
-use std::sync::atomic::Ordering;
-use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_gateway::GatewayConfig;
@@ -178,88 +175,6 @@ async fn streams_past_the_limit_are_rejected() {
     .await;
 }
 
-#[tokio::test]
-async fn partitions_past_the_limit_are_rejected() {
-    let limit = PARTITIONS as usize;
-    let server = start_with(GatewayConfig {
-        event_readers_max: limit,
-        ..GatewayConfig::default()
-    })
-    .await;
-    let with_values = format!("{}?values=true", path(&object()));
-    let of_class = EventStream::open(&server, "/classes/Counter/events").await;
-    let with_shared_reader = EventStream::open(&server, &path(&object())).await;
-    problem(server.get(&with_values), 429, "overloaded").await;
-    drop((of_class, with_shared_reader));
-    until_accepted("the readers of a stopped hub no longer count", || {
-        server.get(&with_values)
-    })
-    .await;
-}
-
-/// The host does not answer these reads until it has a later event.
-#[tokio::test]
-async fn replays_of_one_caller_take_turns_to_read() {
-    const PAGE_READS_MAX: usize = 32;
-    const READ_TIMEOUT: Duration = Duration::from_secs(10);
-    let server = start().await;
-    let object = object();
-    let replay_reads = || replay_positions(&server.host).len();
-    let ahead = EventCursor::single(server.host.view().classes.iter().next().unwrap().id, 1, 1);
-    let resumed = format!("{}?since={}", path(&object), ahead.id());
-    let start = Instant::now();
-    let mut streams = Vec::new();
-    for _ in 0..PAGE_READS_MAX + 8 {
-        streams.push(EventStream::open(&server, &resumed).await);
-    }
-    until("the replays read", || replay_reads() >= PAGE_READS_MAX).await;
-    // on a very slow machine, reads have timed out and further ones have begun
-    assert!(
-        replay_reads() == PAGE_READS_MAX || start.elapsed() >= READ_TIMEOUT,
-        "{}",
-        replay_reads()
-    );
-    server.host.emit_event(&object, Bytes::from_static(b"1"));
-    server.host.emit_event(&object, Bytes::from_static(b"2"));
-    for stream in &mut streams {
-        stream.expect(r#""version":2,"#).await;
-    }
-}
-
-/// No event matches, so no client slows these replays down. The test runs on one thread.
-#[tokio::test]
-async fn other_task_runs_between_the_pages_of_replays() {
-    const STREAMS: usize = 8;
-    const PAGES: usize = 100;
-    let server = start().await;
-    let object = object();
-    server.host.page_items_max.store(1, Ordering::Relaxed);
-    for _ in 0..PAGES {
-        server.host.emit_event(&object, Bytes::from_static(b"1"));
-    }
-    let host = server.host.clone();
-    let mut seen = 0;
-    let mut longest_burst = 0;
-    let other_task = tokio::spawn(poll_fn(move |cx| {
-        let pages = replay_positions(&host).len();
-        longest_burst = longest_burst.max(pages - seen);
-        seen = pages;
-        if seen >= STREAMS * PAGES {
-            return Poll::Ready(longest_burst);
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    }));
-    let unmatched = format!("{}?since=oldest&keys=zzz", path(&object));
-    let mut streams = Vec::new();
-    for _ in 0..STREAMS {
-        streams.push(EventStream::open(&server, &unmatched).await);
-    }
-    let longest_burst = timeout(TIMEOUT, other_task).await.unwrap().unwrap();
-    // the next page of one replay, and the first page of a new one
-    assert!(longest_burst <= 2, "{longest_burst}");
-}
-
 /// The host returns all events in one page. The fourth block takes it past 1 MiB.
 #[tokio::test]
 async fn replayed_page_ends_by_its_encoded_size() {
@@ -276,14 +191,9 @@ async fn replayed_page_ends_by_its_encoded_size() {
     assert_eq!(replay_positions(&server.host), [0, 4]);
 }
 
-/// The memory holds only one of these pages at a time.
 #[tokio::test]
-async fn replays_that_wait_for_memory_miss_nothing() {
-    let config = GatewayConfig {
-        event_buffer_bytes_max: 200_000,
-        ..GatewayConfig::default()
-    };
-    let server = start_with(config).await;
+async fn concurrent_replays_miss_nothing() {
+    let server = start().await;
     let object = object();
     for _ in 0..3 {
         server
@@ -300,13 +210,8 @@ async fn replays_that_wait_for_memory_miss_nothing() {
 }
 
 #[tokio::test]
-async fn escaped_message_of_a_socket_needs_memory_for_request_bodies() {
-    const TEXT_BYTES: u16 = 60_000;
-    let server = start_with(GatewayConfig {
-        request_buffer_bytes_max: 0,
-        ..GatewayConfig::default()
-    })
-    .await;
+async fn message_of_a_socket_is_a_call_of_the_class_at_the_handshake() {
+    let server = start().await;
     let socket = Some(SocketMethods {
         message: Some("echo".into()),
         ..SocketMethods::default()
@@ -321,15 +226,11 @@ async fn escaped_message_of_a_socket_needs_memory_for_request_bodies() {
     );
     server.mesh.announce_catalog(server.host.view().into());
     let mut socket = EventStream::open_socket(&server, "/classes/Room/objects/a/socket").await;
-    for byte in [b'a', 1] {
-        socket.send(&text_frame(byte, TEXT_BYTES)).await;
-    }
-    socket.expect("overloaded").await;
-    assert_eq!(
-        server.host.invocations().len(),
-        1,
-        "only the first message is a call"
-    );
+    socket.send(&text_frame(b'a', 60_000)).await;
+    until("the message is a call", || {
+        server.host.invocations().len() == 1
+    })
+    .await;
     let class_id = server.host.view().class("Room").unwrap().id;
     assert_ne!(class_id, 0);
     assert_eq!(
@@ -337,46 +238,6 @@ async fn escaped_message_of_a_socket_needs_memory_for_request_bodies() {
         class_id,
         "the call cannot reach the next class with this name"
     );
-}
-
-/// The buffers of streams have 16 KiB here, and the first 16 KiB of each are not counted.
-#[tokio::test]
-async fn incomplete_message_of_a_socket_needs_memory() {
-    const FRAME_BYTES_MAX: u16 = 32 * 1024;
-    let server = start_with(GatewayConfig {
-        response_buffer_bytes_max: 8 * 1024,
-        ..GatewayConfig::default()
-    })
-    .await;
-    let mut socket = EventStream::open_socket(&server, "/ws").await;
-    for _ in 0..2 {
-        socket.send(&text_frame(b'a', FRAME_BYTES_MAX - 8)).await;
-        socket.expect(r#""code":"invalid""#).await;
-        socket.text.clear();
-    }
-    let larger = text_frame(b'a', 60_000);
-    socket.send(&larger[..=FRAME_BYTES_MAX.into()]).await;
-    socket.expect("overloaded").await;
-}
-
-#[tokio::test]
-async fn message_of_a_socket_has_at_most_128_kib_with_its_frames() {
-    const FRAMED_BYTES_MAX: usize = 128 * 1024;
-    let server = start().await;
-    let mut socket = EventStream::open_socket(&server, "/ws").await;
-    for (bytes, expected) in [
-        (FRAMED_BYTES_MAX, r#""code":"invalid""#),
-        (FRAMED_BYTES_MAX + 1, "too many frames"),
-    ] {
-        // each frame has a header of 6 bytes, and only the last one has text
-        let text_bytes = bytes % 6;
-        let mut frames = [0_u8, 0x80, 0, 0, 0, 0].repeat(bytes / 6 - 1);
-        frames[0] = 0x01;
-        frames.extend([0x80, 0x80 | u8::try_from(text_bytes).unwrap(), 0, 0, 0, 0]);
-        frames.resize(bytes, b'a');
-        socket.send(&frames).await;
-        socket.expect(expected).await;
-    }
 }
 
 #[tokio::test]

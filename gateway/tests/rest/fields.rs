@@ -83,7 +83,9 @@ async fn keys_are_percent_decoded() {
         .cloned()
         .collect();
     assert_eq!(keys, ["100%", "a+b c", "a/b", "日"]);
-    for invalid in ["", "%00", "%FF", "%2", &"k".repeat(257)] {
+    // A path with an empty segment matches no route.
+    problem(server.put(&format!("{FIELDS}/"), "x"), 404, "not-found").await;
+    for invalid in ["%00", "%FF", "%2", &"k".repeat(257)] {
         problem(
             server.put(&format!("{FIELDS}/{invalid}"), "x"),
             400,

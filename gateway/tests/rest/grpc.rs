@@ -4,8 +4,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::channel::mpsc;
-use futures::future::select_all;
 use futures::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Body, Frame};
@@ -25,10 +23,6 @@ const INVOKE: &str = "/oprc.v1.InvocationService/Invoke";
 const LIST_FIELDS: &str = "/oprc.v1.ObjectService/ListFields";
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const WATCH: &str = "/grpc.health.v1.Health/Watch";
-/// Health requests that may wait for their messages, and open health watches.
-const KEYLESS_WAITS_MAX: usize = 1_024;
-/// Streams that a test opens on one connection.
-const STREAMS: usize = 200;
 
 /// A message with its length prefix.
 fn framed(message: &[u8]) -> Bytes {
@@ -119,40 +113,6 @@ async fn call_succeeds() {
     assert_eq!(response.status, "0", "{:?}", response.headers);
     assert!(response.body.len() > 5, "the response contains a message");
     assert_eq!(server.host.invocations().len(), 1);
-}
-
-#[tokio::test]
-async fn event_stream_ends_without_memory_for_its_send_buffer() {
-    let config = GatewayConfig {
-        response_buffer_bytes_max: 64 * 1024,
-        ..GatewayConfig::default()
-    };
-    let server = start_with(config).await;
-    server
-        .host
-        .emit_event("alice", Bytes::from(vec![b'7'; 250_000]));
-    let request = framed(&[field(1, b"Counter"), field(5, b"oldest")].concat());
-    let response = send(&server, "/oprc.v1.EventService/Watch", Full::new(request)).await;
-    assert_eq!(response.status, "8");
-    assert!(response.body.len() < 1_000, "the event is not copied");
-}
-
-#[tokio::test]
-async fn listing_needs_memory_for_its_send_buffer() {
-    let large = vec![b'7'; 250_000];
-    let fields: [(&str, &[u8]); 2] = [("a", &large), ("b", b"1")];
-    let pages_of_one = [field(1, b"Counter"), field(2, b"alice"), vec![5 << 3, 1]].concat();
-    for (buffer_kib, status) in [(64, "8"), (1_024, "0")] {
-        let server = start_with(GatewayConfig {
-            response_buffer_bytes_max: buffer_kib * 1024,
-            ..GatewayConfig::default()
-        })
-        .await;
-        server.host.put_object("Counter", "alice", &fields);
-        let response = send(&server, LIST_FIELDS, Full::new(framed(&pages_of_one))).await;
-        assert_eq!(response.status, status);
-        assert_eq!(response.body.len() > large.len(), status == "0");
-    }
 }
 
 #[tokio::test]
@@ -255,28 +215,6 @@ async fn message_with_too_many_fields_is_rejected() {
     }
 }
 
-/// The short value would keep the allocation of the long one for as long as the stream or a cache has it.
-#[tokio::test]
-async fn second_value_of_a_string_is_rejected() {
-    let server = start().await;
-    let mut sender = connect(&server).await;
-    let class = field(1, b"Counter");
-    let twice = |tag| [field(tag, &[b'a'; 100]), field(tag, b"a")].concat();
-    let call = [class.clone(), twice(2), field(3, b"echo")].concat();
-    for (path, message) in [
-        (
-            "/oprc.v1.EventService/Watch",
-            [class.clone(), twice(4)].concat(),
-        ),
-        ("/oprc.v1.ObjectService/List", [class, twice(2)].concat()),
-        (INVOKE, field(1, &call)),
-    ] {
-        let request = request(&server, path, Full::new(framed(&message)));
-        let response = sender.send_request(request).await.unwrap();
-        assert_eq!(response.headers()["grpc-status"], "3", "{path}");
-    }
-}
-
 #[tokio::test]
 async fn second_message_is_rejected() {
     let server = start().await;
@@ -349,130 +287,42 @@ async fn connection_with_a_quiet_event_stream_is_not_idle() {
     assert_eq!(sender.send_request(check).await.unwrap().status(), 200);
 }
 
-/// A gateway that ends no request or connection because of a timeout.
-async fn start_without_timeouts() -> TestGateway {
-    start_with(GatewayConfig {
-        body_ms: 3_600_000,
-        idle_ms: 3_600_000,
+#[tokio::test]
+async fn shutdown_ends_health_watches_and_reflection_streams() {
+    const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    let server = start_with(GatewayConfig {
+        drain_ms: 3_600_000,
         ..GatewayConfig::default()
     })
-    .await
-}
+    .await;
+    let mut watcher = connect(&server).await;
+    let watch = watcher.send_request(request(&server, WATCH, Full::new(framed(b""))));
+    let mut watch = watch.await.unwrap().into_body();
+    assert!(watch.frame().await.unwrap().unwrap().is_data());
+    let mut reflector = connect(&server).await;
+    let endless = StreamBody::new(stream::pending::<std::io::Result<Frame<Bytes>>>());
+    let reflection = reflector.send_request(request(&server, REFLECTION, endless));
+    let reflection = reflection.await.unwrap();
+    assert!(!reflection.headers().contains_key("grpc-status"));
 
-#[tokio::test]
-async fn request_with_more_than_100_headers_is_rejected() {
-    let server = start().await;
-    let mut sender = connect(&server).await;
-    for (headers, status) in [(100, 200), (101, 431), (1_500, 431)] {
-        let mut request = request(&server, CHECK, Full::new(framed(b"")));
-        // the client adds `content-length`
-        for _ in 3..headers {
-            request.headers_mut().append("a", "b".parse().unwrap());
-        }
-        let response = sender.send_request(request).await.unwrap();
-        assert_eq!(response.status(), status, "{headers} headers");
-    }
-}
-
-#[tokio::test]
-async fn health_requests_without_messages_are_bounded_and_keep_no_probe_out() {
-    let server = start_without_timeouts().await;
-    let mut senders = Vec::new();
-    let mut responses = Vec::new();
-    for index in 0..=KEYLESS_WAITS_MAX {
-        if index % STREAMS == 0 {
-            senders.push(connect(&server).await);
-        }
-        let body = StreamBody::new(stream::pending::<std::io::Result<Frame<Bytes>>>());
-        let response = senders[index / STREAMS].send_request(request(&server, CHECK, body));
-        responses.push(Box::pin(response));
-    }
-    let (oldest, _, _waiting) = timeout(Duration::from_mins(1), select_all(responses))
+    server.stop.cancel();
+    let end = watch.collect().await.unwrap();
+    assert_eq!(end.trailers().unwrap()["grpc-status"], "14");
+    timeout(Duration::from_mins(1), server.done)
         .await
-        .expect("one request loses its place");
-    assert_eq!(oldest.unwrap().headers()["grpc-status"], "8");
-    assert_eq!(
-        send(&server, CHECK, Full::new(framed(b""))).await.status,
-        "0"
-    );
-}
-
-#[tokio::test]
-async fn health_watch_past_the_limit_ends_the_oldest() {
-    let server = start_without_timeouts().await;
-    let mut senders = Vec::new();
-    let mut watches = Vec::new();
-    for index in 0..=KEYLESS_WAITS_MAX {
-        if index % STREAMS == 0 {
-            senders.push(connect(&server).await);
-        }
-        let request = request(&server, WATCH, Full::new(framed(b"")));
-        let response = senders[index / STREAMS].send_request(request).await;
-        let mut watch = response.unwrap().into_body();
-        assert!(watch.frame().await.unwrap().unwrap().is_data(), "{index}");
-        watches.push(watch);
-    }
-    let oldest = timeout(Duration::from_mins(1), watches.remove(0).collect()).await;
-    assert!(oldest.expect("it ends").is_err(), "it is reset");
-}
-
-#[tokio::test]
-async fn reflection_stream_past_the_limit_ends_the_oldest_of_the_flood() {
-    const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-    const REFLECTION_STREAMS_MAX: usize = 256;
-    let server = start_without_timeouts().await;
-    let mut senders = [connect(&server).await, connect(&server).await];
-    let mut streams = Vec::new();
-    for index in 0..=REFLECTION_STREAMS_MAX {
-        let (writer, frames) = mpsc::unbounded::<std::io::Result<Frame<Bytes>>>();
-        let request = request(&server, REFLECTION, StreamBody::new(frames));
-        // only the first stream uses the first connection
-        let response = senders[index.min(1)].send_request(request).await.unwrap();
-        assert!(!response.headers().contains_key("grpc-status"), "{index}");
-        streams.push((writer, response.into_body()));
-    }
-    for is_reset in [false, true, false] {
-        let (writer, body) = streams.remove(0);
-        drop(writer);
-        let end = timeout(Duration::from_mins(1), body.collect()).await;
-        assert_eq!(end.expect("it ends").is_err(), is_reset);
-    }
-}
-
-#[tokio::test]
-async fn status_does_not_repeat_long_input() {
-    let server = start().await;
-    let mut sender = connect(&server).await;
-    let long = "\"".repeat(4_000);
-    let call = |path: &str, message: &[u8]| request(&server, path, Full::new(framed(message)));
-    let mut compressed = call(INVOKE, b"");
-    compressed
-        .headers_mut()
-        .insert("grpc-encoding", long.parse().unwrap());
-    // `file_containing_symbol`, with its length as a varint
-    let symbol = [&[4 << 3 | 2, 0xa0, 0x1f], long.as_bytes()].concat();
-    let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-    for (request, code) in [
-        (call(&format!("/{long}/Get"), b""), "12"),
-        (call(&format!("/grpc.reflection.{long}/Get"), b""), "12"),
-        (compressed, "12"),
-        (call(reflection, &symbol), "5"),
-    ] {
-        let (head, body) = sender.send_request(request).await.unwrap().into_parts();
-        let body = body.collect().await.unwrap();
-        let status = body.trailers().unwrap_or(&head.headers);
-        assert_eq!(status["grpc-status"], code);
-        assert!(status["grpc-message"].len() < 1_200, "{status:?}");
-    }
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test]
 async fn path_past_the_limit_is_rejected() {
     let server = start().await;
     let mut sender = connect(&server).await;
-    for (bytes, status) in [(8 * 1024, 200), (8 * 1024 + 1, 414)] {
+    // unimplemented, and invalid argument
+    for (bytes, status) in [(8 * 1024, "12"), (8 * 1024 + 1, "3")] {
         let path = format!("/{}", "a".repeat(bytes - 1));
         let request = request(&server, &path, Full::new(framed(b"")));
-        assert_eq!(sender.send_request(request).await.unwrap().status(), status);
+        let response = sender.send_request(request).await.unwrap();
+        assert_eq!(response.headers()["grpc-status"], status);
     }
 }

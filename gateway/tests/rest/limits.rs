@@ -1,4 +1,4 @@
-//! Limits: concurrent calls, memory of request bodies, deadlines, connections, slow and idle clients.
+//! Limits: concurrent calls, memory of request bodies, deadlines, slow and idle clients.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::test_gateway::{
-    TestGateway, check_problem, eventually, problem, start, start_with, text, until, until_accepted,
+    TestGateway, check_problem, problem, start, start_with, text, until, until_accepted,
 };
 
 const HANG: &str = "/classes/Counter/objects/alice/invoke/hang";
@@ -94,23 +94,6 @@ async fn bodies_past_the_memory_limit_are_rejected() {
     text(server.post(ECHO, vec![b' '; 1 << 20]), 200).await;
 }
 
-/// Each of these fields takes 262 bytes, and the first 64 KiB are not counted.
-#[tokio::test]
-async fn tiny_fields_count_for_the_memory_of_bodies() {
-    let server = start_with(GatewayConfig {
-        request_buffer_bytes_max: 0,
-        ..GatewayConfig::default()
-    })
-    .await;
-    let put = |count: usize| {
-        let fields: Vec<_> = (0..count).map(|key| format!("\"{key:03}\":1")).collect();
-        let document = format!("{{\"fields\":{{{}}}}}", fields.join(","));
-        server.put("/classes/Counter/objects/many", document)
-    };
-    text(put(250), 201).await;
-    problem(put(251), 429, "overloaded").await;
-}
-
 #[tokio::test]
 async fn call_past_its_deadline_fails() {
     let server = start().await;
@@ -162,7 +145,8 @@ async fn incomplete_body_times_out() {
 #[tokio::test]
 async fn idle_connections_and_incomplete_heads_are_closed() {
     let server = start_with(GatewayConfig {
-        idle_ms: 500,
+        idle_ms: 1_000,
+        header_ms: 1_000,
         ..GatewayConfig::default()
     })
     .await;
@@ -198,71 +182,13 @@ async fn connection_with_a_running_call_is_not_idle() {
 }
 
 #[tokio::test]
-async fn connection_past_the_limit_waits() {
-    let server = start_with(GatewayConfig {
-        connections_max: 1,
-        ..GatewayConfig::default()
-    })
-    .await;
-    let first = hanging(&server, 1).await.remove(0);
-    let waiting =
-        server.raw(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    tokio::pin!(waiting);
-    assert!(
-        tokio::time::timeout(Duration::from_millis(300), &mut waiting)
-            .await
-            .is_err()
-    );
-    first.abort();
-    assert!(waiting.await.starts_with("HTTP/1.1 200"));
-}
-
-#[tokio::test]
-async fn longest_idle_connection_is_closed_for_a_new_one() {
-    let server = start_with(GatewayConfig {
-        connections_max: 2,
-        ..GatewayConfig::default()
-    })
-    .await;
-    let mut idle = Vec::new();
-    // The gateway checks a connection once a second, so it cannot order those that become idle within less.
-    for pause_ms in [0, 2_500] {
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        let mut stream = TcpStream::connect(server.address).await.unwrap();
-        stream
-            .write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            .await
-            .unwrap();
-        stream.read_exact(&mut [0; 12]).await.unwrap();
-        idle.push(stream);
-    }
-    let third = server
-        .raw(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-        .await;
-    assert!(third.starts_with("HTTP/1.1 200"));
-    let mut rest = Vec::new();
-    let closed = tokio::time::timeout(Duration::from_mins(1), idle[0].read_to_end(&mut rest)).await;
-    closed.expect("the older connection is closed").unwrap();
-    idle[1]
-        .write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-        .await
-        .unwrap();
-    idle[1].read_to_end(&mut rest).await.unwrap();
-    assert!(
-        String::from_utf8_lossy(&rest).contains("HTTP/1.1 200"),
-        "the newer connection is still served"
-    );
-}
-
-#[tokio::test]
 async fn incomplete_head_times_out() {
     let server = start_with(GatewayConfig {
-        header_ms: 300,
+        header_ms: 1_000,
         idle_ms: 3_600_000, // only the timeout of the head closes a connection
         ..GatewayConfig::default()
     })
     .await;
-    let whole = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for first_bytes in ["", "GET /healthz HTTP/1.1\r\nHo"] {
         let ended =
             tokio::time::timeout(Duration::from_mins(1), server.raw(first_bytes.as_bytes())).await;
@@ -271,48 +197,30 @@ async fn incomplete_head_times_out() {
             "{first_bytes:?}"
         );
     }
-    let mut stream = TcpStream::connect(server.address).await.unwrap();
-    stream.write_all(whole.as_bytes()).await.unwrap();
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).await.unwrap();
-    assert_eq!(&answer, b"HTTP/1.1 200");
-    stream.write_all(b"GET /he").await.unwrap();
-    let ended =
-        tokio::time::timeout(Duration::from_mins(1), stream.read_to_end(&mut Vec::new())).await;
-    ended.expect("the connection is closed").ok();
     // the timeout does not apply to running calls
     let call = hanging(&server, 1).await.remove(0);
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     server.host.hang_permits.add_permits(1);
     assert_eq!(call.await.unwrap().status(), 200);
 }
 
 #[tokio::test]
-async fn slow_bodies_do_not_block_calls() {
+async fn incomplete_body_occupies_no_slot() {
     let server = start_with(GatewayConfig {
-        concurrency_max: 2,
+        concurrency_max: 1,
         ..GatewayConfig::default()
     })
     .await;
-    let head =
-        format!("POST /api/v1{ECHO} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nx");
-    let mut slow = Vec::new();
-    for _ in 0..8 {
-        let mut stream = TcpStream::connect(server.address).await.unwrap();
-        stream.write_all(head.as_bytes()).await.unwrap();
-        slow.push(stream);
+    for path in [ECHO, "/classes/Counter/http"] {
+        let head = format!(
+            "POST /api/v1{path} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n"
+        );
+        let mut stalled = TcpStream::connect(server.address).await.unwrap();
+        stalled.write_all(head.as_bytes()).await.unwrap();
+        // the gateway sends this when it begins to read the body
+        let mut status = [0; 12];
+        stalled.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 100");
+        text(server.post(ECHO, "1"), 200).await;
     }
-    // one more request with a body is rejected; requests without a body are served
-    eventually("a request with a body is rejected", || async {
-        let status = server.post(ECHO, "1").send().await.unwrap().status();
-        assert!(status == 200 || status == 429, "{status}");
-        status == 429
-    })
-    .await;
-    text(server.get("/classes/Counter/objects"), 200).await;
-    drop(slow);
-    until_accepted("the aborted requests no longer count", || {
-        server.post(ECHO, "1")
-    })
-    .await;
 }

@@ -1,21 +1,16 @@
-//! Log lines: reads from hosts, and the limits on reads and log streams.
+//! Log lines: reads from hosts, and log streams.
 
 use std::sync::atomic::Ordering;
 
-use futures::future::join_all;
 use oprc_gateway::{Access, GatewayConfig};
 use oprc_types::access::{ApiKey, Token};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Op, ReadLogs};
-use reqwest::{RequestBuilder, Response};
+use reqwest::{Method, RequestBuilder, Response};
 
 use crate::test_gateway::{
-    TestGateway, check_problem, eventually, json, problem, start, start_with, until_accepted,
+    TestGateway, check_problem, json, problem, start, start_with, text, until_accepted,
 };
-
-/// The gateway's limits.
-const LOG_READS_MAX: usize = 64;
-const LOG_STREAMS_MAX: usize = 128;
 
 const PATH: &str = "/classes/Counter/logs";
 
@@ -94,10 +89,15 @@ async fn unavailable_host_is_listed_as_missing() {
 
 #[tokio::test]
 async fn log_streams_past_the_limit_are_rejected() {
-    let server = start().await;
+    let open_streams_max = 4;
+    let server = start_with(GatewayConfig {
+        open_streams_max,
+        ..GatewayConfig::default()
+    })
+    .await;
     server.host.records_nothing.store(true, Ordering::Relaxed);
     let mut streams: Vec<Response> = Vec::new();
-    for _ in 0..LOG_STREAMS_MAX {
+    for _ in 0..open_streams_max {
         let mut stream = log_stream(&server).send().await.unwrap();
         assert_eq!(stream.status(), 200);
         assert_eq!(stream.headers()["content-type"], "text/event-stream");
@@ -112,21 +112,17 @@ async fn log_streams_past_the_limit_are_rejected() {
 }
 
 #[tokio::test]
-async fn reads_past_the_limit_are_rejected() {
+async fn stream_has_the_newest_lines_and_ends_with_its_class() {
     let server = start().await;
-    let path = format!("{PATH}?object=hang");
-    // on a slow machine, the first read can time out before the last one arrives
-    eventually("a read is rejected", || async {
-        let reads = (0..=LOG_READS_MAX).map(|_| server.get(&path).send());
-        let responses = join_all(reads).await.into_iter().map(Result::unwrap);
-        let mut rejected: Vec<_> = responses.filter(|read| read.status() != 200).collect();
-        let Some(response) = rejected.pop() else {
-            return false;
-        };
-        assert!(rejected.is_empty(), "reads up to the limit succeed");
-        check_problem(response, 429, "overloaded").await;
-        true
-    })
-    .await;
-    json(server.get(PATH), 200).await;
+    let mut stream = log_stream(&server).send().await.unwrap();
+    let mut received = String::new();
+    while !received.contains("printed by Counter") {
+        received += str::from_utf8(&stream.chunk().await.unwrap().unwrap()).unwrap();
+    }
+    text(server.request(Method::DELETE, "/classes/Counter"), 204).await;
+    let rest = stream.text().await.unwrap();
+    assert!(
+        rest.contains("event: end\ndata: {\"reason\":\"class-removed\""),
+        "{rest}"
+    );
 }

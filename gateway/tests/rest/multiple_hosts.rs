@@ -118,6 +118,10 @@ async fn within<T>(work: impl Future<Output = T>) -> T {
         .expect("the step finishes in time")
 }
 
+fn is_deployment(op: &Op) -> bool {
+    matches!(op, Op::Audited(request) if matches!(request.op, Some(Op::Deploy(_))))
+}
+
 fn is_call(op: &Op) -> bool {
     matches!(op, Op::Invoke(_))
 }
@@ -235,7 +239,7 @@ async fn deployment_moves_to_another_host_if_one_is_unavailable() {
         .fake
         .fail_with([not_run(Code::Unavailable)]);
     text(cluster.gateway.put("/classes/New", "component"), 201).await;
-    let deploys = cluster.count(|op| matches!(op, Op::Deploy(_)));
+    let deploys = cluster.count(is_deployment);
     assert_eq!((deploys[0], deploys.iter().sum::<usize>()), (0, 1));
     // an invalid component is not sent to other hosts
     let rejected = cluster
@@ -245,12 +249,6 @@ async fn deployment_moves_to_another_host_if_one_is_unavailable() {
         .await
         .unwrap();
     assert_eq!(rejected.status(), 422);
-    assert_eq!(
-        cluster
-            .count(|op| matches!(op, Op::Deploy(_)))
-            .iter()
-            .sum::<usize>(),
-        2
-    );
+    assert_eq!(cluster.count(is_deployment).iter().sum::<usize>(), 2);
     cluster.stop().await;
 }

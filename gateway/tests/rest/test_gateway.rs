@@ -72,6 +72,8 @@ pub(crate) async fn serve(config: GatewayConfig, mesh: Mesh, host: Arc<FakeHost>
     let address = gateway.local_addr();
     let stop = CancellationToken::new();
     let done = tokio::spawn(gateway.run(stop.clone().cancelled_owned()));
+    // fails if another test has installed it
+    drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
     let client = Client::builder().no_proxy().build().unwrap();
     TestGateway {
         address,

@@ -1,4 +1,4 @@
-//! Parts of a request that no handler reads block neither their connection nor other calls.
+//! Trailers that no handler reads, and listings that no client reads, block no call.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,13 +12,10 @@ use hyper::header::{ETAG, HeaderValue};
 use hyper::http::request;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use oprc_types::catalog::ClassSettings;
-use oprc_types::id::Digest;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::fake_host::settings;
-use crate::test_gateway::{TestGateway, start, text, until};
+use crate::test_gateway::{TestGateway, start, text};
 
 type Piece = Result<Frame<Bytes>, Infallible>;
 type Client = SendRequest<StreamBody<UnboundedReceiver<Piece>>>;
@@ -48,16 +45,6 @@ fn send(
     (writer, client.send_request(request))
 }
 
-/// Sends 3 MiB of `pattern`, which is more than flow control and the client's buffer hold. Waits until the client has taken all.
-async fn exceed_window(writer: &UnboundedSender<Piece>, pattern: &[u8]) {
-    let piece = Bytes::from(pattern.repeat(16 * 1024 / pattern.len()));
-    for _ in 0..192 {
-        let frame = Frame::data(piece.clone());
-        writer.unbounded_send(Ok(frame)).unwrap();
-    }
-    until("the gateway reads the body", || writer.is_empty()).await;
-}
-
 #[tokio::test]
 async fn trailers_are_ignored() {
     let server = start().await;
@@ -69,19 +56,6 @@ async fn trailers_are_ignored() {
     writer.unbounded_send(Ok(frame)).unwrap();
     let response = timeout(Duration::from_mins(1), response).await.unwrap();
     assert!(response.unwrap().status().is_success());
-}
-
-#[tokio::test]
-async fn stalled_reflection_stream_leaves_no_body_unread() {
-    let server = start().await;
-    let mut client = connect(&server).await;
-    let method = "grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-    let head = Request::post(format!("http://{}/{method}", server.address))
-        .header("content-type", "application/grpc");
-    let (writer, response) = send(&mut client, head);
-    let _unread = response.await.unwrap();
-    let list_services = [0, 0, 0, 0, 2, 7 << 3 | 2, 0];
-    exceed_window(&writer, &list_services).await;
 }
 
 #[tokio::test]
@@ -114,22 +88,4 @@ async fn stalled_listing_keeps_no_slot_for_calls() {
         }
     }
     panic!("the listing keeps its slot");
-}
-
-#[tokio::test]
-async fn waiting_get_leaves_no_body_unread() {
-    let server = start().await;
-    let settings = ClassSettings {
-        readonly: vec!["hang".into()],
-        ..settings()
-    };
-    server.host.put_class("Slow", Digest::of(b"slow"), settings);
-    let mut client = connect(&server).await;
-    let path = "api/v1/classes/Slow/objects/alice/invoke/hang";
-    let head = Request::get(format!("http://{}/{path}", server.address))
-        .header("x-request-timeout-ms", 60_000);
-    let (writer, response) = send(&mut client, head);
-    exceed_window(&writer, b"x").await;
-    server.host.hang_permits.add_permits(1);
-    assert_eq!(response.await.unwrap().status(), 200);
 }

@@ -5,16 +5,16 @@
 //! repeat a delivery if they get no response. The method `receive` runs as a turn of the object and stores
 //! the id of each delivery, so each one counts once.
 
-use exports::wasi::http::incoming_handler;
 use oprc::odgm::fields;
 use oprc::odgm::objects::{self, Error, ObjectRef};
-use wasi::http::types::{
+use wasip2::exports::http::incoming_handler;
+use wasip2::http::types::{
     Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingResponse, ResponseOutparam,
 };
-use wasi::io::streams::StreamError;
+use wasip2::io::streams::StreamError;
 
 wit_bindgen::generate!({
-    path: ["../wasi", "../../wit", "webhook.wit"],
+    path: ["../../wit", "webhook.wit"],
     world: "example:webhook/webhook",
     generate_all,
 });
@@ -130,3 +130,4 @@ fn count() -> u64 {
 }
 
 export!(Webhook);
+wasip2::http::proxy::export!(Webhook);

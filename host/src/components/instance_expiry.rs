@@ -24,7 +24,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, runtime: Runtime) {
             runtime.take_expired_instances(Instant::now(), |class| is_deployed(&view, class));
         if !expired.is_empty() {
             // a panic must not end later expiries
-            let _ = oprc_allocator::spawn_blocking(move || drop(expired)).await;
+            let _ = tokio::task::spawn_blocking(move || drop(expired)).await;
         }
     }
 }

@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use oprc_allocator::{block_in_place, spawn_blocking};
 use oprc_odgm::{OdgmError, bytes_read, read_within};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
@@ -14,7 +13,7 @@ use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
-use tokio::task::yield_now;
+use tokio::task::{block_in_place, spawn_blocking, yield_now};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 

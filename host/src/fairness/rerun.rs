@@ -228,7 +228,7 @@ mod tests {
             tokio::spawn(callee).await.unwrap();
             assert!(Rerun::remaining().unwrap() + TIME <= slice);
             let scan = Rerun::inherit_blocking(compute);
-            oprc_allocator::spawn_blocking(scan).await.unwrap();
+            tokio::task::spawn_blocking(scan).await.unwrap();
             assert!(Rerun::remaining().unwrap() + 2 * TIME <= slice);
         };
         Rerun::run(Shareholder::class("A"), work).await;

@@ -44,8 +44,8 @@ mod tests {
     use std::sync::{Arc, mpsc};
     use std::time::Duration;
 
-    use oprc_allocator::block_in_place;
     use tokio::sync::oneshot;
+    use tokio::task::block_in_place;
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-use oprc_allocator::spawn_blocking;
 use oprc_types::egress::{Destination, EgressPolicy, Host};
 use tokio::net::TcpStream;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use wasmtime_wasi_http::Error;
 

@@ -44,7 +44,7 @@ impl TlsClient {
 }
 
 async fn connector() -> Result<TlsConnector, Error> {
-    let config = oprc_allocator::spawn_blocking(https_client_config).await;
+    let config = tokio::task::spawn_blocking(https_client_config).await;
     let config = config.map_err(|error| Error::InternalError(Some(error.to_string())))?;
     let config = config.map_err(|error| {
         tracing::error!(%error, "https requests of guests fail");

@@ -6,6 +6,7 @@
 //! The thread works in order. So a share of memory that is sent after its values counts them until they are freed.
 
 use std::cell::Cell;
+use std::hint::black_box;
 use std::mem;
 use std::sync::LazyLock;
 use std::sync::mpsc::{Sender, channel};
@@ -21,7 +22,8 @@ static QUEUE: LazyLock<Sender<Box<dyn Send>>> = LazyLock::new(|| {
     let (sender, values) = channel();
     let thread = std::thread::Builder::new().name("oprc-free".into());
     let free = move || {
-        oprc_allocator::register_thread();
+        // mimalloc reuses the blocks that a thread frees only if that thread has allocated once (its issue 1364).
+        drop(black_box(Box::new(0_u8)));
         values.into_iter().for_each(drop);
     };
     if let Err(error) = thread.spawn(free) {

@@ -174,7 +174,7 @@ impl ComponentStore {
             let holder = Shareholder::Team(team);
             place = Some(shared.team_threads.wait_in_task(holder).await);
         }
-        let stored = oprc_allocator::spawn_blocking(move || {
+        let stored = tokio::task::spawn_blocking(move || {
             let _place = place; // the thread goes on if the client leaves
             shared.put(uploader, &chunk)
         });
@@ -196,7 +196,7 @@ impl ComponentStore {
         offset: u64,
     ) -> Result<ChunkRead, Problem> {
         let shared = Arc::clone(&self.0);
-        let read = oprc_allocator::spawn_blocking(move || shared.read_chunk(&digest, offset)).await;
+        let read = tokio::task::spawn_blocking(move || shared.read_chunk(&digest, offset)).await;
         read.map_err(|error| {
             Problem::new(
                 Code::Internal,

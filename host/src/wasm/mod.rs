@@ -91,6 +91,5 @@ pub(crate) use grid_access::{
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub(crate) use runtime::Runtime;
 pub(crate) use runtime_config::RuntimeConfig;
-pub use total_memory::machine_bytes;
 
 pub(crate) use crate::value::CallOutput;

@@ -46,7 +46,7 @@ impl NewCode {
     /// # Errors
     /// `unavailable` if the disk fails.
     pub(super) async fn append(mut self, chunk: Bytes) -> Result<Self, Problem> {
-        let task = oprc_allocator::spawn_blocking(move || self.write(&chunk).map(|()| self));
+        let task = tokio::task::spawn_blocking(move || self.write(&chunk).map(|()| self));
         let written = task.await.unwrap_or_else(|error| Err(error.into()));
         written.map_err(|error| disk_problem(&error))
     }

@@ -324,7 +324,7 @@ impl Runtime {
         work: impl FnOnce(&Shared, &Digest) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let shared = Arc::clone(&self.0);
-        let result = oprc_allocator::spawn_blocking(move || work(&shared, &digest)).await;
+        let result = tokio::task::spawn_blocking(move || work(&shared, &digest)).await;
         result.map_err(|error| internal(&format!("loading a component failed: {error}")))?
     }
 
@@ -346,7 +346,7 @@ impl Runtime {
             removed
         };
         // a panic only delays the removal
-        let removed = oprc_allocator::spawn_blocking(remove)
+        let removed = tokio::task::spawn_blocking(remove)
             .await
             .unwrap_or_default();
         for digest in &removed {

@@ -4,9 +4,8 @@
 
 use std::cell::Cell;
 
-use oprc_allocator::block_in_place;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::yield_now;
+use tokio::task::{block_in_place, yield_now};
 
 use super::thread_flag::FlagGuard;
 use crate::fairness::HostWait;

@@ -79,7 +79,7 @@ fn reserve_of(threads: usize) -> usize {
 }
 
 /// The memory of this machine, or the lowest limit of the control groups of this process. `None` without `/proc`.
-pub fn machine_bytes() -> Option<usize> {
+fn machine_bytes() -> Option<usize> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = limit_files(&groups).into_iter().filter_map(|file| {
         // without a limit the file contains `max`

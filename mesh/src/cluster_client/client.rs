@@ -21,7 +21,7 @@ use crate::cluster_directory::Directory;
 use crate::mesh::Mesh;
 
 /// How often the client checks whether a host that does not respond has been replaced as the leader.
-const LEADER_CHECK_MS: u64 = 250;
+const LEADER_CHECK_MS: u64 = 100;
 
 /// Sends one operation to one host. [`Mesh`] does just that; the gateway also measures the latency.
 pub trait RequestSender: Send + Sync {

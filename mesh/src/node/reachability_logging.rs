@@ -8,10 +8,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_types::catalog::Redundancy;
 use oprc_types::id::NodeId;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::{sleep, timeout};
 
 use super::mesh_node::MeshNode;
+use crate::transport::endpoint::address;
 use crate::transport::session::MeshSession;
 
 /// Redundancy is logged when nothing has changed for this time. So a host that restarts quickly causes no warning.
@@ -114,60 +115,71 @@ async fn check_links(node: &Weak<MeshNode>) {
     let has_router = session.info().routers_zid().await.next().is_some();
     if !has_peer && !has_router {
         tracing::warn!(
-            "an endpoint of the mesh answers, but no connection succeeds: check the mesh secret, tcp/ or tls/ in --join, \
-             and the certificates in --zenoh-config"
+            "an endpoint of the mesh answers, but no connection succeeds: check the mesh secret, that the other side has the host \
+             of --join in --mesh-listen or --mesh-name, and the certificates in --zenoh-config"
         );
     }
 }
 
 /// Logs which endpoints do not answer. Returns whether the port of any endpoint is open.
 async fn check_endpoints(endpoints: &[String]) -> bool {
-    let connect = |endpoint: &String| {
-        let address = tcp_address(endpoint).map(str::to_owned);
-        async move {
-            let Some(address) = address else {
-                return Ok(false);
-            };
-            let connecting = timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
-            connecting
-                .await
-                .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-                .map(|_| true)
-        }
-    };
-    let mut has_open_port = false;
-    for (endpoint, result) in endpoints
-        .iter()
-        .zip(join_all(endpoints.iter().map(connect)).await)
-    {
-        match result {
-            Ok(is_open) => has_open_port |= is_open,
-            Err(error) => {
-                tracing::warn!(endpoint, %error, "an endpoint of the mesh does not answer");
-            }
+    let results = join_all(endpoints.iter().map(|endpoint| probe(endpoint))).await;
+    for (endpoint, result) in endpoints.iter().zip(&results) {
+        if let Err(error) = result {
+            tracing::warn!(endpoint, %error, "an endpoint of the mesh does not answer");
         }
     }
-    has_open_port
+    results.iter().any(Result::is_ok)
 }
 
-/// The address in a Zenoh endpoint such as `tcp/10.0.0.1:7447?prio=1`; `None` for other protocols.
-fn tcp_address(endpoint: &str) -> Option<&str> {
-    let (protocol, address) = endpoint.split_once('/')?;
-    ["tcp", "tls"]
-        .contains(&protocol)
-        .then(|| address.split(['?', '#']).next().unwrap_or(address))
+/// Succeeds if something listens at `endpoint`.
+async fn probe(endpoint: &str) -> io::Result<()> {
+    let answer = async {
+        if endpoint.starts_with("quic/") {
+            probe_quic(address(endpoint)).await
+        } else {
+            TcpStream::connect(address(endpoint)).await.map(drop)
+        }
+    };
+    timeout(CONNECT_TIMEOUT, answer).await?
+}
+
+/// Sends a packet of a reserved QUIC version. A listener answers with the versions that it knows, and begins no handshake (RFC 9000,
+/// sections 6 and 15).
+async fn probe_quic(address: &str) -> io::Result<()> {
+    /// A long header, the version, and the length of a connection id. Zeros follow.
+    const HEADER: [u8; 6] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
+    /// A listener ignores shorter first packets.
+    const PACKET_BYTES: usize = 1_200;
+    let target = lookup_host(address).await?.next();
+    let target = target.ok_or(io::ErrorKind::NotFound)?;
+    let any = if target.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    };
+    let socket = UdpSocket::bind(any).await?;
+    socket.connect(target).await?;
+    let mut packet = HEADER.to_vec();
+    packet.resize(PACKET_BYTES, 0);
+    socket.send(&packet).await?;
+    socket.recv(&mut packet).await.map(drop)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MeshConfig;
+    use crate::routing::router::Router;
 
-    #[test]
-    fn address_is_taken_from_endpoints_over_tcp() {
-        assert_eq!(tcp_address("tcp/10.0.0.1:7447"), Some("10.0.0.1:7447"));
-        assert_eq!(tcp_address("tls/[::1]:1?a=b#c"), Some("[::1]:1"));
-        assert_eq!(tcp_address("quic/10.0.0.1:7447"), None);
-        assert_eq!(tcp_address("10.0.0.1:7447"), None);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn probe_finds_a_quic_listener() {
+        let config = MeshConfig::on_free_quic_port();
+        let quic = &config.listen[0];
+        assert!(probe(quic).await.is_err());
+        let router = Router::open(&config).await.unwrap();
+        probe(quic).await.unwrap();
+        router.close().await;
     }
 
     #[test]

@@ -18,7 +18,7 @@ impl Router {
     /// Opens the endpoints in `config`, and ignores its `node` and `cluster`.
     ///
     /// # Errors
-    /// [`MeshError::Setting`] or [`MeshError::Open`].
+    /// [`MeshError::Setting`], [`MeshError::Endpoint`] or [`MeshError::Open`].
     pub async fn open(config: &MeshConfig) -> Result<Self, MeshError> {
         let session = zenoh_config::open(config, true).await?;
         let relay = Relay::start(&session).await?;

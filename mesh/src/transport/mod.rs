@@ -2,6 +2,7 @@
 
 pub(crate) mod backlogs;
 mod derived_certificates;
+pub(crate) mod endpoint;
 pub(crate) mod frame;
 pub(crate) mod key_expressions;
 pub(crate) mod open_endpoints;

@@ -4,6 +4,7 @@ use oprc_types::loopback::is_loopback;
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
+use crate::transport::endpoint::host;
 use crate::transport::zenoh_config::{self, endpoints, texts, value};
 
 /// An endpoint that requires no credentials.
@@ -21,20 +22,17 @@ impl MeshConfig {
     /// control is no protection: it accepts every connection, and does not filter gossip.
     ///
     /// # Errors
-    /// [`MeshError::Setting`].
+    /// [`MeshError::Setting`] or [`MeshError::Endpoint`].
     pub fn open_endpoints(&self) -> Result<Vec<OpenEndpoint>, MeshError> {
-        if self.secret.is_some() {
-            return Ok(Vec::new());
-        }
         let settings = zenoh_config::build(self, false)?;
-        if requires_password(&settings) {
+        if self.secret.is_some() || requires_password(&settings) {
             return Ok(Vec::new());
         }
         let has_mutual_tls = has_mutual_tls(&settings);
         let endpoints = texts(&value(&settings, "listen/endpoints"));
         let open = endpoints
             .into_iter()
-            .filter(|endpoint| !(has_mutual_tls && endpoint.starts_with("tls/")));
+            .filter(|endpoint| !(has_mutual_tls && endpoint.starts_with("quic/")));
         Ok(open
             .map(|endpoint| OpenEndpoint {
                 is_local: is_local(&endpoint),
@@ -46,7 +44,7 @@ impl MeshConfig {
     /// The endpoints to listen on or connect to that use a network without TLS.
     ///
     /// # Errors
-    /// [`MeshError::Setting`].
+    /// [`MeshError::Setting`] or [`MeshError::Endpoint`].
     pub fn unencrypted_endpoints(&self) -> Result<Vec<String>, MeshError> {
         let mut endpoints = endpoints(&zenoh_config::build(self, false)?);
         endpoints.retain(|endpoint| endpoint.starts_with("tcp/") && !is_local(endpoint));
@@ -56,7 +54,7 @@ impl MeshConfig {
     /// Whether a certificate is all that another process needs to connect.
     ///
     /// # Errors
-    /// [`MeshError::Setting`].
+    /// [`MeshError::Setting`] or [`MeshError::Endpoint`].
     pub fn relies_on_certificates(&self) -> Result<bool, MeshError> {
         let settings = zenoh_config::build(self, false)?;
         Ok(self.secret.is_none() && !requires_password(&settings) && has_mutual_tls(&settings))
@@ -71,14 +69,9 @@ fn has_mutual_tls(settings: &zenoh::Config) -> bool {
     value(settings, "transport/link/tls/enable_mtls") == true
 }
 
-/// Whether only this machine can reach an endpoint such as `tcp/127.0.0.1:7447?metadata#settings`.
+/// Whether only this machine can reach an endpoint.
 fn is_local(endpoint: &str) -> bool {
-    let address = endpoint
-        .split_once('/')
-        .map_or(endpoint, |(_, address)| address);
-    let address = address.split(['?', '#']).next().unwrap_or_default();
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    is_loopback(host)
+    is_loopback(host(endpoint))
 }
 
 #[cfg(test)]
@@ -110,7 +103,7 @@ mod tests {
         for local in [
             "tcp/127.0.0.1:7447",
             "tcp/localhost:1",
-            "tls/[::1]:7447",
+            "tcp/[::1]:7447",
             "tcp/127.1.2.3:1?a=1#b=2",
         ] {
             assert_eq!(open(&[local], None), [(local.to_owned(), true)]);
@@ -119,7 +112,7 @@ mod tests {
             "tcp/0.0.0.0:7447",
             "tcp/[::]:7447",
             "tcp/10.0.0.1:1",
-            "tls/example.com:1#iface=lo",
+            "quic/example.com:1#iface=lo",
         ] {
             assert_eq!(open(&[public], None), [(public.to_owned(), false)]);
         }
@@ -137,17 +130,17 @@ mod tests {
         assert_eq!(open(&[public], Some(denies)).len(), 1);
         let mutual = "{ transport: { link: { tls: { enable_mtls: true } } } }";
         assert_eq!(
-            open(&[public, "tls/0.0.0.0:2"], Some(mutual)),
+            open(&[public, "quic/0.0.0.0:2"], Some(mutual)),
             [(public.to_owned(), false)]
         );
-        assert_eq!(open(&["tls/0.0.0.0:2"], Some("{}")).len(), 1);
+        assert_eq!(open(&["quic/0.0.0.0:2"], Some("{}")).len(), 1);
     }
 
     #[test]
     fn tcp_beyond_loopback_is_unencrypted() {
         let config = MeshConfig {
             listen: vec!["tcp/127.0.0.1:1".into(), "tcp/0.0.0.0:2".into()],
-            connect: vec!["tls/10.0.0.1:3".into(), "tcp/10.0.0.1:4".into()],
+            connect: vec!["quic/10.0.0.1:3".into(), "tcp/10.0.0.1:4".into()],
             ..MeshConfig::default()
         };
         let unencrypted = config.unencrypted_endpoints().unwrap();

@@ -27,6 +27,8 @@ use crate::transport::zenoh_config;
 
 /// How long a replaced session may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the last messages may travel before the links close. Unlike TCP, QUIC discards what it has not delivered by then.
+const CLOSE_LINGER: Duration = Duration::from_millis(100);
 /// The pause before another attempt to open a session.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
@@ -235,6 +237,7 @@ impl MeshSession {
             token: declarations.token.take(),
             ..Declarations::default()
         };
+        sleep(CLOSE_LINGER).await;
         if let Err(error) = self.session().close().await {
             tracing::warn!(%error, "closing the mesh session failed");
         }
@@ -317,4 +320,37 @@ fn declare_publisher(session: &Session, route: &Route) -> zenoh::Result<Publishe
         .priority(qos.priority)
         .express(qos.express)
         .wait()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A UDP port is free only when all its connections have ended, and a publisher of the old session must not keep one.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn renewed_session_listens_on_the_same_quic_port() {
+        let config = MeshConfig::on_free_quic_port();
+        let listener = MeshSession::open(&config).await.unwrap();
+        let config = MeshConfig {
+            listen: Vec::new(),
+            connect: config.listen.clone(),
+            ..config
+        };
+        let peer = MeshSession::open(&config).await.unwrap();
+        let route = Route::Replies("peer".into());
+        let (received, last) = tokio::sync::watch::channel(Bytes::new());
+        let receive = move |_, message| drop(received.send_replace(message));
+        peer.subscribe(route.key(), receive).await.unwrap();
+        let exchange = async {
+            for text in ["before", "after"] {
+                while *last.borrow() != text {
+                    listener.send(&route, Owner::NONE, text).unwrap();
+                    sleep(Duration::from_millis(20)).await;
+                }
+                listener.renew(0).await;
+            }
+        };
+        timeout(Duration::from_mins(1), exchange).await.unwrap();
+        tokio::join!(listener.close(), peer.close());
+    }
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use oprc_allocator::spawn_blocking;
 use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 use zenoh::sample::{Sample, SampleKind};
 use zenoh::{Session, Wait as _};
 

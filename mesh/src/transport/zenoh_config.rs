@@ -12,13 +12,17 @@ use crate::config::MeshConfig;
 use crate::error::MeshError;
 
 use crate::mesh_secret::{CredentialsPipe, MeshSecret, USER_NAME};
-use crate::transport::derived_certificates;
+use crate::transport::{derived_certificates, endpoint};
 
 /// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so that no member can
 /// connect while there are too many. Zenoh's default is 100, for 10 s each.
 const HANDSHAKES_MAX: usize = 4_096;
 /// Time for a handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
+/// Time for one attempt to connect. Nothing refuses a QUIC connection to a closed port: the attempt repeats its first packet after 1, 3
+/// and 7 s. Ending it before the longest pause finds a restarted process about as soon as over TCP. It also frees the listener of the
+/// other side if only one direction works, because a QUIC listener completes one handshake at a time.
+const CONNECT_MS_MAX: u64 = 3_500;
 /// User names and passwords in Zenoh's configuration.
 const CREDENTIALS: &str = "transport/auth/usrpwd";
 /// Certificates and other settings for TLS in Zenoh's configuration.
@@ -33,7 +37,7 @@ pub(crate) async fn open(config: &MeshConfig, router: bool) -> Result<Session, M
     let mut settings = build(config, router)?;
     let mut credentials = None;
     if let Some(secret) = &config.secret {
-        derive_certificates(secret, &mut settings)?;
+        derive_certificates(secret, &config.names, &mut settings)?;
         credentials = Some(require_secret(secret, &mut settings)?);
     }
     let session = zenoh::open(settings).await;
@@ -83,6 +87,9 @@ pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, 
     if !config.cluster.is_empty() {
         set(&mut settings, "namespace", &format!("{:?}", config.cluster))?;
     }
+    for configured in endpoints(&settings) {
+        endpoint::check(&configured)?;
+    }
     Ok(settings)
 }
 
@@ -121,13 +128,21 @@ fn require_secret(
     Ok(credentials)
 }
 
-/// Enables mutual TLS with certificates from `secret`, unless the operator has configured TLS.
-fn derive_certificates(secret: &MeshSecret, settings: &mut zenoh::Config) -> Result<(), MeshError> {
+/// Enables mutual TLS with certificates from `secret`, unless the operator has configured TLS. The certificate of this process has the
+/// names of its listeners, and `other_names`.
+fn derive_certificates(
+    secret: &MeshSecret,
+    other_names: &[String],
+    settings: &mut zenoh::Config,
+) -> Result<(), MeshError> {
     let error = |source| MeshError::Setting {
         key: TLS.into(),
         source,
     };
-    let tls = derived_certificates::tls_settings(secret).map_err(|source| error(source.into()))?;
+    let mut names = derived_certificates::names_of(&texts(&value(settings, "listen/endpoints")));
+    names.extend_from_slice(other_names);
+    let tls =
+        derived_certificates::tls_settings(secret, names).map_err(|source| error(source.into()))?;
     let tls = tls.map(|(key, value)| (format!("{TLS}/{key}"), value.to_string()));
     let endpoints = endpoints(settings);
     // without `_base64`, a setting names a file
@@ -147,9 +162,9 @@ fn derive_certificates(secret: &MeshSecret, settings: &mut zenoh::Config) -> Res
         inserted.map_err(|_| error("Zenoh rejected the certificates of the mesh secret".into()))?;
     }
     // otherwise the process could use a `tcp/` endpoint that another member announces
-    let is_tls = |endpoint: &String| endpoint.starts_with("tls/");
-    if !endpoints.is_empty() && endpoints.iter().all(is_tls) && is_default(settings, PROTOCOLS) {
-        set(settings, PROTOCOLS, "[\"tls\"]")?;
+    let is_quic = |endpoint: &String| endpoint.starts_with("quic/");
+    if !endpoints.is_empty() && endpoints.iter().all(is_quic) && is_default(settings, PROTOCOLS) {
+        set(settings, PROTOCOLS, "[\"quic\"]")?;
     }
     Ok(())
 }
@@ -186,7 +201,7 @@ fn defaults(
     router: bool,
     can_be_called: bool,
     handshakes_max: usize,
-) -> [(&'static str, String); 11] {
+) -> [(&'static str, String); 12] {
     // hosts and gateways connect to all others that they learn of; a router only accepts connections
     let autoconnect = if router {
         "{ router: [], peer: [], client: [] }"
@@ -224,6 +239,7 @@ fn defaults(
             "transport/unicast/accept_timeout",
             HANDSHAKE_MS_MAX.to_string(),
         ),
+        ("transport/unicast/open_timeout", CONNECT_MS_MAX.to_string()),
     ]
 }
 
@@ -308,24 +324,27 @@ mod tests {
                 ..MeshConfig::default()
             };
             let mut settings = build(&config, false).unwrap();
-            derive_certificates(&secret, &mut settings).unwrap();
+            derive_certificates(&secret, &[], &mut settings).unwrap();
             let is_derived = value(&settings, &format!("{TLS}/enable_mtls")) == "true";
             (is_derived, value(&settings, PROTOCOLS))
         };
-        let only_tls = (true, "[\"tls\"]".to_owned());
-        assert_eq!(derive(&["tls/a:1"], "{}"), only_tls);
+        let only_quic = (true, "[\"quic\"]".to_owned());
+        assert_eq!(derive(&["quic/a:1"], "{}"), only_quic);
         let buffers = "{ transport: { link: { tls: { so_sndbuf: 65536 } } } }";
-        assert_eq!(derive(&["tls/a:1#iface=lo"], buffers), only_tls);
-        assert_eq!(derive(&["tls/a:1", "tcp/b:1"], "{}"), (true, "null".into()));
+        assert_eq!(derive(&["quic/a:1#iface=lo"], buffers), only_quic);
+        assert_eq!(
+            derive(&["quic/a:1", "tcp/b:1"], "{}"),
+            (true, "null".into())
+        );
         let configured = (false, "null".to_owned());
-        let endpoint = "tls/a:1#root_ca_certificate_file=ca.pem";
+        let endpoint = "quic/a:1#root_ca_certificate_file=ca.pem";
         assert_eq!(derive(&[endpoint], "{}"), configured);
         for tls in [
             "root_ca_certificate: 'ca.pem'",
             "root_ca_certificate_base64: 'YQ=='",
         ] {
             let text = format!("{{ transport: {{ link: {{ tls: {{ {tls} }} }} }} }}");
-            assert_eq!(derive(&["tls/a:1"], &text), configured, "{tls}");
+            assert_eq!(derive(&["quic/a:1"], &text), configured, "{tls}");
         }
     }
 
@@ -350,7 +369,7 @@ mod tests {
     #[test]
     fn flags_take_precedence_over_the_configuration_file() {
         let (_folder, zenoh_config) = file(
-            "{ mode: 'client', listen: { endpoints: ['tls/127.0.0.1:1'] }, connect: { endpoints: ['tls/127.0.0.1:2'] },
+            "{ mode: 'client', listen: { endpoints: ['quic/127.0.0.1:1'] }, connect: { endpoints: ['quic/127.0.0.1:2'] },
                transport: { link: { tx: { lease: 5000 } } }, namespace: 'filed', scouting: { multicast: { enabled: true } } }",
         );
         let config = MeshConfig {
@@ -361,11 +380,11 @@ mod tests {
         assert_eq!(value(&settings, "mode"), "\"client\"");
         assert_eq!(
             value(&settings, "listen/endpoints"),
-            "[\"tls/127.0.0.1:1\"]"
+            "[\"quic/127.0.0.1:1\"]"
         );
         assert_eq!(
             value(&settings, "connect/endpoints"),
-            "[\"tls/127.0.0.1:2\"]"
+            "[\"quic/127.0.0.1:2\"]"
         );
         assert_eq!(value(&settings, "transport/link/tx/lease"), "5000");
         assert_eq!(value(&settings, "scouting/multicast/enabled"), "true");

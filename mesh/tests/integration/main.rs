@@ -7,7 +7,7 @@ mod contract;
 mod datagrams;
 mod events;
 mod local_network;
+mod quic;
 mod reconnection;
 mod router;
 mod secret;
-mod tls;

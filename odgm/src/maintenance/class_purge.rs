@@ -343,7 +343,7 @@ async fn delete_dead_invocations(partition: &Partition, class: u64) -> Result<()
 async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, OdgmError> + Send + 'static,
 ) -> Result<T, Problem> {
-    let read = oprc_allocator::spawn_blocking(read).await;
+    let read = tokio::task::spawn_blocking(read).await;
     Ok(read.map_err(|error| {
         Problem::new(Code::Internal, format!("cannot search the state: {error}"))
     })??)

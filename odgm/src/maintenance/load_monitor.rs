@@ -92,7 +92,7 @@ impl LoadMonitor {
             sizes.collect::<BTreeMap<_, _>>()
         };
         // a panic only delays a split
-        oprc_allocator::spawn_blocking(sample)
+        tokio::task::spawn_blocking(sample)
             .await
             .unwrap_or_default()
     }

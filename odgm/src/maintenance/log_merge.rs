@@ -218,7 +218,7 @@ impl LogMerger {
         }
         // The old logs do not run after the end of the merge, so a crash must not undo the closing entries.
         let db = groups[0].state().db().clone();
-        let flushed = oprc_allocator::spawn_blocking(move || db.flush_through(db.sequence())).await;
+        let flushed = tokio::task::spawn_blocking(move || db.flush_through(db.sequence())).await;
         if !matches!(flushed, Ok(Ok(()))) {
             return; // A failed flush has poisoned the host.
         }

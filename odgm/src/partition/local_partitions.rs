@@ -244,7 +244,7 @@ impl LocalPartitions {
                 tracing::info!(new_log = merged.number(), "merging logs");
                 let store = self.context.store.clone();
                 let open = open.clone();
-                let created = oprc_allocator::spawn_blocking(move || merged.create(&store, &open));
+                let created = tokio::task::spawn_blocking(move || merged.create(&store, &open));
                 created
                     .await
                     .map_err(|error| OdgmError::raft("merge the log", *log, error))??;

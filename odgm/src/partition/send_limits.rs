@@ -270,7 +270,7 @@ impl SendLimits {
             let state = state.clone();
             let sends = self.0.clone();
             // The thread stores the number, because it goes on if the caller disconnects.
-            let count = oprc_allocator::spawn_blocking(move || {
+            let count = tokio::task::spawn_blocking(move || {
                 let backlog = state.team_backlog(&classes, MESSAGE_BACKLOG_MAX)?;
                 sends.lock().entry(team).or_default().backlog = backlog;
                 Ok::<_, OdgmError>(())

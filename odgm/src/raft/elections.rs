@@ -1,9 +1,11 @@
 //! When a replica begins an election.
 //!
-//! openraft waits for the lease of the leader and then for a random timeout, 1.6 to 2.3 s in total. If the mesh has lost the
-//! leader's host too, as after a crash, only the lease is waited for.
+//! openraft waits for the lease of the leader and then for a random timeout, 1.6 to 2 s in total. If the leader's whole
+//! host is silent, as after a crash, only the lease is waited for. The heartbeats between hosts show this, whatever the links of the mesh
+//! report: a link over QUIC, or to a machine that has lost power, counts as connected for longer than a lease.
+//!
+//! A wrong suspicion does not depose a leader that a majority still follows, because an election begins with a pre-vote.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,7 +15,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
-use oprc_types::id::NodeId;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::config::lease;
@@ -30,6 +32,8 @@ pub(super) struct Elections {
     raft: Raft<TypeConfig, EntryApplier>,
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     is_enabled: AtomicBool,
+    /// Hibernation has stopped openraft's timer. Locked while the timer is switched.
+    is_paused: Mutex<bool>,
 }
 
 impl Elections {
@@ -39,12 +43,28 @@ impl Elections {
             raft: raft.clone(),
             server: raft.server_metrics(),
             is_enabled: AtomicBool::new(false),
+            is_paused: Mutex::new(false),
         }
     }
 
     pub(super) fn set_enabled(&self, is_enabled: bool) {
+        let is_paused = self.is_paused.lock();
         self.is_enabled.store(is_enabled, Ordering::Relaxed);
-        self.raft.runtime_config().elect(is_enabled);
+        self.raft.runtime_config().elect(is_enabled && !*is_paused);
+    }
+
+    /// Stops openraft's election timer while the replica hibernates, which is when `awake_for` is zero.
+    ///
+    /// The lease of the leader expires during hibernation, so the timer fires as soon as it runs again. It therefore stays stopped
+    /// for one interval of heartbeats after the replica wakes up, in which a leader that is alive renews the lease.
+    pub(super) fn follow_hibernation(&self, awake_for: Duration) {
+        let mut is_paused = self.is_paused.lock();
+        let pauses = awake_for.is_zero() || (*is_paused && awake_for < lease() / 5);
+        if pauses != *is_paused {
+            *is_paused = pauses;
+            let is_enabled = self.is_enabled.load(Ordering::Relaxed);
+            self.raft.runtime_config().elect(is_enabled && !pauses);
+        }
     }
 
     /// Enables elections after `delay` and up to half a lease more, which depends on `seed`. So replicas that restart together do not
@@ -70,17 +90,10 @@ impl Elections {
             && silence >= lease() + stagger * self.rank(leader)
     }
 
-    /// Whether this replica may replace a missing leader at once, because its host has just left the `live` ones.
-    pub(super) fn may_begin_early(
-        &self,
-        live: &BTreeSet<NodeId>,
-        heartbeats: &HostHeartbeats,
-        now: Instant,
-    ) -> bool {
-        let is_lost = |leader| {
-            !live.contains(&NodeId(leader)) && heartbeats.silence(leader, now) < EARLY_SILENCE_MAX
-        };
-        self.is_enabled.load(Ordering::Relaxed) && self.leader().is_some_and(is_lost)
+    /// Whether this replica may replace a missing leader at once, because its host has only just fallen silent.
+    pub(super) fn may_begin_early(&self, heartbeats: &HostHeartbeats, now: Instant) -> bool {
+        let is_recent = |leader| heartbeats.silence(leader, now) < EARLY_SILENCE_MAX;
+        self.is_enabled.load(Ordering::Relaxed) && self.leader().is_some_and(is_recent)
     }
 
     /// Begins an election with a pre-vote. It has no effect while this replica or a majority has granted a lease.

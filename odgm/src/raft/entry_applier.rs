@@ -393,7 +393,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
             }
             Ok(shared)
         };
-        self.shared = oprc_allocator::spawn_blocking(install)
+        self.shared = tokio::task::spawn_blocking(install)
             .await
             .map_err(io::Error::other)??;
         self.group.db().counters.snapshots_installed.increment();

@@ -11,7 +11,7 @@ use super::entry_parts::PartBuffer;
 use super::log_codec::{self, decode_entry, encode_entry};
 use super::log_codec_tests::entries;
 use super::rpc_conversion::{
-    append_request, append_response, transfer_request, vote_request, vote_response,
+    append_request, append_result, transfer_request, vote_request, vote_response,
 };
 use super::rpc_messages::{
     Append, AppendParts, Appended, Ballot, Body, Chunk, EntryPart, GroupMessage, Transfer, Voted,
@@ -73,10 +73,12 @@ fn convert(body: Body) -> bool {
         Body::Append(append) => append_request(append).is_ok(),
         Body::Part(part) => PartBuffer::default().add(1, &part, true).is_ok(),
         Body::AppendParts(parts) => PartBuffer::default().take(1, parts).is_ok(),
-        Body::Vote(ballot) | Body::PreVote(ballot) => vote_request(&ballot).leadership_transfer,
+        Body::Vote(ballot) | Body::PreVote(ballot) => {
+            vote_request(&ballot).leadership_transfer_from.is_some()
+        }
         Body::Transfer(transfer) => transfer_request(&transfer).last_log_id().is_some(),
         Body::Chunk(Chunk { end: Some(end), .. }) => log_codec::applied(&end).0.is_some(),
-        Body::Appended(appended) => append_response(&appended).is_success(),
+        Body::Appended(appended) => append_result(&appended, None, None).is_some(),
         Body::Voted(voted) => vote_response(&voted).vote_granted,
         _ => false,
     }
@@ -101,7 +103,7 @@ proptest! {
             Body::Part(EntryPart { term: vote.term, index: append.first, offset: 0, data: "part".into(), needs_room: true }),
             Body::AppendParts(AppendParts { append: append.clone(), bytes: 4 }),
             Body::Append(append),
-            Body::Vote(Ballot { vote, last, transfer: true }),
+            Body::Vote(Ballot { vote, last, transfer_from: Some(vote) }),
             Body::Transfer(Transfer { from: vote, to: 1, last }),
             Body::Chunk(Chunk { vote, end: Some(applied), ..Chunk::default() }),
             Body::Appended(Appended { higher: Some(vote), ..Appended::default() }),

@@ -42,8 +42,6 @@ use crate::storage::failure_latch::Poison;
 use crate::storage::records::ClosedLog;
 use crate::storage::{GroupState, PartitionStates};
 
-/// How often a read asks a majority, if only replies to earlier requests arrive.
-const CONFIRMATIONS_MAX: usize = 4;
 /// How long a new replica waits for its leader before it counts as started without one.
 const STARTING: Duration = Duration::from_secs(5);
 
@@ -114,11 +112,13 @@ impl Group {
         // the network needs the running group's metrics, and the group needs the network to start
         let quorum_contact = Arc::<OnceLock<QuorumContact>>::default();
         let peers = PeerStates::default();
+        let tasks = CancellationToken::new();
         let network = Network {
             rpc: context.rpc.clone(),
             group: id,
             quorum_contact: quorum_contact.clone(),
             peers: peers.clone(),
+            dropped: tasks.clone(),
         };
         let started = Raft::new(node, config(id)?, network, log, applier).await;
         let raft = started.map_err(|error| {
@@ -128,8 +128,8 @@ impl Group {
         let is_sole_voter = is_sole_voter(&raft, node)
             .await
             .map_err(|error| failed("start the log")(&error))?;
-        // A leader may still rely on a lease that this replica granted before it restarted.
-        let vote_delay = if is_pristine || is_new || is_sole_voter {
+        // After a restart, replicas grant no vote for one lease, because a leader may still rely on it. An earlier election would fail.
+        let election_delay = if is_pristine || is_new || is_sole_voter {
             Duration::ZERO
         } else {
             lease()
@@ -145,7 +145,6 @@ impl Group {
             poison: poison.clone(),
             snapshot_receiver: SnapshotReceiver::new(&state, &context.store.partitions),
             parts: PartBuffer::default(),
-            votes_from: tokio::time::Instant::now() + vote_delay,
             staleness: staleness.clone(),
             heartbeats: context.rpc.client().heartbeats().clone(),
             elections: elections.clone(),
@@ -160,11 +159,10 @@ impl Group {
                 .await
                 .map_err(|error| failed("lead the log")(&error))?;
         }
-        let tasks = CancellationToken::new();
-        if vote_delay.is_zero() {
+        if election_delay.is_zero() {
             elections.set_enabled(true);
         } else {
-            let enable = elections.clone().enable_after(vote_delay, node ^ id);
+            let enable = elections.clone().enable_after(election_delay, node ^ id);
             tokio::spawn(tasks.clone().run_until_cancelled_owned(enable));
         }
         Ok(Self {
@@ -385,18 +383,6 @@ impl Group {
     /// It does not lead, or does not reach a majority.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), ReadError> {
         self.hibernation.wake();
-        let start = tokio::time::Instant::now();
-        for _ in 0..CONFIRMATIONS_MAX {
-            self.read_index().await?;
-            if self.quorum_contact.is_confirmed_since(start) {
-                return Ok(());
-            }
-        }
-        Err(ReadError::NoQuorum)
-    }
-
-    /// openraft's confirmation. It can rely on a late reply; see [`PeerStates::majority_reached_at`].
-    async fn read_index(&self) -> Result<(), ReadError> {
         match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(_) => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),

@@ -7,6 +7,9 @@
 //! leader, whose messages wake the others. Leases expire during hibernation, so the first read afterwards
 //! contacts a majority.
 //!
+//! This file stops the timer of heartbeats. The timer of elections follows within one check of the groups
+//! (`Elections::follow_hibernation`), which is long before it expires.
+//!
 //! Hibernation only stops timers and decides nothing. A replica that sleeps or wakes at a wrong time causes
 //! an unnecessary election at worst.
 

@@ -56,7 +56,7 @@ impl Group {
         let membership = effective.membership();
         Members {
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             joint: membership.get_joint_config().len() > 1,
             committed: effective.log_id() == metrics.committed_membership_config.log_id(),
         }

@@ -15,19 +15,20 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::impls::EmptyNode;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use oprc_mesh::Priority;
 use oprc_types::limits::MIB;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::append_flow_control::{HostWindow, InFlightBytes};
 use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
 use super::rpc::RaftRpc;
 use super::rpc_client::{Destination, PendingRequest};
-use super::rpc_messages::{Append, Appended, Body, EntryPart};
+use super::rpc_messages::{Append, Body, EntryPart};
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{LogId, RaftVote, TypeConfig};
 use super::{entry_parts, rpc_conversion, snapshot_sender};
@@ -51,6 +52,8 @@ pub(super) struct Network {
     /// Set when the group has started.
     pub(super) quorum_contact: Arc<OnceLock<QuorumContact>>,
     pub(super) peers: PeerStates,
+    /// Cancelled when the group is dropped. openraft waits for the replies of a closed stream, and keeps the log open meanwhile.
+    pub(super) dropped: CancellationToken,
 }
 
 /// A connection to one replica, for messages of one priority.
@@ -60,6 +63,7 @@ pub(super) struct Peer {
     window: HostWindow,
     quorum_contact: Arc<OnceLock<QuorumContact>>,
     peers: PeerStates,
+    dropped: CancellationToken,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -90,6 +94,7 @@ impl Network {
             window: self.rpc.flow_control().window(target),
             quorum_contact: self.quorum_contact.clone(),
             peers: self.peers.clone(),
+            dropped: self.dropped.clone(),
         }
     }
 }
@@ -134,13 +139,14 @@ impl Peer {
         pending.reply(Instant::now() + APPEND_TIMEOUT).await
     }
 
-    fn append_response(
-        &self,
-        appended: &Appended,
-        sent_at: Instant,
-    ) -> AppendEntriesResponse<TypeConfig> {
-        self.peers.record(self.to.node, appended, sent_at);
-        rpc_conversion::append_response(appended)
+    /// Interprets the reply to the append request with these `bounds`.
+    fn append_result(&self, reply: &Body, bounds: RequestBounds) -> Rpc<AppendResult<TypeConfig>> {
+        let Body::Appended(appended) = reply else {
+            return Err(self.unexpected(reply));
+        };
+        self.peers.record(self.to.node, appended);
+        rpc_conversion::append_result(appended, bounds.prev, bounds.last)
+            .ok_or_else(|| self.unexpected(reply))
     }
 
     fn unreachable(&self, reason: impl Display) -> Unreachable<TypeConfig> {
@@ -194,6 +200,16 @@ struct RequestBounds {
     bytes: usize,
 }
 
+impl RequestBounds {
+    fn of(request: &AppendEntriesRequest<TypeConfig>, append: &Append) -> Self {
+        Self {
+            prev: request.prev_log_id,
+            last: request.last_log_id(),
+            bytes: append.entries.iter().map(Bytes::len).sum(),
+        }
+    }
+}
+
 /// An append request without a reply.
 struct InFlightRequest {
     request: PendingRequest,
@@ -201,7 +217,6 @@ struct InFlightRequest {
     /// Set when it is the oldest request. Before, it may wait behind the others on a slow link.
     deadline: Option<Instant>,
     bounds: RequestBounds,
-    sent_at: Instant,
 }
 
 impl InFlightRequest {
@@ -218,12 +233,7 @@ impl InFlightRequest {
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S> {
     fn add(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
         let append = self.peer.append(request);
-        let last = request.entries.last().map(|entry| entry.log_id);
-        let bounds = RequestBounds {
-            prev: request.prev_log_id,
-            last: last.or(request.prev_log_id),
-            bytes: entry_bytes(&append),
-        };
+        let bounds = RequestBounds::of(request, &append);
         let replaced = self.announcement.take();
         if request.entries.is_empty() && self.peer.to.priority == Priority::Data {
             let due = replaced.map_or(Instant::now() + ANNOUNCEMENT_DELAY, |(_, _, due)| due);
@@ -243,20 +253,18 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
     }
 
     fn send(&mut self, body: Body, bounds: RequestBounds) {
-        let sent_at = Instant::now();
         let (request, bytes) = self.peer.send_entries(body, bounds.bytes);
         self.in_flight.push_back(InFlightRequest {
             request,
             _bytes: bytes,
             deadline: None,
             bounds,
-            sent_at,
         });
     }
 
     /// Returns the reply to the oldest request. While it waits, it sends further requests. `None` at the end
     /// of the stream.
-    async fn next(&mut self) -> Option<Rpc<StreamAppendResult<TypeConfig>>> {
+    async fn next(&mut self) -> Option<Rpc<AppendResult<TypeConfig>>> {
         loop {
             if self.in_flight.is_empty() {
                 if let Some((append, bounds)) = self.large.take() {
@@ -299,27 +307,16 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         &self,
         request: &InFlightRequest,
         reply: Result<Body, String>,
-    ) -> Rpc<StreamAppendResult<TypeConfig>> {
-        match reply {
-            Ok(Body::Appended(appended)) => {
-                let response = self.peer.append_response(&appended, request.sent_at);
-                let last = request.bounds.last.filter(|_| request.bounds.bytes > 0);
-                if last.is_some_and(|last| self.peer.peers.is_interrupted(self.begun, last.index)) {
-                    return Err(self
-                        .peer
-                        .unreachable("its replica is too far behind")
-                        .into());
-                }
-                Ok(response.into_stream_result(request.bounds.prev, request.bounds.last))
-            }
-            Ok(other) => Err(self.peer.unexpected(&other)),
-            Err(reason) => Err(self.peer.unreachable(reason).into()),
+    ) -> Rpc<AppendResult<TypeConfig>> {
+        let peer = self.peer;
+        let reply = reply.map_err(|reason| peer.unreachable(reason))?;
+        let result = peer.append_result(&reply, request.bounds)?;
+        let last = request.bounds.last.filter(|_| request.bounds.bytes > 0);
+        if last.is_some_and(|last| peer.peers.is_interrupted(self.begun, last.index)) {
+            return Err(peer.unreachable("its replica is too far behind").into());
         }
+        Ok(result)
     }
-}
-
-fn entry_bytes(append: &Append) -> usize {
-    append.entries.iter().map(Bytes::len).sum()
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -329,22 +326,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let append = self.append(&request);
-        let bytes = entry_bytes(&append);
-        let sent_at = Instant::now();
-        let (pending, _bytes) = self.send_entries(Body::Append(append), bytes);
-        match self.reply(pending, option.hard_ttl()).await? {
-            Body::Appended(appended) => Ok(self.append_response(&appended, sent_at)),
-            other => Err(self.unexpected(&other)),
-        }
+        let bounds = RequestBounds::of(&request, &append);
+        let (pending, _bytes) = self.send_entries(Body::Append(append), bounds.bytes);
+        let reply = self.reply(pending, option.hard_ttl()).await?;
+        self.append_result(&reply, bounds)
     }
 
     fn stream_append<S>(
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -366,7 +360,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         };
         let results = stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;
-            let result = pipeline.next().await?;
+            let peer = pipeline.peer;
+            let result = match peer.dropped.run_until_cancelled(pipeline.next()).await {
+                Some(next) => next?,
+                None => Err(peer.unreachable("the group has stopped").into()),
+            };
             // after a failure, the replica rejects the requests behind it, because they do not follow on its
             // log
             let continues = matches!(result, Ok(Ok(_)));

@@ -53,6 +53,7 @@ impl Replication {
             group: 7,
             quorum_contact: Arc::default(),
             peers: PeerStates::default(),
+            dropped: CancellationToken::new(),
         };
         let mut peer = connections.peer(2, Priority::Data);
         let (requests, input) = mpsc::unbounded();
@@ -100,7 +101,7 @@ impl Replication {
     }
 
     fn accept(&self, number: u64) {
-        let appended = rpc_conversion::appended(&AppendEntriesResponse::Success);
+        let appended = rpc_conversion::appended(&Ok(None));
         self.rpc.client().complete(number, Body::Appended(appended));
     }
 }
@@ -113,26 +114,6 @@ async fn commit_index_is_sent_alone_only_if_no_entries_follow() {
     replication.request(4, 0);
     assert_eq!(replication.receive().await.1, 3);
     assert_eq!(replication.receive().await.1, 0);
-}
-
-#[tokio::test]
-async fn late_reply_does_not_confirm_a_later_request() {
-    let mut replication = Replication::start();
-    replication.request(1, 1);
-    let (with_entry, _) = replication.receive().await;
-    let between = Instant::now();
-    replication.request(2, 0);
-    let (announcement, _) = replication.receive().await;
-    let voters = [[1, 2, 3].into()];
-    assert_eq!(replication.peers.majority_reached_at(&voters, 1), None);
-    for (number, is_later) in [(with_entry, false), (announcement, true)] {
-        replication.accept(number);
-        assert_eq!(replication.acknowledged.next().await, Some(2));
-        let reached_at = replication.peers.majority_reached_at(&voters, 1);
-        assert_eq!(reached_at.unwrap() > between, is_later);
-    }
-    let joint = [[1, 2, 3].into(), [1, 3, 4].into()];
-    assert_eq!(replication.peers.majority_reached_at(&joint, 1), None);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! What the leader of a group knows about the other replicas from their replies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -20,48 +20,19 @@ struct HostSets {
     full: BTreeSet<u64>,
     /// See [`PeerStates::take_accepting`].
     accepting: BTreeSet<u64>,
-    /// For each host, when the latest request was sent that it has acknowledged.
-    reached_at: BTreeMap<u64, Instant>,
     /// The time and index of the last [`PeerStates::interrupt_streams`].
     interruption: Option<(Instant, u64)>,
 }
 
 impl PeerStates {
-    /// Records what the replica on `node` has replied to the request that was sent at `sent_at`.
-    pub(super) fn record(&self, node: u64, reply: &Appended, sent_at: Instant) {
+    /// Records what the replica on `node` has replied.
+    pub(super) fn record(&self, node: u64, reply: &Appended) {
         let mut hosts = self.0.lock();
-        if reply.higher.is_none() {
-            let reached_at = hosts.reached_at.entry(node).or_insert(sent_at);
-            *reached_at = sent_at.max(*reached_at);
-        }
         update(&mut hosts.quarantined, node, reply.is_quarantined);
         update(&mut hosts.full, node, reply.disk() == DiskState::Full);
         if reply.all {
             hosts.accepting.insert(node);
         }
-    }
-
-    /// The latest time since which a majority of each set of `voters` has heard from `leader`, according to their replies.
-    ///
-    /// openraft's own time can be too late, because it matches replies by their last entry. It takes a late reply for that of a
-    /// later request without entries too, which the follower may never get.
-    pub(super) fn majority_reached_at(
-        &self,
-        voters: &[BTreeSet<u64>],
-        leader: u64,
-    ) -> Option<Instant> {
-        let hosts = self.0.lock();
-        let has_majority = |since: &Instant| {
-            is_majority(voters, leader, |node| {
-                hosts.reached_at.get(&node) >= Some(since)
-            })
-        };
-        hosts
-            .reached_at
-            .values()
-            .copied()
-            .filter(has_majority)
-            .max()
     }
 
     /// Makes the running streams of entries fail if they have not reached `index`. openraft purges nothing while a stream needs

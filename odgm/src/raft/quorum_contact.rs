@@ -73,26 +73,19 @@ impl QuorumContact {
     }
 
     /// Time since a majority last acknowledged this leader. `None` if the replica does not lead, is the only
-    /// voter, or has not been acknowledged yet. It can be too short, so reads use [`Self::confirmed_at`].
+    /// voter, or has not been acknowledged yet.
     pub(super) fn since_last_ack(&self) -> Option<Duration> {
         let acked = self.data.borrow_watched().last_quorum_acked?;
         (self.leader_role()? != VoterRole::SoleVoter).then(|| acked.into_inner().elapsed())
     }
 
-    /// A time at which no other replica was leader. `None` if no majority has acknowledged this one as leader.
+    /// When the last request was sent that a majority has acknowledged. No other replica was leader at that time. `None` if no
+    /// majority has acknowledged this one as leader.
     pub(super) fn confirmed_at(&self) -> Option<Instant> {
-        // Only openraft's time belongs to the current term, and only the other one is never too late.
         let acked = self.data.borrow_watched().last_quorum_acked?;
         // Read before the age: if the thread is interrupted in between, the result is too early.
         let now = Instant::now();
-        let acked_at = now.checked_sub(acked.into_inner().elapsed())?;
-        Some(self.majority_reached_at()?.min(acked_at))
-    }
-
-    /// Whether a majority has acknowledged a request that this replica sent at `start` or later, or it needs none.
-    pub(super) fn is_confirmed_since(&self, start: Instant) -> bool {
-        self.leader_role() == Some(VoterRole::SoleVoter)
-            || self.majority_reached_at() >= Some(start)
+        now.checked_sub(acked.into_inner().elapsed())
     }
 
     /// The age of [`Self::confirmed_at`] in milliseconds, rounded up. A leader that is the only voter reports 0, and other replicas than
@@ -102,12 +95,6 @@ impl QuorumContact {
             return Some(0);
         }
         Some(self.confirmed_at()?.elapsed().as_millis() as u64 + 1)
-    }
-
-    fn majority_reached_at(&self) -> Option<Instant> {
-        let server = self.server.borrow_watched();
-        let voters = server.membership_config.membership().get_joint_config();
-        self.peers.majority_reached_at(voters, self.node)
     }
 
     /// `None` if this replica does not lead.

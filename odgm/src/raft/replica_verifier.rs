@@ -165,7 +165,7 @@ impl ReplicaVerifier {
                 "the state of this replica differs from that of most others: it serves no requests until it is rebuilt"
             );
             let db = self.state.db().clone();
-            let flush = oprc_allocator::spawn_blocking(move || db.flush_through(db.sequence()));
+            let flush = tokio::task::spawn_blocking(move || db.flush_through(db.sequence()));
             self.tasks.spawn(flush);
         }
     }

@@ -33,9 +33,6 @@ pub(super) struct RequestHandler {
     pub(super) poison: Poison,
     pub(super) snapshot_receiver: SnapshotReceiver,
     pub(super) parts: PartBuffer,
-    /// No vote is granted before this time. This replica may have granted a lease before it restarted, and a
-    /// leader may still rely on it.
-    pub(super) votes_from: Instant,
     pub(super) staleness: Arc<Staleness>,
     pub(super) heartbeats: Arc<HostHeartbeats>,
     pub(super) elections: Arc<Elections>,
@@ -66,7 +63,8 @@ impl RequestHandler {
                 // Its leader may be alive and hibernate too. The candidate's request wakes the leader, which
                 // then sends heartbeats.
                 Body::Vote(Ballot {
-                    transfer: false, ..
+                    transfer_from: None,
+                    ..
                 })
                 | Body::PreVote(_)
                     if was_hibernating =>
@@ -122,7 +120,7 @@ impl RequestHandler {
             .append_entries(request)
             .await
             .map_err(|error| error.to_string())?;
-        if response.is_success() {
+        if response.is_ok() {
             self.staleness.update(self.applied());
             if let Some(at) = current_as_of {
                 self.staleness.observe(at, committed);
@@ -165,13 +163,6 @@ impl RequestHandler {
     }
 
     async fn vote(&self, is_pre_vote: bool, ballot: &Ballot) -> Result<Body, String> {
-        // a leader that transfers its leadership has revoked its lease
-        if !ballot.transfer && Instant::now() < self.votes_from {
-            return Err(
-                "the replica has just started and grants no vote until older leases expire"
-                    .to_owned(),
-            );
-        }
         let end = |last: &Option<LogIdRecord>| last.map(|last| (last.term, last.index));
         if end(&ballot.last) < end(&self.last_destroyed) {
             return Err(

@@ -3,7 +3,7 @@
 //! There is one [`RaftRpc`] in each host. Receiving never blocks, so the mesh may deliver from its own
 //! threads. Requests of one host to one group are processed in the order in which they were sent.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -247,20 +247,21 @@ impl RaftRpc {
             for other in &live {
                 self.send_heartbeat(*other);
             }
-            self.check_groups(&live, count.is_multiple_of(HEARTBEATS_PER_IDLE_CHECK));
+            self.check_groups(count.is_multiple_of(HEARTBEATS_PER_IDLE_CHECK));
         }
     }
 
-    /// Wakes the groups that miss their leader, and begins their elections if its host is not `live`. With `hibernate`, lets idle
-    /// groups hibernate.
-    fn check_groups(&self, live: &BTreeSet<NodeId>, hibernate: bool) {
+    /// Wakes the groups that miss their leader, and begins their elections. With `hibernate`, lets idle groups hibernate.
+    fn check_groups(&self, hibernate: bool) {
         let now = Instant::now();
         let heartbeats = self.client.heartbeats();
         let groups: Vec<Arc<RequestHandler>> = self.groups.read().values().cloned().collect();
         for group in groups.iter().filter(|group| !group.poison.is_halted()) {
+            let awake_for = group.hibernation.awake_for();
+            group.elections.follow_hibernation(awake_for);
             if group.elections.misses_leader(heartbeats, now) {
                 group.hibernation.wake();
-                if group.elections.may_begin_early(live, heartbeats, now) {
+                if group.elections.may_begin_early(heartbeats, now) {
                     self.spawn(group.elections.clone().begin());
                 }
             } else if hibernate

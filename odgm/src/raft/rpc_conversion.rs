@@ -4,13 +4,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::log_codec;
-use super::rpc_messages::{Append, Appended, Ballot, PartlyAppended, Transfer, Transferred, Voted};
-use super::types::TypeConfig;
+use super::rpc_messages::{Append, Appended, Ballot, Transfer, Transferred, Voted};
+use super::types::{LogId, TypeConfig};
 use crate::error::OdgmError;
 use crate::storage::log_keys::LOG_INDEX_END;
 
@@ -76,41 +76,36 @@ fn entry_indexes(append: &Append) -> Result<Range<u64>, OdgmError> {
     }
 }
 
-pub(super) fn appended(response: &AppendEntriesResponse<TypeConfig>) -> Appended {
-    match response {
-        AppendEntriesResponse::Success => Appended {
+/// The hint of a conflict is not sent. Without it, the leader finds the last common entry by binary search.
+pub(super) fn appended(result: &AppendResult<TypeConfig>) -> Appended {
+    match result {
+        Ok(_) => Appended {
             all: true,
             ..Appended::default()
         },
-        AppendEntriesResponse::PartialSuccess(upto) => {
-            let upto = upto.as_ref().map(log_codec::log_id_record);
-            Appended {
-                partly: Some(PartlyAppended { upto }),
-                ..Appended::default()
-            }
-        }
-        AppendEntriesResponse::Conflict => Appended {
+        Err(AppendError::Conflict { .. }) => Appended {
             conflict: true,
             ..Appended::default()
         },
-        AppendEntriesResponse::HigherVote(vote) => Appended {
+        Err(AppendError::HigherVote(vote)) => Appended {
             higher: Some(log_codec::vote_record(vote)),
             ..Appended::default()
         },
     }
 }
 
-pub(super) fn append_response(appended: &Appended) -> AppendEntriesResponse<TypeConfig> {
-    match appended {
-        Appended {
-            higher: Some(vote), ..
-        } => AppendEntriesResponse::HigherVote(log_codec::vote(*vote)),
-        Appended { conflict: true, .. } => AppendEntriesResponse::Conflict,
-        Appended { all: true, .. } => AppendEntriesResponse::Success,
-        Appended { partly, .. } => {
-            let upto = partly.as_ref().and_then(|partly| partly.upto);
-            AppendEntriesResponse::PartialSuccess(upto.map(log_codec::log_id))
-        }
+/// The result of the request whose entries follow `prev` and end with `last`. `None` if the reply does not fit such a request.
+pub(super) fn append_result(
+    appended: &Appended,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+) -> Option<AppendResult<TypeConfig>> {
+    if let Some(vote) = appended.higher {
+        Some(Err(AppendError::HigherVote(log_codec::vote(vote))))
+    } else if appended.conflict {
+        prev.map(|log_id| Err(AppendError::Conflict { log_id, hint: None }))
+    } else {
+        appended.all.then_some(Ok(last))
     }
 }
 
@@ -118,7 +113,10 @@ pub(super) fn ballot(request: &VoteRequest<TypeConfig>) -> Ballot {
     Ballot {
         vote: log_codec::vote_record(&request.vote),
         last: request.last_log_id.as_ref().map(log_codec::log_id_record),
-        transfer: request.leadership_transfer,
+        transfer_from: request
+            .leadership_transfer_from
+            .as_ref()
+            .map(log_codec::vote_record),
     }
 }
 
@@ -126,7 +124,7 @@ pub(super) fn vote_request(ballot: &Ballot) -> VoteRequest<TypeConfig> {
     VoteRequest {
         vote: log_codec::vote(ballot.vote),
         last_log_id: ballot.last.map(log_codec::log_id),
-        leadership_transfer: ballot.transfer,
+        leadership_transfer_from: ballot.transfer_from.map(log_codec::vote),
     }
 }
 

@@ -255,9 +255,6 @@ pub(super) struct Appended {
     /// All entries are durable.
     #[prost(bool, tag = "1")]
     pub(super) all: bool,
-    /// Some entries are durable.
-    #[prost(message, optional, tag = "2")]
-    pub(super) partly: Option<PartlyAppended>,
     /// The log does not contain `prev`.
     #[prost(bool, tag = "3")]
     pub(super) conflict: bool,
@@ -281,14 +278,6 @@ pub(super) enum DiskState {
     Full = 1,
 }
 
-/// See [`Appended::partly`].
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct PartlyAppended {
-    /// The last durable entry.
-    #[prost(message, optional, tag = "1")]
-    pub(super) upto: Option<LogIdRecord>,
-}
-
 /// A candidate's request for a vote, or for a promise of one (pre-vote).
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Ballot {
@@ -297,9 +286,9 @@ pub(super) struct Ballot {
     /// The last entry of the candidate's log.
     #[prost(message, optional, tag = "2")]
     pub(super) last: Option<LogIdRecord>,
-    /// The leader has asked the candidate to take over.
-    #[prost(bool, tag = "3")]
-    pub(super) transfer: bool,
+    /// The vote of the leader that has asked the candidate to take over. Its followers grant the vote despite their lease.
+    #[prost(message, optional, tag = "3")]
+    pub(super) transfer_from: Option<VoteRecord>,
 }
 
 /// Reply to [`Ballot`].

@@ -36,7 +36,7 @@ pub(super) fn open(dir: &TestDataDir, log: u64) -> EntryApplier {
 fn apply(
     machine: &mut EntryApplier,
     index: u64,
-    payload: EntryPayload<Command, u64, openraft::impls::EmptyNode>,
+    payload: EntryPayload<Command, Membership>,
 ) -> Reply {
     let entry = RaftEntry {
         log_id: log_id(LogIdRecord { term: 1, index }),

@@ -307,7 +307,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         // openraft purges the log up to the returned snapshot, so the state must be durable before
         if let Some(sequence) = self.flush_through {
             let db = self.group.db().clone();
-            oprc_allocator::spawn_blocking(move || db.flush_through(sequence))
+            tokio::task::spawn_blocking(move || db.flush_through(sequence))
                 .await
                 .map_err(io::Error::other)??;
         }

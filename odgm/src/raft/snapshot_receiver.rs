@@ -226,5 +226,5 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, OdgmError> + Send + 'static,
 ) -> Result<T, OdgmError> {
     let failed = |error| OdgmError::raft("receive a snapshot", 0, error);
-    oprc_allocator::spawn_blocking(work).await.map_err(failed)?
+    tokio::task::spawn_blocking(work).await.map_err(failed)?
 }

@@ -172,7 +172,7 @@ fn check_state(view: &StateView) -> Result<(), String> {
 async fn read(view: &StateView, after: Option<Vec<u8>>) -> Result<Vec<Record>, String> {
     let view = view.clone();
     let read = move || view.read(after.as_deref(), PIECE_BYTES);
-    let records = oprc_allocator::spawn_blocking(read)
+    let records = tokio::task::spawn_blocking(read)
         .await
         .map_err(|error| error.to_string())?;
     records.map_err(|error| error.to_string())

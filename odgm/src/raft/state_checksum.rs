@@ -47,7 +47,7 @@ pub(super) async fn compute(
         checksum: StateChecksum::default(),
     };
     loop {
-        let scanned = oprc_allocator::spawn_blocking(move || scan.next_piece()).await;
+        let scanned = tokio::task::spawn_blocking(move || scan.next_piece()).await;
         scan = match scanned
             .map_err(|error| OdgmError::raft("compute the checksum", group, error))??
         {

@@ -10,7 +10,7 @@ use openraft::raft::responder::Responder;
 use openraft::type_config::alias::{
     CommittedLeaderIdOf, EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf,
 };
-use openraft::{OptionalSend, RaftTypeConfig};
+use openraft::{ChangeMembers, OptionalSend, RaftTypeConfig};
 use oprc_types::error::Problem;
 
 use crate::catalog::CatalogReply;
@@ -131,7 +131,9 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, u64>;
     type Vote = Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Command, u64, EmptyNode>;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<u64, EmptyNode>;
+    type Payload = EntryPayload<Command, Membership>;
     type Entry = Entry<CommittedLeaderIdOf<Self>, Self::Payload>;
     #[allow(
         deprecated,

@@ -34,7 +34,7 @@ pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
         let begun = Instant::now();
         let database = state.clone();
         let stopped = stop.clone();
-        match oprc_allocator::spawn_blocking(move || compact_due(&database, &stopped)).await {
+        match tokio::task::spawn_blocking(move || compact_due(&database, &stopped)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot free the space of deleted data"),
             Err(error) => tracing::warn!(%error, "a compaction of the state has panicked"),

@@ -76,7 +76,7 @@ async fn run_round(
     for group in groups {
         let state = group.clone();
         let teams = teams.clone();
-        match oprc_allocator::spawn_blocking(move || collect(&state, &teams, round)).await {
+        match tokio::task::spawn_blocking(move || collect(&state, &teams, round)).await {
             Ok(Ok(true)) => unfinished.push(group),
             Ok(Ok(false)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "could not collect garbage"),

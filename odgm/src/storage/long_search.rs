@@ -19,7 +19,7 @@ impl GroupState {
             return found;
         }
         let state = self.clone();
-        oprc_allocator::spawn_blocking(move || search(state.as_ref()))
+        tokio::task::spawn_blocking(move || search(state.as_ref()))
             .await
             .map_err(|error| OdgmError::raft("search the state", self.space().group, error))?
     }

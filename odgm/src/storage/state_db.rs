@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use oprc_allocator::block_in_place;
 use parking_lot::Mutex;
 use rocksdb::{
     DB, DBPinnableSlice, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, ReadOptions,
     SstFileWriter, WriteBatch, WriteOptions,
 };
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
 
 use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;

@@ -12,8 +12,8 @@ secret: oprc
 clusterDomain: cluster.local
 
 mesh:
-  # An existing Secret with `tls.crt`, `tls.key` and `ca.crt`, for mutual TLS between hosts and gateways. "" turns TLS off.
-  tlsSecret: oprc-mesh-tls
+  # `quic` is mutual TLS over UDP, with certificates from the mesh secret. `tcp` is not encrypted.
+  protocol: quic
 
 # Closes the mesh port for pods of other releases and applications. Peers have the format of `from` in a NetworkPolicy.
 networkPolicy:
@@ -53,10 +53,9 @@ gateways:
     type: ClusterIP
     port: 8080
     annotations: {}
-  # Clients can fill these three limits, so change them together with the memory limit: see docs/guide/kubernetes.md.
+  # Clients can fill these two limits, so change them together with the memory limit: see docs/guide/kubernetes.md.
   maxConnections: 1024
   maxStreams: 768
-  responseBufferMib: 64
   resources:
     requests: { cpu: 500m, memory: 512Mi }
     limits: { memory: 6Gi }

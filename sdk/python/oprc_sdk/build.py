@@ -27,24 +27,34 @@ world component {
     include local:guest/guest;
     include oprc:odgm/imports@0.1.0;
     import wasi:config/store@0.2.0-rc.1;
-    import wasi:http/outgoing-handler@0.2.12;
+    import wasi:http/outgoing-handler@0.2.1;
 }
 """
 
 # The files in `wit`, each after those that it uses.
-_PACKAGES = ["config.wit", "io.wit", "clocks.wit", "http.wit"]
+_PACKAGES = ["config.wit", "io.wit", "http.wit"]
 # Names of modules. Other packages have interfaces `store` and `types` too.
 _MODULES = {
     "oprc:odgm/types@0.1.0": "types",
     "wasi:config/store@0.2.0-rc.1": "config_store",
-    "wasi:http/outgoing-handler@0.2.12": "http_handler",
-    "wasi:http/types@0.2.12": "http_types",
+    "wasi:http/outgoing-handler@0.2.1": "http_handler",
+    "wasi:http/types@0.2.1": "http_types",
 }
 
 
-def _has_package(sdk_file: Path) -> bool:
-    """Whether the project has its own copy of the package in this file of the SDK. A second one would be an error."""
-    lines = sdk_file.read_text(encoding="utf-8").splitlines()
+def _package_text(name: str) -> str:
+    """Returns a file of `wit`, with an early version of WASI.
+
+    These files have only the functions that the SDK calls. componentize-py replaces an interface by the newest version that it
+    finds, which must have all functions of the others. So the complete interfaces of Python itself must be the newer ones.
+    """
+    text = (Path(__file__).parent / "wit" / name).read_text(encoding="utf-8")
+    return text.replace("@0.2.12", "@0.2.1")
+
+
+def _has_package(text: str) -> bool:
+    """Whether the project has its own copy of the package in this text of the SDK. A second one would be an error."""
+    lines = text.splitlines()
     declaration = next(line for line in lines if line.startswith("package "))
     files = [*Path("wit/deps").glob("*.wit"), *Path("wit/deps").glob("*/*.wit")]
     return any(declaration in file.read_text(encoding="utf-8") for file in files)
@@ -71,8 +81,10 @@ def main() -> None:
         wit.write_text(_WIT, encoding="utf-8")
         world: list[str | Path] = ["--wit-path", "wit"]
         for name in _PACKAGES:
-            file = Path(__file__).parent / "wit" / name
-            if not _has_package(file):
+            text = _package_text(name)
+            if not _has_package(text):
+                file = Path(folder, name)
+                file.write_text(text, encoding="utf-8")
                 world += ["--wit-path", file]
         world += ["--wit-path", wit, "--world", "oprc:sdk/component"]
         for interface, module in _MODULES.items():

@@ -16,28 +16,14 @@ use std::fmt;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::{IS_COMPONENT, storage};
-pub use bindings::wasi::http::types::ErrorCode;
-use bindings::wasi::http::types::{
+pub use wasip2::http::types::ErrorCode;
+use wasip2::http::types::{
     Fields, IncomingResponse, Method, OutgoingBody, OutgoingRequest, Scheme,
 };
-use bindings::wasi::http::{outgoing_handler, types};
-use bindings::wasi::io::streams::StreamError;
+use wasip2::http::{outgoing_handler, types};
+use wasip2::io::streams::StreamError;
 
-mod bindings {
-    wit_bindgen::generate!({
-        inline: "
-            package oprc:sdk-http;
-
-            world sdk-http {
-                import wasi:http/outgoing-handler@0.2.12;
-            }
-        ",
-        path: "wasi",
-        generate_all,
-    });
-}
+use crate::{IS_COMPONENT, storage};
 
 /// WASI accepts 4,096 bytes in one write.
 const WRITE_BYTES: usize = 4096;

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use oprc_allocator::spawn_blocking;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::encoder::{Encoder, MetricSource};

@@ -14,7 +14,7 @@ pub use opentelemetry::KeyValue;
 pub use opentelemetry::trace::SpanKind;
 
 pub use context::TraceParent;
-pub use span::{SampledRequest, Span, in_current_span, install, text_of};
+pub use span::{SampledRequest, Span, in_current_span, install};
 
 /// The header with the ids of the trace and the span.
 pub const TRACEPARENT: &str = "traceparent";

@@ -306,7 +306,7 @@ impl InstalledTracer {
 }
 
 /// The text of an attribute; empty for a value of another type.
-pub fn text_of(value: &Value) -> &str {
+fn text_of(value: &Value) -> &str {
     match value {
         Value::String(text) => text.as_str(),
         _ => "",

@@ -10,7 +10,6 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use oprc_tests::open_loop::percentile;
 use oprc_tests::svg_chart::{Chart, svg_in_rows};
 use oprc_tests::{Cluster, Party, Resources};
 use oprc_types::limits::MIB;
@@ -264,4 +263,11 @@ fn leak_is_drift_and_a_filled_cache_is_not() {
         }),
         1
     );
+}
+
+/// A percentile of sorted times; 0 if there are none.
+fn percentile(sorted_us: &[u64], part: f64) -> u64 {
+    let at = (sorted_us.len() as f64 * part) as usize;
+    let time = sorted_us.get(at).or(sorted_us.last());
+    time.copied().unwrap_or(0)
 }

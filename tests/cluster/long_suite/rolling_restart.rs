@@ -65,9 +65,6 @@ fn rolling_restart_fails_no_call() {
         for (host, release) in [(0, &new), (1, &new), (0, &old), (2, &new)] {
             replace(&cluster, host, release, &counters).await;
         }
-        if old.log_version < u64::from(INDEXES_VERSION) {
-            check_index_is_refused(&counters.class).await;
-        }
         replace(&cluster, 0, &new, &counters).await;
         wait_for_versions(&cluster, &new).await;
         add_index(&counters.class).await;
@@ -172,17 +169,6 @@ async fn wait_for_versions(cluster: &Cluster, release: &Release) {
         let mut nodes = status["nodes"].as_array()?.iter();
         let is_new = |node: &Value| node["log_version"] == release.log_version;
         nodes.all(is_new).then_some(())
-    })
-    .await;
-}
-
-async fn check_index_is_refused(class: &Class) {
-    eventually("the index is refused with the reason", || async {
-        let reply = class.redeploy(guests::prober(), INDEX).await;
-        assert!(reply.status >= 500, "{reply:?}");
-        let reason = "some hosts of the cluster are too old for indexes";
-        let detail = reply.json()["detail"].to_string();
-        detail.contains(reason).then_some(())
     })
     .await;
 }

@@ -119,10 +119,5 @@ async fn errors_name_their_cause(s3: &S3Server, dir: &Path) {
     fails("s3://absent", &[], &["NoSuchBucket", "create it"]).await;
     let closed = format!("http://127.0.0.1:{}", free_port());
     let unreachable = [("AWS_ENDPOINT_URL", closed.as_str())];
-    fails(
-        LOCATION,
-        &unreachable,
-        &[&closed, "refused", "AWS_ENDPOINT_URL"],
-    )
-    .await;
+    fails(LOCATION, &unreachable, &["refused", "AWS_ENDPOINT_URL"]).await;
 }

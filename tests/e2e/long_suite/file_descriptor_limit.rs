@@ -1,13 +1,11 @@
 //! A server that can open few files keeps some for its databases. With too few, it does not start.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::join_all;
-use oprc_tests::{Class, Kind, PATIENCE, Resources, Server, eventually, guests, run};
+use oprc_tests::{Class, Kind, PATIENCE, Server, eventually, guests, run};
 use serde_json::json;
 use tokio::net::TcpStream;
-use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 /// The minimum for a server.
@@ -35,6 +33,9 @@ fn idle_connections_leave_files_for_the_databases() {
         let _logs_on_panic = server.show_logs_on_panic();
         server.ready().await;
         server.logged(&["fewer connections than configured"]).await;
+        // it connects first, because the server closes connections beyond its limit
+        let http = server.http().multiplexed().await;
+        http.get("/healthz").send().await.expect(200);
         let mut idle = Vec::new();
         for _ in 0..FILES + 20 {
             idle.push(
@@ -44,7 +45,7 @@ fn idle_connections_leave_files_for_the_databases() {
             );
         }
         // a deployment writes new files
-        let class = Class::deploy(&server, "Files", guests::prober(), "").await;
+        let class = Class::deploy(&http, "Files", guests::prober(), "").await;
         assert_eq!(
             class
                 .object("a")
@@ -77,31 +78,6 @@ fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
             silent.iter().all(is_open).then_some(())
         })
         .await;
-    });
-}
-
-#[test]
-fn burst_of_connections_to_the_mesh_leaves_files() {
-    run(async {
-        let (server, _logs_on_panic, address) = launch_apart().await;
-        let host = server.pids()[0];
-        let files = || Resources::of(host).expect("it runs").files;
-        // The handshakes, the connections that wait for one, and some files of the databases.
-        let files_max = files() + FILES / 16 + 16 + 32;
-
-        // The kernel completes the connections of a stopped process, so the host gets them all at once.
-        server.signal_host("STOP");
-        let connect = || timeout(Duration::from_secs(1), TcpStream::connect(&address));
-        let burst = join_all((0..2 * FILES).map(|_| connect())).await;
-        let burst: Vec<_> = burst.into_iter().flatten().flatten().collect();
-        server.signal_host("CONT");
-        let began = Instant::now();
-        let last = burst.last().expect("it listens");
-        while last.peek(&mut [0]).now_or_never().is_none() {
-            assert!(files() <= files_max);
-            assert!(began.elapsed() < PATIENCE, "the last connection is closed");
-            yield_now().await;
-        }
     });
 }
 

@@ -31,7 +31,7 @@ fn run_alone(test: impl Future<Output = ()>) {
 /// Starts a server whose gateway admits all calls.
 async fn start() -> Server {
     let server = Server::prepare(Kind::Embedded);
-    server.set_ingress_args(&["--max-concurrency", "4096", "--min-concurrency", "4096"]);
+    server.set_ingress_args(&["--max-concurrency", "4096"]);
     server.launch().await;
     server
 }

@@ -35,7 +35,7 @@ fn slow_calls_leave_places_for_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         // the gateway is to admit more than the host runs
-        server.set_ingress_args(&["--max-concurrency", "4096", "--min-concurrency", "4096"]);
+        server.set_ingress_args(&["--max-concurrency", "4096"]);
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;
@@ -66,11 +66,7 @@ fn slow_calls_leave_places_for_another_class() {
 fn slow_calls_of_several_classes_have_the_one_share_of_their_team() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
-        let root = close(
-            &server,
-            &["--max-concurrency", "4096", "--min-concurrency", "4096"],
-        )
-        .await;
+        let root = close(&server, &["--max-concurrency", "4096"]).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let red = team_key(&root, "Red", &[]).await;
         let blue = team_key(&root, "Blue", &[]).await;
@@ -100,7 +96,7 @@ fn slow_asynchronous_calls_do_not_delay_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         // the gateway is to admit more than the host runs
-        server.set_ingress_args(&["--max-concurrency", "4096", "--min-concurrency", "4096"]);
+        server.set_ingress_args(&["--max-concurrency", "4096"]);
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyper::Request;
 use oprc_tests::jwt_issuer::{AUDIENCE, ISSUER, JwtIssuer, key_set};
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Class, Kind, Server, StalledH2Client, eventually, guests, run, within};
+use oprc_tests::{Class, Kind, Server, eventually, guests, run, within};
 use oprc_types::error::Code;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use crate::authorization::close;
 use crate::incoming_http::at;
@@ -41,24 +41,26 @@ fn unread_responses_count_for_their_subject_and_end_with_their_client() {
         let bob = root.with_key(&token("bob"));
         let plain = at(&class, "/plain");
 
-        // without a window, the gateway stops reading after the first piece
-        let mut stalled = StalledH2Client::connect(root.address(), 0).await;
         let mut unread = Vec::new();
         for _ in 0..2 {
-            let path = at(&class, "/ticks/600/1000");
-            let request = Request::get(format!("http://{}{path}", root.address()))
-                .header("authorization", format!("Bearer {}", token("alice")));
-            let response = stalled.head_of(request.body(Bytes::new()).unwrap()).await;
-            let response = response.unwrap();
-            assert_eq!(response.status(), 200);
-            unread.push(response);
+            let request = format!(
+                "GET {} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}\r\n\r\n",
+                at(&class, "/ticks/600/1000"),
+                token("alice")
+            );
+            let mut stream = TcpStream::connect(root.address()).await.unwrap();
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut status = [0; 12];
+            stream.read_exact(&mut status).await.unwrap();
+            assert_eq!(&status, b"HTTP/1.1 200");
+            unread.push(stream);
         }
         let rejected = alice.get(plain.clone()).send().await;
         let detail = rejected.problem(Code::Overloaded)["detail"].to_string();
-        assert!(detail.contains("2 running HTTP handlers"), "{detail}");
+        assert!(detail.contains("2 calls in progress"), "{detail}");
         bob.get(plain.clone()).send().await.expect(200);
 
-        drop((unread, stalled));
+        drop(unread);
         within(CANCEL_PATIENCE, "the host ends the handlers", || async {
             let metrics = Metrics::of_host(&server).await;
             (metrics.sum("oprc_host_instances_running", &[]) == 0).then_some(())

@@ -1,5 +1,5 @@
 //! The end-to-end tests that only `make test-all` runs. They need more than the Rust toolchain (a browser, other languages, an S3 server,
-//! user namespaces), or they take minutes, as those of denial of service and of fairness between teams do.
+//! user namespaces), or they take minutes, as those of overload and of fairness between teams do.
 
 mod backup_s3;
 mod bank;
@@ -7,7 +7,6 @@ mod caller_influence;
 mod cargo_component;
 mod class_purge;
 mod compiler;
-mod connection_eviction;
 mod console;
 mod console_calls;
 mod console_objects;
@@ -17,21 +16,17 @@ mod csrf_browser;
 mod documented_commands;
 mod file_descriptor_limit;
 mod fuzz;
-mod gateway_fairness;
 mod guest_languages;
 mod guide_commands;
 mod held_turns_under_load;
 mod host_fairness;
-mod http2_memory;
 mod idle_sockets;
 mod incoming_http_limits;
 mod new_project;
 mod other_hosts;
 mod overload;
-mod overload_curve;
+mod rate_limits;
 mod refusals_after_effects;
 mod refused_triggers;
-mod slow_clients;
-mod slow_readers;
 mod team_quota;
 mod web_sockets_slow;

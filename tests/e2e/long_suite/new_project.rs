@@ -98,7 +98,7 @@ fn new_project_tests_builds_and_deploys() {
                 "{step}: {output}"
             );
         }
-        oprc_allocator::spawn_blocking({
+        tokio::task::spawn_blocking({
             let place = place.clone();
             let origin = origin.url();
             move || {

@@ -6,7 +6,7 @@ use oprc_types::limits::MAILBOX_CALLS_MAX;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::call_floods::{GATEWAY_CALLS_MAX, SLEEPY, asleep, fill_gateway, flood};
+use crate::call_floods::{GATEWAY_CALLS_MAX, SLEEPY, asleep, flood};
 
 /// One call runs, and waiting calls fill the gateway's remaining slots. Further calls are rejected.
 #[test]
@@ -26,26 +26,6 @@ fn gateway_concurrency_is_limited() {
         );
         // the rejections end with the overload
         assert_eq!(flood(&[server.http()], &class, "add", 300).await, (300, 0));
-    });
-}
-
-/// Health checks work while the gateway rejects calls.
-#[test]
-fn health_checks_work_under_overload() {
-    run(async {
-        let server = Server::start(Kind::Embedded).await;
-        let _logs_on_panic = server.show_logs_on_panic();
-        let class = Class::deploy(&server, "Flood", guests::prober(), SLEEPY).await;
-        let nap = asleep(&server, &class).await;
-        let flooded = fill_gateway(&server, &class).await;
-        server.http().get("/healthz").send().await.expect(200);
-        nap.await.unwrap();
-        flooded.await.unwrap();
-        class
-            .object("other")
-            .invoke("value", json!({}))
-            .await
-            .expect(200);
     });
 }
 

@@ -1,4 +1,4 @@
-//! A WebSocket client that does not read takes only limited memory, and blocks no call and no object.
+//! A WebSocket client that does not read blocks no call and no object.
 
 use std::time::Duration;
 
@@ -63,8 +63,8 @@ fn unread_results_keep_no_places_of_calls() {
         eventually("all calls have ended, and their results wait", || async {
             let metrics = Metrics::of(&server.http()).await;
             let in_flight = metrics.sum("oprc_gateway_requests_in_flight", &[]);
-            let unread_bytes = metrics.sum("oprc_gateway_response_buffer_bytes", &[]);
-            (in_flight == 0 && unread_bytes > RESULT_BYTES).then_some(())
+            let ended = metrics.sum("oprc_gateway_calls_total", &[]);
+            (in_flight == 0 && ended > 1).then_some(())
         })
         .await;
         for _ in 0..RESULTS {
@@ -74,38 +74,6 @@ fn unread_results_keep_no_places_of_calls() {
                 Some(RESULT_BYTES as usize)
             );
         }
-    });
-}
-
-/// A socket keeps the buffer of its largest message. Here these buffers have 32 MiB, without the first 16 KiB of each.
-#[test]
-fn send_buffers_of_sockets_have_limited_memory() {
-    /// Each takes 61 × 16 KiB.
-    const SOCKETS_MAX: usize = 33;
-    run(async {
-        let server = Server::prepare(Kind::Embedded);
-        server.set_ingress_args(&["--response-buffer-mib", "16"]);
-        server.launch().await;
-        let class = Class::deploy(&server, "Socket", guests::prober(), "").await;
-        let payload = json!({ "bytes": 1_000_000 });
-        let letters = json!({ "class": class.name, "object": "o", "function": "letters", "payload": payload });
-        let mut sockets = Vec::new();
-        let mut answered = Vec::new();
-        for _ in 0..=SOCKETS_MAX {
-            let mut socket = Socket::open(&class.http).await;
-            socket.send(&json!({ "id": "1", "call": letters })).await;
-            answered.push(
-                socket
-                    .try_next()
-                    .await
-                    .is_some_and(|reply| reply["result"].is_string()),
-            );
-            sockets.push(socket);
-        }
-        assert_eq!(
-            answered.iter().position(|is_answered| !is_answered),
-            Some(SOCKETS_MAX)
-        );
     });
 }
 

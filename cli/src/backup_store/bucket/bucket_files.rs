@@ -79,7 +79,7 @@ impl Bucket {
 
 fn if_found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
-        Err(Error::NotFound { .. }) => Ok(None),
+        Err(error) if store_error::is_missing_file(&error) => Ok(None),
         result => result.map(Some),
     }
 }

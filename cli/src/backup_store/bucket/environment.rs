@@ -11,9 +11,7 @@ use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 use reqwest::Url;
 
 use super::bucket_url::{BucketUrl, Provider};
-use super::crypto::Ring;
 use super::store_error::{credentials_hint, failure};
-use super::transport::Connector;
 use crate::failure::Failure;
 
 /// By default, the library retries for three minutes.
@@ -31,28 +29,24 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>, Failure> {
     for name in checked_variables(url.provider) {
         env::var(name).map_or(Ok(()), |value| check(name, &value))?;
     }
-    let crypto = Arc::new(Ring);
+    let allows_http = names_http_endpoint(url.provider);
     let client = match url.provider {
         Provider::S3 => AmazonS3Builder::from_env()
             // Files are deleted one by one, and not every store has the request for many.
             .with_disable_bulk_delete(true)
+            .with_allow_http(allows_http)
             .with_bucket_name(&url.bucket)
-            .with_crypto_provider(crypto)
-            .with_http_connector(Connector)
             .with_retry(RETRIES)
             .build()
             .map(shared),
         Provider::Google => GoogleCloudStorageBuilder::from_env()
             .with_bucket_name(&url.bucket)
-            .with_crypto_provider(crypto)
-            .with_http_connector(Connector)
             .with_retry(RETRIES)
             .build()
             .map(shared),
         Provider::Azure => MicrosoftAzureBuilder::from_env()
+            .with_allow_http(allows_http)
             .with_container_name(&url.bucket)
-            .with_crypto_provider(crypto)
-            .with_http_connector(Connector)
             .with_retry(RETRIES)
             .build()
             .map(shared),
@@ -63,6 +57,14 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>, Failure> {
 
 fn shared(client: impl ObjectStore) -> Arc<dyn ObjectStore> {
     Arc::new(client)
+}
+
+/// Whether the user has chosen an endpoint without encryption. The library allows only HTTPS by default.
+fn names_http_endpoint(provider: Provider) -> bool {
+    checked_variables(provider)
+        .iter()
+        .filter(|name| name.contains("ENDPOINT"))
+        .any(|name| env::var(name).is_ok_and(|value| value.starts_with("http://")))
 }
 
 /// Variables whose values become part of a URL or a header. The library panics if that is not possible.

@@ -2,10 +2,8 @@
 
 mod bucket_files;
 mod bucket_url;
-mod crypto;
 mod environment;
 mod store_error;
-mod transport;
 
 pub(super) use bucket_files::Bucket;
 pub(super) use bucket_url::BucketUrl;

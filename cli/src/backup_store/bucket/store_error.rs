@@ -1,11 +1,12 @@
 //! Why a request to an object store failed, in words that have no secret.
 //!
 //! The messages of `object_store` have whole URLs and responses. A URL can have an Azure token, and S3 repeats a session
-//! token in its response to a wrong signature. So only the origin, the status and the error code are kept.
+//! token in its response to a wrong signature. So only the status and the error code are kept.
 
 use std::error::Error;
 use std::iter;
 
+use object_store::RetryError;
 use reqwest::StatusCode;
 
 use super::bucket_url::Provider;
@@ -18,62 +19,52 @@ const CODE_BYTES_MAX: usize = 64;
 /// `object_store` asks these for credentials if the environment has none.
 const METADATA_SERVERS: [&str; 2] = ["http://169.254.169.254", "http://metadata.google.internal"];
 
-/// A request that failed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum StoreError {
-    #[error("no response from {origin}: {cause}")]
-    NoResponse { origin: String, cause: String },
-    #[error("{origin} responds with {status}{}", code.as_ref().map(|code| format!(" ({code})")).unwrap_or_default())]
-    Rejected {
-        origin: String,
-        status: StatusCode,
-        code: Option<String>,
-    },
+/// The response of a store that reports an error.
+struct Rejection {
+    status: StatusCode,
+    code: Option<String>,
 }
 
-impl StoreError {
-    /// The error in a response. `None` for a success, and for a file that does not exist.
-    pub(super) fn of_response(origin: &str, status: StatusCode, body: &[u8]) -> Option<Self> {
-        if status.is_success() {
-            return None;
-        }
-        let error = Self::Rejected {
-            origin: origin.to_owned(),
-            status,
-            code: error_code(&String::from_utf8_lossy(body)),
-        };
-        (status != StatusCode::NOT_FOUND || error.has_code(&MISSING_BUCKET)).then_some(error)
-    }
-
-    /// Whether the same request may succeed later.
-    pub(super) fn is_transient(&self) -> bool {
-        match self {
-            Self::NoResponse { .. } => true,
-            Self::Rejected { status, .. } => {
-                status.is_server_error()
-                    || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(status)
-            }
-        }
+impl Rejection {
+    /// `None` if the request got no response.
+    fn of(request: &RetryError) -> Option<Self> {
+        Some(Self {
+            status: request.status()?,
+            code: request.body().and_then(error_code),
+        })
     }
 
     fn has_code(&self, codes: &[&str]) -> bool {
-        matches!(self, Self::Rejected { code: Some(code), .. } if codes.contains(&code.as_str()))
+        self.code
+            .as_deref()
+            .is_some_and(|code| codes.contains(&code))
+    }
+
+    fn reason(&self) -> String {
+        match &self.code {
+            Some(code) => format!("the store responds with {} ({code})", self.status),
+            None => format!("the store responds with {}", self.status),
+        }
     }
 
     fn hint(&self, provider: Provider) -> Option<&'static str> {
-        let (Self::NoResponse { origin, .. } | Self::Rejected { origin, .. }) = self;
-        if METADATA_SERVERS.contains(&origin.as_str()) {
-            return Some(credentials_hint(provider));
-        }
-        match self {
-            Self::NoResponse { .. } => Some(endpoint_hint(provider)),
-            _ if self.has_code(&MISSING_BUCKET) => {
-                Some("check the name of the bucket, or create it; oprc does not create buckets")
-            }
-            _ if self.has_code(&WRONG_REGION) => Some("set AWS_REGION to the region of the bucket"),
-            Self::Rejected { .. } => (!self.is_transient()).then(|| credentials_hint(provider)),
+        let is_transient = self.status.is_server_error()
+            || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&self.status);
+        if self.has_code(&MISSING_BUCKET) {
+            Some("check the name of the bucket, or create it; oprc does not create buckets")
+        } else if self.has_code(&WRONG_REGION) {
+            Some("set AWS_REGION to the region of the bucket")
+        } else {
+            (!is_transient).then(|| credentials_hint(provider))
         }
     }
+}
+
+/// Whether the error says that a file does not exist. The library reports a missing bucket in the same way.
+pub(super) fn is_missing_file(error: &object_store::Error) -> bool {
+    let rejection = failed_request(error).and_then(Rejection::of);
+    matches!(error, object_store::Error::NotFound { .. })
+        && !rejection.is_some_and(|rejection| rejection.has_code(&MISSING_BUCKET))
 }
 
 /// The failure of `operation`, such as "cannot read FILE". `default_hint` is for errors other than a failed request.
@@ -83,23 +74,40 @@ pub(super) fn failure(
     error: &object_store::Error,
     default_hint: Option<&'static str>,
 ) -> Failure {
-    let first: &(dyn Error + 'static) = error;
-    let mut sources = iter::successors(Some(first), |&error| error.source());
-    let known = sources.find_map(|source| source.downcast_ref::<StoreError>());
-    let cause = innermost(first);
-    let reason = if cause.is::<serde_json::Error>() {
-        // its message can quote the text
-        "the credentials are not the expected JSON document".to_owned()
-    } else {
-        cause.to_string()
+    let request = failed_request(error);
+    let cause = innermost(error);
+    let (reason, hint) = match request.and_then(Rejection::of) {
+        Some(rejection) => (rejection.reason(), rejection.hint(provider)),
+        None if request.is_some_and(is_for_credentials) => (
+            format!("the environment has no credentials, and the machine has no identity: {cause}"),
+            Some(credentials_hint(provider)),
+        ),
+        None if request.is_some() => (cause.to_string(), Some(endpoint_hint(provider))),
+        // The message of a JSON error can quote the text.
+        None if cause.is::<serde_json::Error>() => (
+            "the credentials are not the expected JSON document".to_owned(),
+            default_hint,
+        ),
+        None => (cause.to_string(), default_hint),
     };
     Failure::ObjectStore {
         message: format!("{operation}: {reason}"),
-        hint: match known {
-            Some(known) => known.hint(provider),
-            None => default_hint,
-        },
+        hint,
     }
+}
+
+fn failed_request(error: &object_store::Error) -> Option<&RetryError> {
+    let first: &(dyn Error + 'static) = error;
+    iter::successors(Some(first), |&error| error.source())
+        .find_map(|source| source.downcast_ref::<RetryError>())
+}
+
+/// Whether the request went to a metadata server. The library shows the URL only in its message.
+fn is_for_credentials(request: &RetryError) -> bool {
+    let message = request.to_string();
+    METADATA_SERVERS
+        .iter()
+        .any(|server| message.contains(server))
 }
 
 /// The content of `<Code>` in an error document. All three providers use this element.
@@ -137,27 +145,27 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn rejection(status: StatusCode, code: &str) -> Option<StoreError> {
+    fn rejection(status: u16, code: &str) -> Rejection {
         let body = format!("<Error><Code>{code}</Code><Token>hidden</Token></Error>");
-        StoreError::of_response("http://store", status, body.as_bytes())
+        Rejection {
+            status: StatusCode::from_u16(status).unwrap(),
+            code: error_code(&body),
+        }
     }
 
     #[test]
-    fn missing_file_is_no_error_but_a_missing_bucket_is() {
-        assert!(rejection(StatusCode::NOT_FOUND, "NoSuchKey").is_none());
-        assert!(rejection(StatusCode::OK, "NoSuchBucket").is_none());
-        let error = rejection(StatusCode::NOT_FOUND, "ContainerNotFound").unwrap();
+    fn reason_has_only_status_and_code() {
         assert_eq!(
-            error.to_string(),
-            "http://store responds with 404 Not Found (ContainerNotFound)"
+            rejection(404, "ContainerNotFound").reason(),
+            "the store responds with 404 Not Found (ContainerNotFound)"
         );
     }
 
     #[test]
-    fn only_overload_and_faults_of_the_store_are_transient() {
-        for (status, is_transient) in [(301, false), (403, false), (429, true), (503, true)] {
-            let error = rejection(StatusCode::from_u16(status).unwrap(), "Code").unwrap();
-            assert_eq!(error.is_transient(), is_transient, "{status}");
+    fn overload_and_faults_of_the_store_have_no_hint() {
+        for (status, has_hint) in [(400, true), (403, true), (429, false), (503, false)] {
+            let hint = rejection(status, "Code").hint(Provider::S3);
+            assert_eq!(hint.is_some(), has_hint, "{status}");
         }
     }
 

@@ -4,7 +4,7 @@
 //!
 //! ```toml
 //! base64 = "0.22"
-//! reqwest = "0.12"
+//! reqwest = "0.13"
 //! serde = { version = "1", features = ["derive"] }
 //! serde_json = "1"
 //! tokio = { version = "1", features = ["time"] }

@@ -13,8 +13,6 @@ use super::jwks::KeySet;
 use super::test_issuer::{TestIssuer, claims, config, encode, key_set};
 use super::verifier::verify_uncached;
 
-const NOW_MS: u64 = 1_500_000;
-
 /// The key set of an issuer, and a valid token.
 struct SignedToken {
     key_set: String,
@@ -40,7 +38,7 @@ fn test_config() -> JwtConfig {
 
 fn is_accepted(token: &str, key_set: &[u8]) -> bool {
     let keys = KeySet::parse(key_set);
-    keys.is_ok_and(|keys| verify_uncached(token, &keys, &test_config(), NOW_MS).is_ok())
+    keys.is_ok_and(|keys| verify_uncached(token, &keys, &test_config()).is_ok())
 }
 
 proptest! {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::{ArcSwapOption, Guard};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::jwks::{KEY_SET_BYTES_MAX, KeySet};
 use super::jwks_fetcher::JwksFetcher;
 use super::key_source::KeySource;
 use super::load_error::IssuerKeysError;
-use super::refresh_limit::OnDemandRefreshes;
 use crate::file_watcher::{LastError, reload_on_change};
 
 /// Pause after a failed download without any keys.
@@ -24,6 +24,17 @@ pub(super) const RETRY_WITH_KEYS: Duration = Duration::from_secs(30);
 /// issuer could keep a revoked key valid.
 pub(super) const AGE_MAX: Duration = Duration::from_hours(24);
 
+/// Minimum time between two refreshes on demand. Anyone can make up a token that names an unknown key.
+const ON_DEMAND_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What the last downloads have left.
+#[derive(Default)]
+struct Downloads {
+    succeeded_at: Option<Instant>,
+    demanded_at: Option<Instant>,
+    last_error: LastError,
+}
+
 /// The keys of a JWT issuer.
 pub(super) struct IssuerKeys {
     source: KeySource,
@@ -31,7 +42,8 @@ pub(super) struct IssuerKeys {
     current: ArcSwapOption<KeySet>,
     /// `None` if the source is a file.
     fetcher: Option<JwksFetcher>,
-    refreshes: OnDemandRefreshes,
+    /// Locked during a download, so that they do not overlap.
+    downloads: Mutex<Downloads>,
 }
 
 impl IssuerKeys {
@@ -45,12 +57,11 @@ impl IssuerKeys {
             KeySource::File(_) => None,
             KeySource::Url(url) => Some(JwksFetcher::new(url.clone())?),
         };
-        let refreshes = OnDemandRefreshes::new();
         let keys = Self {
             source,
             current: ArcSwapOption::empty(),
             fetcher,
-            refreshes,
+            downloads: Mutex::default(),
         };
         if let KeySource::File(path) = &keys.source {
             keys.reload_file(path)?;
@@ -72,16 +83,28 @@ impl IssuerKeys {
         self.current.load()
     }
 
-    /// Refreshes the keys at once, unless this happened recently. Returns whether it succeeded in time or
-    /// failed; the caller has to look at the keys again. A file is polled anyway, so this returns `false`.
-    pub(super) async fn refresh_now(&self) -> bool {
-        self.fetcher.is_some() && self.refreshes.request().await
+    /// Refreshes the keys at once, unless a request has done so recently. Waits for a download in progress. A file is polled anyway.
+    pub(super) async fn refresh_now(&self) {
+        let Some(fetcher) = &self.fetcher else { return };
+        let mut downloads = self.downloads.lock().await;
+        if downloads
+            .demanded_at
+            .is_none_or(|at| at.elapsed() >= ON_DEMAND_INTERVAL)
+        {
+            downloads.demanded_at = Some(Instant::now());
+            self.download(fetcher, &mut downloads).await;
+        }
     }
 
     /// Keeps the keys up to date, forever.
     pub(super) async fn refresh_forever(self: Arc<Self>) {
         match (&self.source, &self.fetcher) {
-            (KeySource::Url(_), Some(fetcher)) => self.fetch_forever(fetcher).await,
+            (KeySource::Url(_), Some(fetcher)) => loop {
+                let pause = self
+                    .download(fetcher, &mut *self.downloads.lock().await)
+                    .await;
+                sleep(pause).await;
+            },
             (KeySource::File(path), _) => {
                 let keys = self.clone();
                 let path = path.clone();
@@ -143,29 +166,21 @@ impl IssuerKeys {
         self.current.store(Some(Arc::new(keys)));
     }
 
-    async fn fetch_forever(&self, fetcher: &JwksFetcher) {
-        let mut last_error = LastError::default();
-        let mut fetched_at = Instant::now();
-        let mut was_requested = false;
-        loop {
-            let pause = match fetcher.fetch().await {
-                Ok(response) => {
-                    if last_error.clear() {
-                        tracing::info!("the keys of the JWT issuer are available again");
-                    }
-                    self.replace(response.keys);
-                    fetched_at = Instant::now();
-                    response.fresh_for
+    /// Downloads the keys once. Returns the pause before the next download.
+    async fn download(&self, fetcher: &JwksFetcher, downloads: &mut Downloads) -> Duration {
+        match fetcher.fetch().await {
+            Ok(response) => {
+                if downloads.last_error.clear() {
+                    tracing::info!("the keys of the JWT issuer are available again");
                 }
-                Err(error) => self.handle_failure(&error, &mut last_error, fetched_at.elapsed()),
-            };
-            if was_requested {
-                self.refreshes.complete();
+                self.replace(response.keys);
+                downloads.succeeded_at = Some(Instant::now());
+                response.fresh_for
             }
-            was_requested = tokio::select! {
-                () = sleep(pause) => false,
-                () = self.refreshes.requested() => true,
-            };
+            Err(error) => {
+                let age = downloads.succeeded_at.map(|at| at.elapsed());
+                self.handle_failure(&error, &mut downloads.last_error, age.unwrap_or_default())
+            }
         }
     }
 

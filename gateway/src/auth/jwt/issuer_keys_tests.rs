@@ -137,7 +137,7 @@ fn keys_that_cannot_be_refreshed_are_dropped_after_a_day() {
     );
     jwt.keys
         .replace(KeySet::parse(key_set(&[&issuer]).to_string().as_bytes()).unwrap());
-    let verify = || jwt.verify(&issuer.sign(&claims()), 1_500_000).map(drop);
+    let verify = || jwt.verify(&issuer.sign(&claims())).map(drop);
     assert_eq!(
         jwt.keys
             .handle_failure(&error, &mut last_error, AGE_MAX / 2),

@@ -1,14 +1,12 @@
 //! The key set of an issuer (JWKS, RFC 7517), and the choice of the key for a token.
 
-use std::str::FromStr as _;
-
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::Algorithm::{ES256, ES384, EdDSA};
 use jsonwebtoken::crypto::rust_crypto::DEFAULT_PROVIDER;
-use jsonwebtoken::{Algorithm, DecodingKey};
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyOperations, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use oprc_types::plain_json::PlainJson;
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
+use sha2::{Digest, Sha256};
 
 /// Maximum size of a key set.
 pub(super) const KEY_SET_BYTES_MAX: usize = 1024 * 1024;
@@ -35,8 +33,8 @@ pub(super) struct VerifyingKey {
     kid: Option<String>,
     /// Algorithms that the key may be used with.
     algorithms: Vec<Algorithm>,
-    decoding_key: DecodingKey,
-    thumbprint: KeyThumbprint,
+    pub(super) decoding_key: DecodingKey,
+    pub(super) thumbprint: KeyThumbprint,
 }
 
 /// A text is not a key set.
@@ -47,22 +45,6 @@ pub struct KeySetError(#[from] serde_json::Error);
 #[derive(Deserialize)]
 struct JwksDocument {
     keys: Vec<PlainJson>,
-}
-
-/// The members of a key that matter for signatures. Which are present depends on the type of the key.
-#[derive(Debug, Deserialize)]
-struct JwkDocument {
-    kty: String,
-    kid: Option<String>,
-    alg: Option<String>,
-    #[serde(rename = "use")]
-    usage: Option<String>,
-    key_ops: Option<Vec<String>>,
-    crv: Option<String>,
-    n: Option<String>,
-    e: Option<String>,
-    x: Option<String>,
-    y: Option<String>,
 }
 
 impl KeySet {
@@ -118,74 +100,52 @@ impl KeySet {
 }
 
 impl VerifyingKey {
-    pub(super) fn decoding_key(&self) -> &DecodingKey {
-        &self.decoding_key
-    }
-
-    pub(super) fn thumbprint(&self) -> KeyThumbprint {
-        self.thumbprint
-    }
-
     /// Returns `None` for keys that are unsupported or not meant for signatures.
     fn parse(PlainJson(value): PlainJson) -> Option<Self> {
-        let document: JwkDocument = serde_json::from_value(value).ok()?;
-        let verifies = document.usage.as_deref().is_none_or(|usage| usage == "sig")
-            && document
-                .key_ops
-                .as_ref()
-                .is_none_or(|operations| operations.iter().any(|op| op == "verify"));
-        let (supported, decoding_key) = document.decoding_key().filter(|_| verifies)?;
-        let algorithms: Vec<_> = match document.alg.as_deref() {
-            None => supported.to_vec(),
-            Some(alg) => {
-                let alg = Algorithm::from_str(alg).ok()?;
-                supported
-                    .iter()
-                    .copied()
-                    .filter(|algorithm| *algorithm == alg)
-                    .collect()
+        let thumbprint = sha256(value.to_string().as_bytes());
+        let jwk: Jwk = serde_json::from_value(value).ok()?;
+        let decoding_key = DecodingKey::from_jwk(&jwk).ok()?;
+        let of_type = match (&jwk.algorithm, decoding_key.kind()) {
+            (_, DecodingKeyKind::RsaModulusExponent { n, .. })
+                if RSA_BITS.contains(&bit_length(n)) =>
+            {
+                AlgorithmFamily::Rsa.algorithms()
             }
+            (AlgorithmParameters::EllipticCurve(key), _) if key.curve == EllipticCurve::P256 => {
+                &[ES256]
+            }
+            (AlgorithmParameters::EllipticCurve(key), _) if key.curve == EllipticCurve::P384 => {
+                &[ES384]
+            }
+            // `jsonwebtoken` does not check the length
+            (AlgorithmParameters::OctetKeyPair(_), DecodingKeyKind::SecretOrDer(x))
+                if x.len() == ED25519_BYTES =>
+            {
+                &[EdDSA]
+            }
+            _ => return None,
         };
+        let common = jwk.common;
+        let is_named = |algorithm: &Algorithm| {
+            common
+                .key_algorithm
+                .is_none_or(|named| named.to_string().parse() == Ok(*algorithm))
+        };
+        let algorithms: Vec<_> = of_type.iter().copied().filter(is_named).collect();
         // this checks that the coordinates are a point on the curve
         (DEFAULT_PROVIDER.verifier_factory)(algorithms.first()?, &decoding_key).ok()?;
-        let thumbprint = sha256(format!("{document:?}").as_bytes());
-        Some(Self {
-            kid: document.kid,
+        let verifies = common
+            .public_key_use
+            .is_none_or(|usage| usage == PublicKeyUse::Signature)
+            && common
+                .key_operations
+                .is_none_or(|operations| operations.contains(&KeyOperations::Verify));
+        verifies.then_some(Self {
+            kid: common.key_id,
             algorithms,
             decoding_key,
             thumbprint,
         })
-    }
-}
-
-impl JwkDocument {
-    /// Returns the key, and the algorithms that keys of its type support.
-    fn decoding_key(&self) -> Option<(&'static [Algorithm], DecodingKey)> {
-        use Algorithm::{ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512};
-        let x = self.x.as_deref();
-        let y = self.y.as_deref();
-        match (self.kty.as_str(), self.crv.as_deref()) {
-            ("RSA", _) => {
-                let n = decode(self.n.as_deref()?)?;
-                let e = decode(self.e.as_deref()?)?;
-                let key = DecodingKey::from_rsa_raw_components(&n, &e);
-                let algorithms = &[RS256, RS384, RS512, PS256, PS384, PS512][..];
-                RSA_BITS
-                    .contains(&bit_length(&n))
-                    .then_some((algorithms, key))
-            }
-            ("EC", Some("P-256")) => {
-                Some((&[ES256], DecodingKey::from_ec_components(x?, y?).ok()?))
-            }
-            ("EC", Some("P-384")) => {
-                Some((&[ES384], DecodingKey::from_ec_components(x?, y?).ok()?))
-            }
-            // `jsonwebtoken` does not check the length
-            ("OKP", Some("Ed25519")) if decode(x?)?.len() == ED25519_BYTES => {
-                Some((&[EdDSA], DecodingKey::from_ed_components(x?).ok()?))
-            }
-            _ => None,
-        }
     }
 }
 
@@ -195,10 +155,6 @@ fn bit_length(number: &[u8]) -> usize {
     let rest = &number[zeros..];
     rest.first()
         .map_or(0, |first| rest.len() * 8 - first.leading_zeros() as usize)
-}
-
-fn decode(text: &str) -> Option<Vec<u8>> {
-    URL_SAFE_NO_PAD.decode(text).ok()
 }
 
 fn sha256(text: &[u8]) -> [u8; 32] {

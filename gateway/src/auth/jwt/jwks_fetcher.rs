@@ -11,9 +11,9 @@ use reqwest::{Client, StatusCode, Url};
 
 use super::jwks::{KEY_SET_BYTES_MAX, KeySet};
 use super::load_error::IssuerKeysError;
-use super::refresh_limit::FETCH_TIMEOUT;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits of the time for which keys are fresh, whatever the issuer's `Cache-Control` says.
 const FRESH_MIN: Duration = Duration::from_mins(1);
 const FRESH_MAX: Duration = Duration::from_hours(24);
@@ -34,15 +34,13 @@ pub(super) struct FetchedKeys {
 
 impl JwksFetcher {
     pub(super) fn new(url: Url) -> Result<Self, IssuerKeysError> {
-        let mut builder = Client::builder()
+        let tls =
+            https_client_config().map_err(|error| IssuerKeysError::Client(error.to_string()))?;
+        let builder = Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(FETCH_TIMEOUT)
-            .redirect(Policy::none());
-        if url.scheme() == "https" {
-            let tls = https_client_config()
-                .map_err(|error| IssuerKeysError::Client(error.to_string()))?;
-            builder = builder.use_preconfigured_tls(tls);
-        }
+            .redirect(Policy::none())
+            .use_preconfigured_tls(tls);
         // a proxy could not reach servers on this machine
         let is_local = url.host_str().is_some_and(is_loopback);
         let builder = if is_local {

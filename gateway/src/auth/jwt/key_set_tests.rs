@@ -8,9 +8,9 @@ use jsonwebtoken::{Algorithm, EncodingKey};
 use serde_json::{Value, json};
 
 use super::jwks::KeySet;
-use super::test_issuer::{TestIssuer, claims, config, encode, key_set, rsa_der};
+use super::test_issuer::{START_S, TestIssuer, claims, config, encode, key_set, rsa_der};
 use super::verifier::{TOKEN_BYTES_MAX, verify_uncached};
-use super::verifier_tests::{NOW_MS, set, test_config};
+use super::verifier_tests::{set, test_config};
 use super::*;
 
 #[test]
@@ -24,7 +24,7 @@ fn key_is_found_by_its_id_or_if_it_is_the_only_one() {
         )
     };
     let rejection = |token: &str, issuers: &[&TestIssuer]| {
-        verify_uncached(token, &set(issuers), &test_config(), NOW_MS).map(drop)
+        verify_uncached(token, &set(issuers), &test_config()).map(drop)
     };
     assert_eq!(rejection(&b.sign(&claims()), &[&a, &b, &ed]), Ok(()));
     assert_eq!(
@@ -110,7 +110,7 @@ fn unsupported_keys_are_ignored() {
     for algorithm in [Algorithm::RS256, Algorithm::PS512] {
         let token = TestIssuer::new("a", algorithm).sign(&claims());
         assert!(
-            verify_uncached(&token, &any_algorithm, &test_config(), NOW_MS).is_ok(),
+            verify_uncached(&token, &any_algorithm, &test_config()).is_ok(),
             "{algorithm:?}"
         );
     }
@@ -132,23 +132,20 @@ fn cached_token_is_valid_until_it_expires_or_its_key_is_revoked() {
     let [a, b] = ["a", "b"].map(|kid| TestIssuer::new(kid, Algorithm::ES256));
     let jwt = JwtVerifier::new(test_config()).unwrap();
     let token = a.sign(&claims());
-    assert_eq!(
-        jwt.verify(&token, NOW_MS).unwrap_err(),
-        JwtRejection::NoKeys
-    );
+    assert_eq!(jwt.verify(&token).unwrap_err(), JwtRejection::NoKeys);
     jwt.keys.replace(set(&[&a]));
-    let verified = jwt.verify(&token, NOW_MS).unwrap();
+    let verified = jwt.verify(&token).unwrap();
     assert!(
-        Arc::ptr_eq(&verified, &jwt.verify(&token, NOW_MS + 1).unwrap()),
+        Arc::ptr_eq(&verified, &jwt.verify(&token).unwrap()),
         "it is cached"
     );
     // another key in the set does not invalidate the cache
     jwt.keys.replace(set(&[&b, &a]));
-    assert!(Arc::ptr_eq(&verified, &jwt.verify(&token, NOW_MS).unwrap()));
-    assert_eq!(jwt.revalidate(&verified, 2_029_999), Ok(()));
-    for late in [2_030_000, u64::MAX] {
+    assert!(Arc::ptr_eq(&verified, &jwt.verify(&token).unwrap()));
+    let expires_at_ms = (*START_S + 86_400 + 30) * 1_000;
+    assert_eq!(jwt.revalidate(&verified, expires_at_ms - 1), Ok(()));
+    for late in [expires_at_ms, u64::MAX] {
         assert_eq!(jwt.revalidate(&verified, late), Err(JwtRejection::Expired));
-        assert_eq!(jwt.verify(&token, late).unwrap_err(), JwtRejection::Expired);
     }
     for keys in [
         set(&[&b]),
@@ -156,38 +153,14 @@ fn cached_token_is_valid_until_it_expires_or_its_key_is_revoked() {
         set(&[]),
     ] {
         jwt.keys.replace(keys);
-        assert_eq!(
-            jwt.revalidate(&verified, NOW_MS),
-            Err(JwtRejection::UnknownKey)
-        );
-        assert!(jwt.verify(&token, NOW_MS).is_err());
+        assert_eq!(jwt.revalidate(&verified, 0), Err(JwtRejection::UnknownKey));
+        assert!(jwt.verify(&token).is_err());
     }
     // one byte above the maximum length
     assert_eq!(
-        jwt.verify(&"a".repeat(TOKEN_BYTES_MAX + 1), NOW_MS)
-            .unwrap_err(),
+        jwt.verify(&"a".repeat(TOKEN_BYTES_MAX + 1)).unwrap_err(),
         JwtRejection::TooLong
     );
-}
-
-#[test]
-fn refresh_is_needed_only_for_an_unknown_key() {
-    let [a, b] = ["a", "b"].map(|kid| TestIssuer::new(kid, Algorithm::ES256));
-    let jwt = JwtVerifier::new(test_config()).unwrap();
-    assert!(
-        !jwt.has_unknown_key(&a.sign(&claims())),
-        "the first keys load anyway"
-    );
-    jwt.keys.replace(set(&[&a]));
-    assert!(jwt.has_unknown_key(&b.sign(&claims())));
-    assert!(
-        jwt.has_unknown_key(&b.sign_with_header(&json!({ "alg": "ES256" }), &claims())),
-        "its key may be new"
-    );
-    assert!(!jwt.has_unknown_key(&a.sign(&claims())));
-    assert!(!jwt.has_unknown_key("a.b.c"));
-    let long = json!({ "sub": "x".repeat(TOKEN_BYTES_MAX) });
-    assert!(!jwt.has_unknown_key(&b.sign(&long)));
 }
 
 #[test]
@@ -211,7 +184,7 @@ fn changed_key_file_is_reloaded_unless_invalid() {
     let [a, b] = ["a", "b"].map(|kid| TestIssuer::new(kid, Algorithm::ES256));
     write(&a);
     let jwt = open().unwrap();
-    let is_accepted = |issuer: &TestIssuer| jwt.verify(&issuer.sign(&claims()), NOW_MS).is_ok();
+    let is_accepted = |issuer: &TestIssuer| jwt.verify(&issuer.sign(&claims())).is_ok();
     assert!(is_accepted(&a) && !jwt.keys.reload_file(&path).unwrap());
     write(&b);
     assert!(jwt.keys.reload_file(&path).unwrap() && !jwt.keys.reload_file(&path).unwrap());

@@ -99,14 +99,17 @@ pub(crate) fn key_set(issuers: &[&TestIssuer]) -> Value {
     json!({ "keys": issuers.iter().map(|issuer| issuer.jwk()).collect::<Vec<_>>() })
 }
 
-/// Claims that are valid from 1,000 s to 2,000 s after the epoch.
+/// When the tests began, in seconds since the Unix epoch.
+pub(crate) static START_S: LazyLock<u64> = LazyLock::new(jsonwebtoken::get_current_timestamp);
+
+/// Claims that are valid for a day.
 pub(crate) fn claims() -> Value {
     json!({
         "iss": "https://issuer.example",
         "aud": ["other", "oprc"],
         "sub": "alice",
-        "exp": 2_000,
-        "nbf": 1_000,
+        "exp": *START_S + 86_400,
+        "nbf": *START_S,
         "scope": "openid read:Counter invoke",
     })
 }

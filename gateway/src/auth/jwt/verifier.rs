@@ -4,23 +4,65 @@
 
 use std::sync::Arc;
 
-use jsonwebtoken::crypto;
-use oprc_types::access::Scopes;
+use jsonwebtoken::errors::{Error, ErrorKind};
+use jsonwebtoken::{Validation, decode, decode_header};
+use oprc_types::access::{JWT_CALLER_PREFIX, Scopes};
+use oprc_types::clock::now_ms;
+use oprc_types::plain_json::PlainJson;
 use oprc_types::rate_limits::RateLimits;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quick_cache::sync::Cache;
-use sha2::{Digest as _, Sha256};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
 
 use super::config::JwtConfig;
 use super::issuer_keys::IssuerKeys;
 use super::jwks::{KeySet, KeyThumbprint};
 use super::load_error::IssuerKeysError;
-use super::rejection::JwtRejection;
-use super::{claims, token};
 
 /// Maximum length of a token.
 pub(super) const TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Maximum of cached tokens.
 const CACHED_TOKENS_MAX: usize = 4_096;
+/// Tolerated difference between the clocks of issuer and gateway, in seconds.
+const LEEWAY_S: u64 = 30;
+/// Maximum length of a subject (`OpenID` Connect Core, section 2).
+const SUBJECT_BYTES_MAX: usize = 255;
+/// Characters that are encoded in caller names, because they could forge an entry in a list or a log.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+/// Accepted values of `typ`, if present: plain JWTs and access tokens. Issuers sign other tokens with the
+/// same keys, such as logout tokens.
+const TYPES: [&str; 2] = ["jwt", "at+jwt"];
+
+/// Why a JWT is rejected. The reason goes to the log, not to the client.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum JwtRejection {
+    /// The only reason that is not a fault of the token.
+    #[error("the issuer's keys are not loaded")]
+    NoKeys,
+    #[error("it exceeds the maximum length")]
+    TooLong,
+    #[error("its type or an extension is not supported")]
+    Kind,
+    #[error("the issuer has no key with its key id and algorithm")]
+    UnknownKey,
+    #[error("it has expired")]
+    Expired,
+    #[error("its subject is missing or longer than 255 bytes")]
+    Subject,
+    /// Its form, its signature or a registered claim.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<Error> for JwtRejection {
+    fn from(error: Error) -> Self {
+        match error.kind() {
+            ErrorKind::ExpiredSignature => Self::Expired,
+            _ => Self::Invalid(error.to_string()),
+        }
+    }
+}
 
 /// A token that was valid when it was verified.
 #[derive(Debug)]
@@ -71,47 +113,43 @@ impl JwtVerifier {
         self.keys.clone().refresh_forever().await;
     }
 
-    /// Verifies a token at `now_ms`.
+    /// Verifies a token. If the issuer may have a new key for it, refreshes the keys and tries again.
     ///
     /// # Errors
     /// [`JwtRejection`].
-    pub(crate) fn verify(
+    pub(crate) async fn verify_or_refresh(
         &self,
         text: &str,
-        now_ms: u64,
     ) -> Result<Arc<VerifiedToken>, JwtRejection> {
-        if let Some(result) = self.known_result(text, now_ms) {
-            return result;
+        match self.verify(text) {
+            // a token without a key id may be signed by a key that has replaced the only one
+            Err(JwtRejection::Invalid(_))
+                if decode_header(text).is_ok_and(|header| header.kid.is_none()) => {}
+            Err(JwtRejection::UnknownKey) => {}
+            result => return result,
+        }
+        self.keys.refresh_now().await;
+        self.verify(text)
+    }
+
+    /// Verifies a token with the present keys.
+    pub(super) fn verify(&self, text: &str) -> Result<Arc<VerifiedToken>, JwtRejection> {
+        if text.len() > TOKEN_BYTES_MAX {
+            return Err(JwtRejection::TooLong);
+        }
+        let digest: [u8; 32] = Sha256::digest(text).into();
+        if let Some(cached) = self.cache.get(&digest)
+            && self.revalidate(&cached, now_ms()).is_ok()
+        {
+            return Ok(cached);
         }
         let keys = self.keys.current();
         let keys = keys.as_ref().ok_or(JwtRejection::NoKeys)?;
-        let verified = Arc::new(verify_uncached(text, keys, &self.config, now_ms)?);
-        self.cache.insert(digest(text), verified.clone());
+        let verified = Arc::new(verify_uncached(text, keys, &self.config)?);
+        // `jsonwebtoken` compares whole seconds, and so accepts a token for which a stream has already ended
+        self.revalidate(&verified, now_ms())?;
+        self.cache.insert(digest, verified.clone());
         Ok(verified)
-    }
-
-    /// Returns the result of [`Self::verify`] if it is known without checking a signature.
-    pub(crate) fn known_result(
-        &self,
-        text: &str,
-        now_ms: u64,
-    ) -> Option<Result<Arc<VerifiedToken>, JwtRejection>> {
-        if text.len() > TOKEN_BYTES_MAX {
-            return Some(Err(JwtRejection::TooLong));
-        }
-        let keys = self.keys.current();
-        let Some(keys) = keys.as_ref() else {
-            return Some(Err(JwtRejection::NoKeys));
-        };
-        let cached = self
-            .cache
-            .get(&digest(text))
-            .filter(|cached| keys.contains(&cached.signed_by))?;
-        Some(if now_ms < cached.expires_at_ms {
-            Ok(cached)
-        } else {
-            Err(JwtRejection::Expired)
-        })
     }
 
     /// Checks that a verified token is still valid at `now_ms`.
@@ -131,56 +169,69 @@ impl JwtVerifier {
             Some(_) => Ok(()),
         }
     }
-
-    /// Refreshes the issuer's keys if a rejected token could become valid by that. Returns whether to verify
-    /// it again.
-    pub(crate) async fn refresh_keys_for(&self, text: &str) -> bool {
-        self.has_unknown_key(text) && self.keys.refresh_now().await
-    }
-
-    /// Returns whether the key of a token may be missing in the current key set.
-    pub(crate) fn has_unknown_key(&self, text: &str) -> bool {
-        let keys = self.keys.current();
-        let Some(keys) = keys.as_ref().filter(|_| text.len() <= TOKEN_BYTES_MAX) else {
-            return false;
-        };
-        // a token without a key id may be signed by a new key
-        token::parse(text).is_ok_and(|token| {
-            token.kid.is_none() || keys.find(token.kid.as_deref(), token.algorithm).is_none()
-        })
-    }
 }
 
-fn digest(text: &str) -> [u8; 32] {
-    Sha256::digest(text.as_bytes()).into()
-}
-
-/// Verifies signature and claims of a token.
+/// Verifies signature and claims of a token. The key set has no symmetric keys, so only the issuer can have signed it.
 pub(super) fn verify_uncached(
     text: &str,
     keys: &KeySet,
     config: &JwtConfig,
-    now_ms: u64,
 ) -> Result<VerifiedToken, JwtRejection> {
-    let token = token::parse(text)?;
-    let key = keys
-        .find(token.kid.as_deref(), token.algorithm)
-        .ok_or(JwtRejection::UnknownKey)?;
-    let is_valid = crypto::verify(
-        token.signature,
-        token.message.as_bytes(),
-        key.decoding_key(),
-        token.algorithm,
-    );
-    if !is_valid.unwrap_or(false) {
-        return Err(JwtRejection::Signature);
+    let header = decode_header(text)?;
+    let typ = header
+        .typ
+        .as_deref()
+        .unwrap_or(TYPES[0])
+        .to_ascii_lowercase();
+    let has_extension = header.crit.is_some() || header.enc.is_some() || header.zip.is_some();
+    if has_extension || !TYPES.contains(&typ.trim_start_matches("application/")) {
+        return Err(JwtRejection::Kind);
     }
-    let claims = claims::parse(&token::payload(token.message)?, config, now_ms)?;
+    let key = keys
+        .find(header.kid.as_deref(), header.alg)
+        .ok_or(JwtRejection::UnknownKey)?;
+    let mut validation = Validation::new(header.alg);
+    validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+    validation.set_issuer(&[&config.issuer]);
+    validation.set_audience(&[&config.audience]);
+    validation.validate_nbf = true;
+    validation.leeway = LEEWAY_S;
+    let PlainJson(claims) = decode(text, &key.decoding_key, &validation)?.claims;
+
+    let subject = find(&claims, &config.subject_claim).and_then(Value::as_str);
+    let subject = subject.filter(|name| (1..=SUBJECT_BYTES_MAX).contains(&name.len()));
+    let subject = utf8_percent_encode(subject.ok_or(JwtRejection::Subject)?, ESCAPED);
+    let scopes = texts(find(&claims, &config.scopes_claim)).flat_map(str::split_ascii_whitespace);
+    let scopes = scopes.filter_map(|scope| scope.strip_prefix(config.scope_prefix.as_str()));
+    #[allow(
+        clippy::cast_sign_loss,
+        reason = "it is in the future, and the cast saturates"
+    )]
+    let expires_at_ms = (claims["exp"].as_f64().unwrap_or_default() * 1_000.0) as u64;
     Ok(VerifiedToken {
-        caller: claims.caller,
-        scopes: Arc::new(claims.scopes),
+        caller: format!("{JWT_CALLER_PREFIX}{subject}"),
+        scopes: Arc::new(Scopes::from_words(scopes)),
         rate_limits: config.rate_limits,
-        expires_at_ms: claims.expires_at_ms,
-        signed_by: key.thumbprint(),
+        expires_at_ms: expires_at_ms.saturating_add(LEEWAY_S * 1_000),
+        signed_by: key.thumbprint,
+    })
+}
+
+/// The texts in a claim that is either a text or an array.
+fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
+    let values = match claim {
+        Some(Value::Array(values)) => values.as_slice(),
+        Some(value) => std::slice::from_ref(value),
+        None => &[],
+    };
+    values.iter().filter_map(Value::as_str)
+}
+
+/// Finds the claim with the name `path`, or else the nested claim at this path of names separated by dots.
+/// The names may contain dots themselves.
+fn find<'c>(claims: &'c Value, path: &str) -> Option<&'c Value> {
+    claims.get(path).or_else(|| {
+        let (outer, inner) = path.split_once('.')?;
+        find(claims.get(outer)?, inner)
     })
 }

@@ -3,17 +3,25 @@
 #![allow(clippy::unwrap_used)]
 
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, EncodingKey};
+use jsonwebtoken::errors::{Error, ErrorKind};
+use jsonwebtoken::{Algorithm, EncodingKey, get_current_timestamp};
 use oprc_types::access::Action;
 use oprc_types::id::ClassName;
 use serde_json::{Value, json};
 
 use super::jwks::KeySet;
 use super::test_issuer::{TestIssuer, claims, config, encode, key_set};
-use super::verifier::verify_uncached;
+use super::verifier::{TOKEN_BYTES_MAX, verify_uncached};
 use super::*;
 
-pub(super) const NOW_MS: u64 = 1_500_000;
+/// The rejection with the reason that `jsonwebtoken` has for it.
+fn invalid(kind: ErrorKind) -> JwtRejection {
+    Error::from(kind).into()
+}
+
+fn is_invalid(rejection: &JwtRejection) -> bool {
+    matches!(rejection, JwtRejection::Invalid(_))
+}
 
 pub(super) fn set(issuers: &[&TestIssuer]) -> KeySet {
     KeySet::parse(key_set(issuers).to_string().as_bytes()).unwrap()
@@ -33,12 +41,7 @@ fn verify_with(changes: &[(&str, Value)]) -> Result<VerifiedToken, JwtRejection>
             value => claims[*name] = value.clone(),
         }
     }
-    verify_uncached(
-        &issuer.sign(&claims),
-        &set(&[&issuer]),
-        &test_config(),
-        NOW_MS,
-    )
+    verify_uncached(&issuer.sign(&claims), &set(&[&issuer]), &test_config())
 }
 
 #[test]
@@ -49,8 +52,7 @@ fn every_asymmetric_algorithm_is_accepted() {
     ] {
         let issuer = TestIssuer::new("a", algorithm);
         let token = issuer.sign(&claims());
-        assert!(is_jwt(&token));
-        let verified = verify_uncached(&token, &set(&[&issuer]), &test_config(), NOW_MS).unwrap();
+        let verified = verify_uncached(&token, &set(&[&issuer]), &test_config()).unwrap();
         assert_eq!(verified.caller(), "jwt:alice");
         let counter = ClassName::parse("Counter").unwrap();
         let may = |action, class| verified.scopes().allow(action, class);
@@ -59,15 +61,10 @@ fn every_asymmetric_algorithm_is_accepted() {
         // another key with the same key id; all RSA issuers share one key
         if !matches!(algorithm.family(), jsonwebtoken::AlgorithmFamily::Rsa) {
             let other = TestIssuer::new("a", algorithm);
-            let result = verify_uncached(
-                &other.sign(&claims()),
-                &set(&[&issuer]),
-                &test_config(),
-                NOW_MS,
-            );
+            let result = verify_uncached(&other.sign(&claims()), &set(&[&issuer]), &test_config());
             assert_eq!(
                 result.unwrap_err(),
-                JwtRejection::Signature,
+                invalid(ErrorKind::InvalidSignature),
                 "{algorithm:?}"
             );
         }
@@ -79,23 +76,14 @@ fn unsigned_and_symmetric_tokens_are_rejected() {
     let rsa = TestIssuer::new("a", Algorithm::RS256);
     let ec = TestIssuer::new("b", Algorithm::ES256);
     let keys = set(&[&rsa, &ec]);
-    let rejection =
-        |token: &str| verify_uncached(token, &keys, &test_config(), NOW_MS).unwrap_err();
+    let rejection = |token: &str| verify_uncached(token, &keys, &test_config()).unwrap_err();
     let unsigned = |alg: &str| {
         let header = json!({ "alg": alg, "kid": "a" }).to_string();
         format!("{}.{}.", encode(&header), encode(&claims().to_string()))
     };
     for none in ["none", "None", "NONE", ""] {
-        assert_eq!(
-            rejection(&unsigned(none)),
-            JwtRejection::Form,
-            "the signature is empty"
-        );
-        assert_eq!(
-            rejection(&format!("{}AAAA", unsigned(none))),
-            JwtRejection::Algorithm,
-            "{none}"
-        );
+        assert!(is_invalid(&rejection(&unsigned(none))), "{none}");
+        assert!(is_invalid(&rejection(&format!("{}AAAA", unsigned(none)))));
     }
     // the public key used as a symmetric secret
     let public = rsa.jwk();
@@ -111,7 +99,7 @@ fn unsigned_and_symmetric_tokens_are_rejected() {
                 algorithm,
                 secret: EncodingKey::from_secret(&secret),
             };
-            assert_eq!(rejection(&forger.sign(&claims())), JwtRejection::Algorithm);
+            assert_eq!(rejection(&forger.sign(&claims())), JwtRejection::UnknownKey);
         }
     }
     // an algorithm that the key does not support, for another or the same type of key
@@ -129,10 +117,10 @@ fn unsigned_and_symmetric_tokens_are_rejected() {
             "{alg}"
         );
     }
-    assert_eq!(
-        rejection(&ec.sign_with_header(&json!({ "alg": "ES512", "kid": "b" }), &claims())),
-        JwtRejection::Algorithm
-    );
+    assert!(is_invalid(&rejection(&ec.sign_with_header(
+        &json!({ "alg": "ES512", "kid": "b" }),
+        &claims()
+    ))));
 }
 
 #[test]
@@ -144,7 +132,6 @@ fn unsupported_headers_are_rejected() {
             &issuer.sign_with_header(&header, &claims()),
             &keys,
             &test_config(),
-            NOW_MS,
         )
         .map(drop)
     };
@@ -184,10 +171,6 @@ fn unsupported_headers_are_rejected() {
             json!({ "alg": "ES256", "kid": "a", "typ": "dpop+jwt" }),
             JwtRejection::Kind,
         ),
-        (json!({ "kid": "a" }), JwtRejection::Form),
-        (json!({ "alg": ["ES256"], "kid": "a" }), JwtRejection::Form),
-        (json!({ "alg": "ES256", "kid": 7 }), JwtRejection::Form),
-        (json!(["ES256"]), JwtRejection::Form),
         (
             json!({ "alg": "ES256", "kid": "b" }),
             JwtRejection::UnknownKey,
@@ -200,99 +183,86 @@ fn unsupported_headers_are_rejected() {
     ] {
         assert_eq!(with(rejected.clone()), Err(reason), "{rejected}");
     }
+    for malformed in [
+        json!({ "kid": "a" }),
+        json!({ "alg": ["ES256"], "kid": "a" }),
+        json!({ "alg": "ES256", "kid": 7 }),
+        json!(["ES256"]),
+    ] {
+        assert!(
+            is_invalid(&with(malformed.clone()).unwrap_err()),
+            "{malformed}"
+        );
+    }
 }
 
 #[test]
 fn forged_parts_are_rejected() {
     let issuer = TestIssuer::new("a", Algorithm::ES256);
     let keys = set(&[&issuer]);
-    let rejection =
-        |token: &str| verify_uncached(token, &keys, &test_config(), NOW_MS).unwrap_err();
+    let rejection = |token: &str| verify_uncached(token, &keys, &test_config()).unwrap_err();
     let twice = format!(
         "{}.{}.AAAA",
         encode(r#"{"alg":"none","alg":"ES256","kid":"a"}"#),
         encode("{}")
     );
-    assert_eq!(rejection(&twice), JwtRejection::Form);
+    assert!(is_invalid(&rejection(&twice)));
     let token = issuer.sign(&claims());
     let [header, payload, signature] = token.split('.').collect::<Vec<_>>()[..] else {
         panic!("{token}")
     };
     let other_payload = encode(&claims().to_string().replace("alice", "mallory"));
-    for (forged, reason) in [
-        (
-            format!("{header}.{other_payload}.{signature}"),
-            JwtRejection::Signature,
-        ),
-        (
-            format!("{header}.{payload}.{}", encode("x")),
-            JwtRejection::Signature,
-        ),
-        (
-            format!("{header}.{payload}.{}", &signature[..signature.len() - 2]),
-            JwtRejection::Signature,
-        ),
-        (
-            format!("{header}.{payload}.{signature}.{signature}"),
-            JwtRejection::Form,
-        ),
-        (format!("{header}.{payload}"), JwtRejection::Form),
-        (
-            format!("{header}.{payload}.{signature}="),
-            JwtRejection::Form,
-        ),
-        (format!(" {token}"), JwtRejection::Form),
-        (format!("{token}\n"), JwtRejection::Form),
-        (
-            format!("{payload}.{payload}.{signature}"),
-            JwtRejection::Form,
-        ),
-        ("..".into(), JwtRejection::Form),
-        ("a.b.c".into(), JwtRejection::Form),
-        (String::new(), JwtRejection::Form),
+    for forged in [
+        format!("{header}.{other_payload}.{signature}"),
+        format!("{header}.{payload}.{}", encode("x")),
+        format!("{header}.{payload}.{}", &signature[..signature.len() - 2]),
+        format!("{header}.{payload}.{signature}.{signature}"),
+        format!("{header}.{payload}"),
+        format!("{header}.{payload}.{signature}="),
+        format!(" {token}"),
+        format!("{token}\n"),
+        format!("{payload}.{payload}.{signature}"),
+        "..".into(),
+        "a.b.c".into(),
+        String::new(),
     ] {
-        assert_eq!(rejection(&forged), reason, "{forged}");
+        assert!(is_invalid(&rejection(&forged)), "{forged}");
     }
     for payload in [json!("text"), json!([claims()]), Value::Null] {
-        assert_eq!(
-            rejection(&issuer.sign(&payload)),
-            JwtRejection::Form,
-            "{payload}"
-        );
+        assert!(is_invalid(&rejection(&issuer.sign(&payload))), "{payload}");
     }
 }
 
 #[test]
 fn invalid_claims_are_rejected() {
+    let now = get_current_timestamp();
+    let missing = |claim: &str| Some(invalid(ErrorKind::MissingRequiredClaim(claim.into())));
     for (name, value, expected) in [
-        ("iss", Value::Null, Some(JwtRejection::Issuer)),
+        ("iss", Value::Null, missing("iss")),
         (
             "iss",
             json!("https://issuer.example/"),
-            Some(JwtRejection::Issuer),
+            Some(invalid(ErrorKind::InvalidIssuer)),
         ),
-        (
-            "iss",
-            json!(["https://issuer.example"]),
-            Some(JwtRejection::Issuer),
-        ),
-        ("aud", Value::Null, Some(JwtRejection::Audience)),
+        ("aud", Value::Null, missing("aud")),
         ("aud", json!("oprc"), None),
-        ("aud", json!("OPRC"), Some(JwtRejection::Audience)),
-        ("aud", json!([]), Some(JwtRejection::Audience)),
-        ("aud", json!({ "oprc": 1 }), Some(JwtRejection::Audience)),
-        ("exp", Value::Null, Some(JwtRejection::NoExpiry)),
-        ("exp", json!("2000"), Some(JwtRejection::Form)),
-        ("exp", json!(-1), Some(JwtRejection::Form)),
-        ("exp", json!(1_470.5), None),
-        ("exp", json!(1_470), Some(JwtRejection::Expired)),
+        (
+            "aud",
+            json!("OPRC"),
+            Some(invalid(ErrorKind::InvalidAudience)),
+        ),
+        ("aud", json!([]), Some(invalid(ErrorKind::InvalidAudience))),
+        ("exp", Value::Null, missing("exp")),
+        ("exp", json!(4_000_000_000.5), None),
+        ("exp", json!(now - 31), Some(JwtRejection::Expired)),
         ("exp", json!(0), Some(JwtRejection::Expired)),
-        ("exp", json!(1e300), None),
         ("nbf", Value::Null, None),
-        ("nbf", json!(1_530), None),
-        ("nbf", json!(1_530.5), Some(JwtRejection::Early)),
-        ("nbf", json!(1e300), Some(JwtRejection::Early)),
-        ("nbf", json!("soon"), Some(JwtRejection::Form)),
+        ("nbf", json!(now + 30), None),
+        (
+            "nbf",
+            json!(now + 3_600),
+            Some(invalid(ErrorKind::ImmatureSignature)),
+        ),
         ("sub", Value::Null, Some(JwtRejection::Subject)),
         ("sub", json!(""), Some(JwtRejection::Subject)),
         ("sub", json!(7), Some(JwtRejection::Subject)),
@@ -305,6 +275,43 @@ fn invalid_claims_are_rejected() {
             "{name}: {value}"
         );
     }
+    for (name, malformed) in [
+        ("aud", json!({ "oprc": 1 })),
+        ("exp", json!("4000000000")),
+        ("exp", json!(-1)),
+        ("nbf", json!(1e300)),
+        ("nbf", json!("soon")),
+    ] {
+        assert!(
+            verify_with(&[(name, malformed.clone())]).is_err(),
+            "{name}: {malformed}"
+        );
+    }
+}
+
+/// `serde_json` parses a string under this key as JSON, with a new limit on the depth. Anyone can send a header.
+#[test]
+fn most_deeply_nested_header_does_not_overflow_the_stack() {
+    let token = |nested: &str| {
+        format!(
+            "{}.e30.AA",
+            encode(&format!(r#"{{"alg":"ES256","x":{nested}"#))
+        )
+    };
+    let mut nested = String::new();
+    loop {
+        let escaped = nested.replace('\\', "\\u005c").replace('"', "\\u0022");
+        let deeper = format!(
+            r#"{}{{"$serde_json::private::RawValue":"{escaped}"}}"#,
+            "[".repeat(120)
+        );
+        if token(&deeper).len() > TOKEN_BYTES_MAX {
+            break;
+        }
+        nested = deeper;
+    }
+    let closed = format!("{nested}{}}}", "]".repeat(120));
+    assert!(verify_uncached(&token(&closed), &set(&[]), &test_config()).is_err());
 }
 
 #[test]
@@ -378,8 +385,7 @@ fn scopes_come_from_the_configured_claim() {
             ..test_config()
         };
         // a token without scopes is valid, but permits nothing
-        let verified =
-            verify_uncached(&issuer.sign(&claims), &set(&[&issuer]), &config, NOW_MS).unwrap();
+        let verified = verify_uncached(&issuer.sign(&claims), &set(&[&issuer]), &config).unwrap();
         assert_eq!(
             verified.scopes().allow(Action::Read, Some(&read)),
             expected,

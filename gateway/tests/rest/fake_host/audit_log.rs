@@ -1,6 +1,6 @@
 //! The audit log of the fake host.
 
-use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, Op, ReadAuditLog};
+use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, Deploy, Op, ReadAuditLog};
 
 use super::host::FakeHost;
 
@@ -8,16 +8,17 @@ use super::host::FakeHost;
 const RECORDS: u64 = 5;
 
 impl FakeHost {
-    /// Announces that all hosts have this log version.
-    pub(crate) fn set_log_version(&self, log_version: u32) {
-        {
-            let mut view = self.view.lock().unwrap();
-            view.revision += 1;
-            view.nodes
-                .iter_mut()
-                .for_each(|node| node.log_version = log_version);
-        }
-        self.announce();
+    /// The deployments that the host has received, in order.
+    pub(crate) fn deployments(&self) -> Vec<Deploy> {
+        let deployment = |op: &Op| match op {
+            Op::Audited(request) => match &request.op {
+                Some(Op::Deploy(deploy)) => Some(Deploy::clone(deploy)),
+                _ => None,
+            },
+            _ => None,
+        };
+        let received = self.received.lock().unwrap();
+        received.iter().filter_map(deployment).collect()
     }
 
     /// The descriptions of all operations that were to be recorded, in order.

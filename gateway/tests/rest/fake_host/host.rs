@@ -261,7 +261,7 @@ impl FakeHost {
     }
 
     async fn read_logs(&self, read: &ReadLogs) -> Answer {
-        if read.after.is_some() || read.object.as_deref() == Some("hang") {
+        if read.after.is_some() {
             std::future::pending::<()>().await; // there are no further lines
         }
         let last_call = self.invocations().pop().unwrap_or_default();

@@ -120,7 +120,7 @@ impl CodeExchange {
         };
         let permit = self.read_permits.clone().acquire_owned().await; // never closed
         let compiled = self.compiled.clone();
-        let chunk = oprc_allocator::spawn_blocking(move || {
+        let chunk = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             compiled.read_chunk(&digest, offset)
         });

@@ -187,8 +187,7 @@ impl Compiler {
     pub(in crate::wasm) async fn forget_refusal(&self, digest: Digest) {
         let shared = self.0.clone();
         // a panic leaves the refusal
-        let _ =
-            oprc_allocator::spawn_blocking(move || shared.refusals.lock().forget(&digest)).await;
+        let _ = tokio::task::spawn_blocking(move || shared.refusals.lock().forget(&digest)).await;
     }
 
     /// Ends all compilations, and starts no more.
@@ -361,7 +360,7 @@ fn checked_footprint(code: &NewCode, component_bytes: u64) -> Result<Footprint, 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let result = oprc_allocator::spawn_blocking(work).await;
+    let result = tokio::task::spawn_blocking(work).await;
     result.map_err(|error| {
         Problem::new(
             Code::Internal,

@@ -199,7 +199,9 @@ pub(crate) fn free_endpoint() -> String {
         let offset = std::process::id() % 40 * 200 + TAKEN.fetch_add(1, Ordering::Relaxed);
         format!("127.0.0.1:{}", 2_000 + offset)
     };
-    let is_free = |address: &String| std::net::TcpListener::bind(address).is_ok();
+    let is_free = |address: &String| {
+        std::net::TcpListener::bind(address).is_ok() && std::net::UdpSocket::bind(address).is_ok()
+    };
     format!("tcp/{}", (0..1_000).map(next).find(is_free).unwrap())
 }
 

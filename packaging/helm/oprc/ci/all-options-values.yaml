@@ -1,5 +1,5 @@
 # Sets what the default values leave out, for scripts/check-packages.
-mesh: { tlsSecret: "" }
+mesh: { protocol: tcp }
 networkPolicy:
   meshPeers: [{ podSelector: { matchLabels: { app: sensors } } }]
   httpClients: [{ ipBlock: { cidr: 10.0.0.0/8 } }]

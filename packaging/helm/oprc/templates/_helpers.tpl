@@ -9,31 +9,24 @@ image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppV
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
-{{- /* The mesh endpoint of a host. Its own full name is in the file /etc/hosts of each pod. */ -}}
+{{- /* The mesh endpoint of a host. Its own full name is in the file /etc/hosts of each pod, and in its certificate. */ -}}
 {{- define "oprc.endpoint" -}}
 {{- with .root -}}
-{{ if .Values.mesh.tlsSecret }}tls{{ else }}tcp{{ end }}/{{ $.host }}.{{ .Release.Name }}-mesh.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}:7447
+{{ .Values.mesh.protocol }}/{{ $.host }}.{{ .Release.Name }}-mesh.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}:7447
 {{- end }}
 {{- end }}
 
 {{- /* The hosts that create the cluster. Their names do not change when hosts are added. */ -}}
 {{- define "oprc.meshArgs" -}}
 - --mesh-secret-file=/etc/oprc/secret/mesh-secret
-{{- if .Values.mesh.tlsSecret }}
-- --zenoh-config=/etc/oprc/mesh/zenoh.json5
-{{- end }}
 {{- range $host := until (int .Values.hosts.bootstrapExpect) }}
 - --join={{ include "oprc.endpoint" (dict "root" $ "host" (printf "%s-host-%d" $.Release.Name $host)) }}
 {{- end }}
 {{- end }}
 
-{{- define "oprc.meshVolume" -}}
-- name: mesh
-  projected:
-    defaultMode: 0440
-    sources:
-      - configMap: { name: {{ .Release.Name }}-mesh }
-      - secret: { name: {{ .Values.mesh.tlsSecret }} }
+{{- /* The protocol of the mesh port, as Kubernetes names it. */ -}}
+{{- define "oprc.meshProtocol" -}}
+{{ get (dict "quic" "UDP" "tcp" "TCP") .Values.mesh.protocol | required "mesh.protocol must be quic or tcp" }}
 {{- end }}
 
 {{- define "oprc.podSpec" -}}

@@ -71,7 +71,6 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - { name: OPRC_MAX_CONNECTIONS, value: {{ .Values.gateways.maxConnections | default 1024 | int | quote }} }
             - { name: OPRC_MAX_STREAMS, value: {{ .Values.gateways.maxStreams | default 768 | int | quote }} }
-            - { name: OPRC_RESPONSE_BUFFER_MIB, value: {{ .Values.gateways.responseBufferMib | default 64 | int | quote }} }
           ports:
             - { name: http, containerPort: 8080 }
           lifecycle:
@@ -91,9 +90,6 @@ spec:
             {{- if .Values.gateways.tlsSecret }}
             - { name: tls, mountPath: /etc/oprc/tls }
             {{- end }}
-            {{- if .Values.mesh.tlsSecret }}
-            - { name: mesh, mountPath: /etc/oprc/mesh }
-            {{- end }}
       volumes:
         - name: secret
           secret:
@@ -107,7 +103,4 @@ spec:
         {{- with .Values.gateways.tlsSecret }}
         - name: tls
           secret: { secretName: {{ . }}, defaultMode: 0440 }
-        {{- end }}
-        {{- if .Values.mesh.tlsSecret }}
-        {{- include "oprc.meshVolume" . | nindent 8 }}
         {{- end }}

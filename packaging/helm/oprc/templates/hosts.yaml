@@ -10,7 +10,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "oprc.labels" $part | nindent 4 }}
   ports:
-    - { name: mesh, port: 7447 }
+    - { name: mesh, port: 7447, protocol: {{ include "oprc.meshProtocol" . }} }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -77,7 +77,7 @@ spec:
             - name: TOKIO_WORKER_THREADS
               value: {{ .Values.hosts.threads | default 4 | quote }}
           ports:
-            - { name: mesh, containerPort: 7447 }
+            - { name: mesh, containerPort: 7447, protocol: {{ include "oprc.meshProtocol" . }} }
             - { name: health, containerPort: 8081 }
           startupProbe: # a host first replays the end of its log
             httpGet: { path: /healthz, port: health }
@@ -96,18 +96,12 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/oprc }
             - { name: secret, mountPath: /etc/oprc/secret }
-            {{- if .Values.mesh.tlsSecret }}
-            - { name: mesh, mountPath: /etc/oprc/mesh }
-            {{- end }}
       volumes:
         - name: secret
           secret:
             secretName: {{ .Values.secret }}
             defaultMode: 0440
             items: [{ key: mesh-secret, path: mesh-secret }]
-        {{- if .Values.mesh.tlsSecret }}
-        {{- include "oprc.meshVolume" . | nindent 8 }}
-        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

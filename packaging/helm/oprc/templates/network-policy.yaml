@@ -14,7 +14,7 @@ spec:
   podSelector: {{- toYaml $pods | nindent 4 }}
   policyTypes: [Ingress{{ if $policy.restrictMeshEgress }}, Egress{{ end }}]
   ingress:
-    - ports: [{ port: 7447 }] # the mesh
+    - ports: [{ port: 7447, protocol: {{ include "oprc.meshProtocol" . }} }] # the mesh
       from: {{- toYaml $members | nindent 8 }}
     - ports: [{ port: 8080 }, { port: 8081 }] # the API of gateways; health and metrics of hosts
       {{- with $policy.httpClients }}
@@ -22,11 +22,12 @@ spec:
       {{- end }}
   {{- if $policy.restrictMeshEgress }}
   egress:
-    - ports: [{ port: 7447 }]
+    - ports: [{ port: 7447, protocol: {{ include "oprc.meshProtocol" . }} }]
       to: {{- toYaml $members | nindent 8 }}
     - ports: # a policy can only allow, so this lists all other ports
         - { port: 1, endPort: 7446 }
         - { port: 7448, endPort: 65535 }
-        - { protocol: UDP }
+        - { port: 1, endPort: 7446, protocol: UDP }
+        - { port: 7448, endPort: 65535, protocol: UDP }
   {{- end }}
 {{- end }}

@@ -6,10 +6,10 @@ mod upload;
 
 use oprc::odgm::fields;
 use oprc::odgm::objects::{self, ObjectRef};
-use wasi::http::types::{IncomingRequest, ResponseOutparam};
+use wasip2::http::types::{IncomingRequest, ResponseOutparam};
 
 wit_bindgen::generate!({
-    path: ["../../../guest-examples/wasi", "../../../wit", "wit"],
+    path: ["../../../wit", "wit"],
     world: "test:web/web",
     generate_all,
 });
@@ -81,10 +81,11 @@ impl Guest for Web {
     }
 }
 
-impl exports::wasi::http::incoming_handler::Guest for Web {
+impl wasip2::exports::http::incoming_handler::Guest for Web {
     fn handle(request: IncomingRequest, answer: ResponseOutparam) {
         serve::serve(request, answer);
     }
 }
 
 export!(Web);
+wasip2::http::proxy::export!(Web);

@@ -1,14 +1,14 @@
 //! Requests that leave.
 
 use crate::Wish;
-use crate::wasi::clocks::monotonic_clock::subscribe_duration;
-use crate::wasi::http::outgoing_handler::handle;
-use crate::wasi::http::types::{
+use wasip2::clocks::monotonic_clock::subscribe_duration;
+use wasip2::http::outgoing_handler::handle;
+use wasip2::http::types::{
     ErrorCode, Fields, FutureIncomingResponse, IncomingBody, IncomingResponse, Method,
     OutgoingBody, OutgoingRequest, RequestOptions, Scheme,
 };
-use crate::wasi::io::poll::poll;
-use crate::wasi::io::streams::{InputStream, StreamError};
+use wasip2::io::poll::poll;
+use wasip2::io::streams::{InputStream, StreamError};
 
 /// The most that one write takes.
 pub const PIECE: usize = 4096;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::Wish;
 use crate::oprc::odgm::context;
 use crate::oprc::odgm::objects::{self, ObjectRef};
-use crate::wasi::http::types::{
+use crate::{send, upload};
+use wasip2::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingResponse,
     ResponseOutparam,
 };
-use crate::{send, upload};
 
 pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
     let path = request.path_with_query().unwrap_or_default();

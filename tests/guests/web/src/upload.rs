@@ -1,12 +1,12 @@
 //! Handlers that read the body of their request while it arrives.
 
 use crate::oprc::odgm::objects::{self, ObjectRef};
-use crate::wasi::http::outgoing_handler::handle;
-use crate::wasi::http::types::{
+use crate::{Wish, send};
+use wasip2::http::outgoing_handler::handle;
+use wasip2::http::types::{
     Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam,
 };
-use crate::wasi::io::streams::OutputStream;
-use crate::{Wish, send};
+use wasip2::io::streams::OutputStream;
 
 /// Returns the size of the body, and the Content-Length if there is one.
 pub fn measure(request: &IncomingRequest) -> String {

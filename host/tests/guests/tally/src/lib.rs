@@ -1,7 +1,7 @@
 //! Counts its runs in a `static`, which shows whether an instance is reused.
 
 wit_bindgen::generate!({
-    path: ["../../../../guest-examples/wasi", "../../../../wit", "wit"],
+    path: ["../../../../wit", "wit"],
     world: "test:tally/tally",
     generate_all,
 });
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use oprc::odgm::objects::{self, ObjectRef};
 use oprc::odgm::{context, fields};
-use wasi::http::types::Fields;
+use wasip2::http::types::Fields;
 
 static RUNS: AtomicU32 = AtomicU32::new(0);
 
@@ -39,7 +39,10 @@ impl Guest for Tally {
             "use-http" => drop(Fields::new()),
             "keep-handle" => forget(Fields::new()),
             "call" => {
-                let other = ObjectRef { class: "C".into(), id: "other".into() };
+                let other = ObjectRef {
+                    class: "C".into(),
+                    id: "other".into(),
+                };
                 objects::invoke(&other, "step", br#"[""]"#).map_err(drop)?;
             }
             _ => {}

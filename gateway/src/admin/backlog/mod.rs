@@ -1,0 +1,7 @@
+//! The work of a class that is not finished: calls that wait, turns that hold their objects, and messages that have failed.
+
+pub(crate) mod calls;
+pub(crate) mod dead_letters;
+pub(crate) mod held_turns;
+mod pager;
+mod turn_effects;

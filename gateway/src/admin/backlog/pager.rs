@@ -1,0 +1,133 @@
+//! Fills a page of a listing from several partitions, in the order of their Raft groups.
+//!
+//! The cursor is the group of a partition and a position there, whose form depends on the listing. A page reads each partition at most
+//! once, also if large items end the partition's answer early. This bounds the work of a request.
+
+use bytes::Bytes;
+use oprc_types::limits::PAGE_BYTES_MAX;
+
+use crate::error::Result;
+use crate::http::{Listing, ListingKind, PageParams, other_listing, page_token};
+
+/// What to read from one partition.
+pub(super) struct PartitionRead {
+    pub(super) group: u64,
+    /// Only items after this position; empty for all.
+    pub(super) after: Bytes,
+    pub(super) limit: u32,
+}
+
+/// A page that is being filled. Call [`Self::next_read`] and [`Self::add`] in turn, then [`Self::finish`].
+pub(super) struct Pager<T> {
+    kind: ListingKind,
+    limit: usize,
+    /// The groups that are left to read, the next one last.
+    groups: Vec<u64>,
+    /// The group and position of the last item, on this page or on the one before.
+    last: (u64, Bytes),
+    items: Vec<T>,
+    bytes: usize,
+    /// The page has ended before the listing.
+    more: bool,
+}
+
+impl<T> Pager<T> {
+    /// Begins the page that `params` select, of a listing over the partitions with these `groups`.
+    ///
+    /// # Errors
+    /// `invalid` for the limit or the cursor.
+    pub(super) fn new(
+        kind: ListingKind,
+        params: &PageParams,
+        mut groups: Vec<u64>,
+    ) -> Result<Self> {
+        let mut last = (0, Bytes::new());
+        if let Some(cursor) = &params.cursor {
+            let bytes = page_token::decode_position(kind, cursor)?;
+            let (group, position) = bytes.split_first_chunk().ok_or_else(other_listing)?;
+            last = (u64::from_be_bytes(*group), position.to_vec().into());
+        }
+        groups.retain(|group| *group >= last.0);
+        groups.sort_unstable_by(|one, other| other.cmp(one));
+        Ok(Self {
+            kind,
+            limit: params.limit()?,
+            groups,
+            last,
+            items: Vec::new(),
+            bytes: 0,
+            more: false,
+        })
+    }
+
+    /// The next partition to read; `None` if the page is complete.
+    pub(super) fn next_read(&mut self) -> Option<PartitionRead> {
+        let group = self.groups.pop()?;
+        self.more |= self.items.len() >= self.limit || self.bytes >= PAGE_BYTES_MAX;
+        let after = (group == self.last.0).then(|| self.last.1.clone());
+        (!self.more).then(|| PartitionRead {
+            group,
+            after: after.unwrap_or_default(),
+            limit: (self.limit - self.items.len()) as u32,
+        })
+    }
+
+    /// Adds the items of a partition, each with its position. `bytes` is the size of the answer, and `more` tells whether the
+    /// partition has further items.
+    pub(super) fn add(&mut self, group: u64, bytes: usize, more: bool, items: Vec<(Bytes, T)>) {
+        for (position, item) in items {
+            self.last = (group, position);
+            self.items.push(item);
+        }
+        self.bytes += bytes;
+        self.more = more;
+    }
+
+    pub(super) fn finish(self) -> Listing<T> {
+        let position = [&self.last.0.to_be_bytes()[..], &self.last.1].concat();
+        let has_next = self.more && !self.items.is_empty();
+        let next = has_next.then(|| page_token::encode_position(self.kind, &position));
+        Listing::with_cursor(self.items, next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::query;
+
+    /// A page of a listing in which partitions 1 and 3 have the items 1 to 3, and partition 2 has none.
+    fn page(params: &str) -> Value {
+        let params = query(params).unwrap();
+        let mut pager = Pager::new(ListingKind::HeldTurn, &params, vec![3, 1, 2]).unwrap();
+        while let Some(read) = pager.next_read() {
+            let first = read.after.first().map_or(1, |last| last + 1);
+            let mut found = (first..=3).filter(|_| read.group != 2);
+            let item = |n| (Bytes::from(vec![n]), 10 * read.group + u64::from(n));
+            let items = found.by_ref().take(read.limit as usize).map(item).collect();
+            pager.add(read.group, 0, found.next().is_some(), items);
+        }
+        json!(pager.finish())
+    }
+
+    #[test]
+    fn pages_of_any_size_contain_every_item_once() {
+        for limit in 1..=7 {
+            let mut pages = vec![page(&format!("limit={limit}"))];
+            while let Some(next) = pages.last().unwrap()["next"].as_str() {
+                pages.push(page(&format!("limit={limit}&cursor={next}")));
+            }
+            let items = pages
+                .iter()
+                .flat_map(|page| page["items"].as_array().unwrap());
+            assert_eq!(
+                items.cloned().collect::<Value>(),
+                json!([11, 12, 13, 31, 32, 33])
+            );
+            assert_eq!(pages.len(), 6_usize.div_ceil(limit));
+        }
+    }
+}

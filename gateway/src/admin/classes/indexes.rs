@@ -1,0 +1,96 @@
+//! The indexes of a class with their states, for its description.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, partition_sets, read_partitions};
+use oprc_types::catalog::{CatalogView, Class, Grid, Index};
+use oprc_types::id::ClassName;
+use oprc_types::wire::QueryObjects;
+use serde::Serialize;
+use tokio::time::Instant;
+use utoipa::ToSchema;
+
+use crate::context::Context;
+use crate::error::Result;
+use crate::rest::objects::listing::grid_of;
+use crate::rest::objects::query::query_log;
+
+/// How long a description waits for partitions without a leader.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An index of a class.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Index)]
+pub(crate) struct IndexDocument {
+    name: String,
+    /// The fields that it orders objects by, as in the manifest.
+    fields: Vec<String>,
+    /// Those of the fields that it compares as times; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    times: Vec<String>,
+    state: IndexState,
+}
+
+/// Whether queries can use an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum IndexState {
+    /// All partitions have built it.
+    Ready,
+    /// Some partitions still build it, so queries fail.
+    Building,
+    /// Some partitions do not respond, or the caller can neither read nor deploy the class.
+    Unknown,
+}
+
+/// The indexes of a class. Queries each of them in all partitions, unless the caller can only call the class.
+pub(super) async fn describe_indexes(
+    context: &Context,
+    view: &CatalogView,
+    class: &Class,
+) -> Result<Vec<IndexDocument>> {
+    let (name, grid) = (ClassName::parse(&class.name)?, grid_of(view, class)?);
+    let context = context.until(context.deadline.at.min(Instant::now() + TIMEOUT));
+    let mut documents = Vec::new();
+    for index in &class.settings.indexes {
+        let state = if context.caller.can_inspect(&name) {
+            read_state(&context, &name, grid, index).await
+        } else {
+            IndexState::Unknown
+        };
+        documents.push(IndexDocument {
+            name: index.name.clone(),
+            fields: index.fields.clone(),
+            times: index.times.clone(),
+            state,
+        });
+    }
+    Ok(documents)
+}
+
+async fn read_state(context: &Context, name: &ClassName, grid: &Grid, index: &Index) -> IndexState {
+    let plan = QueryObjects {
+        class: name.to_string(),
+        index: index.clone(),
+        limit: 1,
+        consistency: context.state.consistency(None) as i32,
+        ..QueryObjects::default()
+    };
+    let send = |group, query| query_log(context, name, group, query);
+    let mut queries = Vec::new();
+    for groups in partition_sets(grid, &plan) {
+        let plan = plan.clone();
+        queries.push(read_partitions(QueryObjects { groups, ..plan }, send));
+    }
+    let mut answers = stream::iter(queries).buffer_unordered(PARALLEL_QUERIES_MAX);
+    let mut state = IndexState::Ready;
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(parts) if parts.iter().all(|part| part.answer.is_built) => {}
+            Ok(_) => return IndexState::Building,
+            Err(_) => state = IndexState::Unknown,
+        }
+    }
+    state
+}

@@ -1,0 +1,8 @@
+//! Deployed classes: their descriptions, configuration, statistics and suspensions.
+
+pub(crate) mod catalog;
+pub(crate) mod config;
+pub(super) mod documents;
+mod indexes;
+pub(crate) mod statistics;
+pub(crate) mod suspension;

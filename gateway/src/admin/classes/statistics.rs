@@ -1,0 +1,257 @@
+//! `GET /classes/{class}/statistics`: calls, errors and durations of the methods of a class in the last hour. Each host measures
+//! the calls that it runs, and the gateway adds them up.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use oprc_types::error::Code;
+use oprc_types::id::ClassName;
+use oprc_types::limits::STATISTICS_INTERVAL_MS;
+use oprc_types::wire::{Answer, CallInterval, ClassAddress, ClassStatistics, Op};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::admin::requests::ask_hosts;
+use crate::context::Context;
+use crate::error::Result;
+use crate::http::{Json, Path};
+
+/// Timeout for the statistics of a host.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The calls of a class's methods in the last hour.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ClassStatistics)]
+pub(crate) struct StatisticsDocument {
+    /// The length of the intervals.
+    interval_ms: u64,
+    /// The methods that were called, ordered by name. `_other` stands for those that the class does not list.
+    items: Vec<MethodStatisticsDocument>,
+    /// Hosts that did not respond in time, so that their calls are missing.
+    missing: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    storage: Option<StorageDocument>,
+}
+
+/// The disk space of the class's team, on the host with the least of the quota left. Absent if the class has no team.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = TeamStorage)]
+struct StorageDocument {
+    /// The classes that the team's key can deploy, separated by commas.
+    team: String,
+    /// An estimate for all classes and components of the team.
+    used_bytes: u64,
+    /// With more than this, the host accepts only reads and deletions for these classes.
+    quota_bytes: u64,
+}
+
+/// The calls of one method.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = MethodStatistics)]
+struct MethodStatisticsDocument {
+    method: String,
+    #[serde(flatten)]
+    total: CallSummary,
+    /// The number of failed calls by error code.
+    errors: BTreeMap<&'static str, u64>,
+    /// The intervals with calls, oldest first.
+    intervals: Vec<IntervalDocument>,
+}
+
+/// The calls of one interval.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = CallInterval)]
+struct IntervalDocument {
+    /// The beginning, in milliseconds since the Unix epoch.
+    start_ms: u64,
+    #[serde(flatten)]
+    calls: CallSummary,
+}
+
+/// Durations are rounded up to a bucket of the histogram, and null above 10 seconds.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct CallSummary {
+    calls: u64,
+    failed: u64,
+    /// The duration in microseconds that half of the calls did not exceed.
+    p50_us: Option<u64>,
+    /// The duration in microseconds that 99 % of the calls did not exceed.
+    p99_us: Option<u64>,
+}
+
+/// The calls of several hosts or intervals.
+#[derive(Debug, Default)]
+struct CallCounts {
+    /// By the longest duration in nanoseconds.
+    durations: BTreeMap<u64, u64>,
+    errors: BTreeMap<&'static str, u64>,
+}
+
+impl CallCounts {
+    fn add(&mut self, interval: &CallInterval) {
+        for duration in &interval.durations {
+            *self.durations.entry(duration.up_to_ns).or_default() += duration.count;
+        }
+        for error in &interval.errors {
+            let code = Code::try_from(error.code).map_or("unknown", Code::as_str);
+            *self.errors.entry(code).or_default() += error.count;
+        }
+    }
+
+    fn summary(&self) -> CallSummary {
+        CallSummary {
+            calls: self.durations.values().sum(),
+            failed: self.errors.values().sum(),
+            p50_us: self.percentile_us(50),
+            p99_us: self.percentile_us(99),
+        }
+    }
+
+    /// The duration that this percentage of the calls did not exceed.
+    fn percentile_us(&self, percent: u64) -> Option<u64> {
+        let calls: u64 = self.durations.values().sum();
+        let rank = (calls * percent).div_ceil(100);
+        let mut counted = 0;
+        let (up_to_ns, _) = self.durations.iter().find(|(_, count)| {
+            counted += **count;
+            counted >= rank
+        })?;
+        (*up_to_ns != u64::MAX).then_some(up_to_ns / 1_000)
+    }
+}
+
+/// The calls of one method.
+#[derive(Debug, Default)]
+struct MethodCounts {
+    total: CallCounts,
+    /// By the beginning of the interval.
+    by_interval: BTreeMap<u64, CallCounts>,
+}
+
+impl MethodCounts {
+    fn add(&mut self, interval: &CallInterval) {
+        self.total.add(interval);
+        let of_interval = self.by_interval.entry(interval.start_ms).or_default();
+        of_interval.add(interval);
+    }
+
+    fn into_document(self, method: String) -> MethodStatisticsDocument {
+        let intervals = self.by_interval.into_iter();
+        let intervals = intervals.map(|(start_ms, counts)| IntervalDocument {
+            start_ms,
+            calls: counts.summary(),
+        });
+        MethodStatisticsDocument {
+            method,
+            total: self.total.summary(),
+            errors: self.total.errors,
+            intervals: intervals.collect(),
+        }
+    }
+}
+
+/// Read the calls, errors and durations of a class's methods in the last hour
+#[utoipa::path(get, path = "/api/v1/classes/{class}/statistics", operation_id = "readStatistics",
+    responses((status = 200, description = "The statistics.", body = StatisticsDocument)))]
+pub(crate) async fn read(
+    context: Context,
+    Path(class): Path<ClassName>,
+) -> Result<Json<StatisticsDocument>> {
+    context.find_class(&class).await?;
+    let class = class.to_string();
+    let op = Op::ReadStatistics(ClassAddress { class });
+    let (mut hosts, mut missing) = (Vec::new(), Vec::new());
+    for (host, answer) in ask_hosts(&context, context.state.live_hosts(), &op, TIMEOUT).await {
+        match answer {
+            Ok(Answer::Statistics(statistics)) => hosts.push(statistics),
+            _ => missing.push(host.to_string()),
+        }
+    }
+    Ok(Json(StatisticsDocument {
+        interval_ms: STATISTICS_INTERVAL_MS,
+        storage: fullest_storage(&hosts),
+        items: merge(hosts),
+        missing,
+    }))
+}
+
+fn fullest_storage(hosts: &[ClassStatistics]) -> Option<StorageDocument> {
+    let measured = hosts.iter().filter_map(|host| host.storage.as_ref());
+    let fullest =
+        measured.max_by_key(|host| i128::from(host.used_bytes) - i128::from(host.quota_bytes))?;
+    Some(StorageDocument {
+        team: fullest.team.clone(),
+        used_bytes: fullest.used_bytes,
+        quota_bytes: fullest.quota_bytes,
+    })
+}
+
+/// Adds up the calls that the hosts have measured.
+fn merge(hosts: Vec<ClassStatistics>) -> Vec<MethodStatisticsDocument> {
+    let mut methods: BTreeMap<String, MethodCounts> = BTreeMap::new();
+    for method in hosts.into_iter().flat_map(|host| host.methods) {
+        let counts = methods.entry(method.method).or_default();
+        for interval in &method.intervals {
+            counts.add(interval);
+        }
+    }
+    let document = |(method, counts): (_, MethodCounts)| counts.into_document(method);
+    methods.into_iter().map(document).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::wire::{DurationCount, ErrorCount, MethodStatistics};
+
+    use super::*;
+
+    fn host(start_ms: u64, durations: &[(u64, u64)], errors: u64) -> ClassStatistics {
+        let duration = |(up_to_ns, count): &(u64, u64)| DurationCount {
+            up_to_ns: *up_to_ns,
+            count: *count,
+        };
+        let interval = CallInterval {
+            start_ms,
+            durations: durations.iter().map(duration).collect(),
+            errors: vec![ErrorCount {
+                code: Code::Trap as i32,
+                count: errors,
+            }],
+        };
+        let method = MethodStatistics {
+            method: "pay".to_owned(),
+            intervals: vec![interval],
+        };
+        ClassStatistics {
+            methods: vec![method],
+            storage: None,
+        }
+    }
+
+    #[test]
+    fn calls_of_all_hosts_are_added_up_by_interval() {
+        let hosts = [
+            host(1, &[(1_000_000, 98)], 1),
+            host(1, &[(5_000_000, 1)], 2),
+            host(2, &[(u64::MAX, 1)], 0),
+        ];
+        let methods = merge(hosts.into());
+        assert_eq!(methods.len(), 1);
+        let expected = CallSummary {
+            calls: 100,
+            failed: 3,
+            p50_us: Some(1_000),
+            p99_us: Some(5_000),
+        };
+        assert_eq!(methods[0].total, expected);
+        assert_eq!(methods[0].errors, BTreeMap::from([("trap", 3)]));
+        let intervals: Vec<_> = methods[0]
+            .intervals
+            .iter()
+            .map(|interval| (interval.start_ms, interval.calls.calls))
+            .collect();
+        assert_eq!(intervals, [(1, 99), (2, 1)]);
+        // no bucket has an end above 10 seconds
+        assert_eq!(methods[0].intervals[1].calls.p50_us, None);
+    }
+}

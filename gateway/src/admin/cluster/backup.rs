@@ -1,0 +1,259 @@
+//! Backups: `POST /cluster/backup` lets the hosts keep the states of all logs as of one time. `GET /cluster/backup` reads them in
+//! pieces, and the components.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::http::{HeaderName, StatusCode};
+use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use futures::future::ready;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use oprc_mesh::cluster_client::Target;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{Digest, NodeId};
+use oprc_types::wire::{
+    Answer, BackupRequest, BackupStep, BackupStepResult, Empty, KeptState, Op, ReadChunk, ReadPiece,
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::admin::requests::{ask_hosts, send};
+use crate::admin::text::hex;
+use crate::audit::record;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{Json, OCTETS, Octets, Query, Segment, bytes, header_value};
+
+/// Time for all hosts to take one step. A host commits nothing between the first and the second step, so this is shorter
+/// than its longest pause.
+pub(super) const STEP_MAX: Duration = Duration::from_millis(800);
+
+/// Attempts to get the states of all logs. A log may have no leader at the moment, or be split.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// Pause between two attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The `after` of the next piece. Absent if there is no further content.
+const PIECE_END: HeaderName = HeaderName::from_static("oprc-piece-end");
+
+/// States that the hosts keep for a backup, until no piece was read for five minutes or another backup begins.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Backup)]
+pub(crate) struct BackupDocument {
+    /// The number of the backup.
+    backup: u64,
+    #[serde(flatten)]
+    mark: MarkDocument,
+}
+
+/// The states of all logs as of one time.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Mark)]
+pub(crate) struct MarkDocument {
+    /// The id of the cluster. A restore or recovery changes it.
+    cluster: String,
+    /// The time, by the clock of the host that leads the catalog, in milliseconds since the Unix epoch.
+    time_ms: u64,
+    /// The version of log entries that the hosts know. An older build cannot restore the backup.
+    log_version: u32,
+    /// One state for each log. All are of the same time.
+    logs: Vec<LogDocument>,
+    /// The SHA-256 digests of all components.
+    components: Vec<String>,
+}
+
+/// The state of one log.
+#[derive(Serialize, ToSchema)]
+#[schema(as = BackupLog)]
+struct LogDocument {
+    /// The Raft group; 0 is the catalog.
+    log: u64,
+    /// The host that keeps the state.
+    host: String,
+    /// The term of the last entry that the state contains.
+    term: u64,
+    /// The index of this entry.
+    index: u64,
+    /// Whether several partitions can share the log.
+    shared: bool,
+}
+
+/// Let the hosts keep their states for a backup
+///
+/// While the hosts take the states, commits wait for some milliseconds.
+#[utoipa::path(post, path = "/api/v1/cluster/backup", operation_id = "createBackup",
+    responses((status = 201, description = "The states that can be read.", body = BackupDocument)))]
+pub(crate) async fn create(context: Context) -> Result<(StatusCode, Json<BackupDocument>)> {
+    record(&context, &operation(0, BackupStep::Pause(Empty {}))).await?;
+    let mut attempts = 1;
+    loop {
+        let backup = u64::from(rand::random::<u32>());
+        let pause = operation(backup, BackupStep::Pause(Empty {}));
+        let keep = operation(backup, BackupStep::KeepStates(Empty {}));
+        match take_states(&context, &pause, &keep).await {
+            Ok(mark) => return Ok((StatusCode::CREATED, Json(BackupDocument { backup, mark }))),
+            Err(error) if attempts == ATTEMPTS_MAX => return Err(error),
+            Err(_) => attempts += 1,
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+pub(super) fn operation(backup: u64, step: BackupStep) -> Op {
+    let step = Some(step);
+    Op::Backup(BackupRequest { backup, step })
+}
+
+/// What a host has answered to a step; `None` for the answer to another operation.
+pub(super) fn step_result(answer: Answer) -> Option<BackupStepResult> {
+    match answer {
+        Answer::Backup(answer) => answer.result,
+        _ => None,
+    }
+}
+
+/// Lets all hosts pause, and then report their states in the step `report`.
+pub(super) async fn take_states(
+    context: &Context,
+    pause: &Op,
+    report: &Op,
+) -> Result<MarkDocument> {
+    let mut answers = ask_hosts(context, context.state.live_hosts(), pause, STEP_MAX).await;
+    // Another host may pause too late. Then its states would be of a later time.
+    answers.retain(|(_, answer)| answer.is_ok());
+    let paused = answers.into_iter().map(|(host, _)| host).collect();
+    let (mut logs, mut catalog) = (BTreeMap::new(), None);
+    let mut failure = Problem::new(Code::Unavailable, "a log has no leader at the moment");
+    for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
+        match answer.map(step_result) {
+            Ok(Some(BackupStepResult::Kept(kept))) => {
+                let document = |state: &KeptState| LogDocument {
+                    log: state.log,
+                    host: host.to_string(),
+                    term: state.term,
+                    index: state.index,
+                    shared: state.is_shared,
+                };
+                logs.extend(kept.logs.iter().map(|state| (state.log, document(state))));
+                catalog = catalog.or(kept.catalog);
+            }
+            Ok(_) => return Err(ApiError::unexpected_answer()),
+            Err(problem) => failure = problem,
+        }
+    }
+    let complete = catalog.filter(|catalog| catalog.logs.iter().all(|log| logs.contains_key(log)));
+    let hint = "`oprc status` shows the hosts and the leaders of all logs";
+    let catalog = complete.ok_or_else(|| failure.hint(hint))?;
+    logs.retain(|log, _| catalog.logs.contains(log));
+    Ok(MarkDocument {
+        cluster: format!("{:016x}", catalog.cluster),
+        time_ms: catalog.time_ms,
+        log_version: catalog.log_version,
+        logs: logs.into_values().collect(),
+        components: catalog.components.iter().map(|bytes| hex(bytes)).collect(),
+    })
+}
+
+/// The piece of a state or component to read.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PieceParams {
+    /// The number of the backup.
+    backup: Option<u64>,
+    /// The host that keeps the state of the log.
+    #[param(pattern = "^[0-9A-Fa-f]{1,16}$")]
+    host: Option<String>,
+    /// The log.
+    log: Option<u64>,
+    /// The digest of a component.
+    #[param(pattern = "^[0-9a-f]{64}$")]
+    component: Option<String>,
+    /// `Oprc-Piece-End` of the piece before.
+    after: Option<String>,
+    /// The SHA-256 of a piece that the client has already. If this is the piece, the body is empty.
+    #[param(pattern = "^[0-9a-f]{64}$")]
+    known: Option<String>,
+}
+
+/// Read a piece of a backup
+///
+/// The query has either `component`, or `backup`, `host` and `log`, as in the response of `createBackup`.
+#[utoipa::path(get, path = "/api/v1/cluster/backup", operation_id = "readBackup", params(PieceParams),
+    responses((status = 200, description = "A part of the state or component.", body = Octets, content_type = "application/octet-stream",
+        headers(("Oprc-Piece-End")))))]
+pub(crate) async fn read(context: Context, Query(params): Query<PieceParams>) -> Result<Response> {
+    let Some(digest) = &params.component else {
+        return read_state(&context, params).await;
+    };
+    let offset = params.after.map_or(Ok(0), |after| after.parse());
+    let offset = offset.map_err(|_| invalid_after())?;
+    read_component(&context, digest.parse()?, offset).await
+}
+
+fn invalid_after() -> ApiError {
+    ApiError::invalid("`after` is not the end of a piece")
+}
+
+/// A piece, and where it ends. `end` is empty if there is no further content.
+pub(super) fn piece_response(content: Bytes, end: String) -> Result<Response> {
+    let mut response = bytes(OCTETS, content);
+    if !end.is_empty() {
+        response.headers_mut().insert(PIECE_END, header_value(end)?);
+    }
+    Ok(response)
+}
+
+async fn read_state(context: &Context, params: PieceParams) -> Result<Response> {
+    let (Some(backup), Some(host), Some(log)) = (params.backup, params.host, params.log) else {
+        let detail = "the query needs `backup`, `host` and `log`, or `component`";
+        return Err(ApiError::invalid(detail));
+    };
+    let host = NodeId::from_text(&host)?;
+    let after = URL_SAFE_NO_PAD.decode(params.after.unwrap_or_default());
+    let after = after.map_err(|_| invalid_after())?.into();
+    let known = match params.known {
+        Some(digest) => Bytes::copy_from_slice(digest.parse::<Digest>()?.as_bytes()),
+        None => Bytes::new(),
+    };
+    let step = BackupStep::ReadPiece(ReadPiece { log, after, known });
+    let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
+    let answer = mesh.call(host, operation(backup, step), deadline).await?;
+    let Some(BackupStepResult::Piece(piece)) = step_result(answer) else {
+        return Err(ApiError::unexpected_answer());
+    };
+    piece_response(piece.records, URL_SAFE_NO_PAD.encode(&piece.last_key))
+}
+
+async fn read_component(context: &Context, digest: Digest, offset: u64) -> Result<Response> {
+    let op = Op::ReadChunk(ReadChunk {
+        digest: Bytes::copy_from_slice(digest.as_bytes()),
+        offset,
+    });
+    let mut answer = send(context, Target::Catalog, op.clone()).await;
+    // The leader may not have fetched the component yet.
+    if matches!(&answer, Err(error) if error.problem().kind() == Code::NotFound) {
+        answer = first_answer(context, &op).await.ok_or_else(|| {
+            let detail = format!("no live host provides component {digest}");
+            ApiError::new(Code::NotFound, detail)
+                .hint("start the stopped hosts, deploy the component again with --dry-run, or purge the class that has used it")
+        });
+    }
+    let Answer::ChunkRead(chunk) = answer? else {
+        return Err(ApiError::unexpected_answer());
+    };
+    let end = (!chunk.data.is_empty()).then(|| (offset + chunk.data.len() as u64).to_string());
+    piece_response(chunk.data, end.unwrap_or_default())
+}
+
+/// Asks all hosts at once, so that a stalled one does not hide the others.
+async fn first_answer(context: &Context, op: &Op) -> Option<Answer> {
+    let state = &context.state;
+    let ask = |host| state.mesh.call(host, op.clone(), context.deadline.at);
+    let answers: FuturesUnordered<_> = state.live_hosts().into_iter().map(ask).collect();
+    answers.filter_map(|answer| ready(answer.ok())).next().await
+}

@@ -1,0 +1,108 @@
+//! The hosts: drains one, returns it to service or removes it from the cluster, and reads what they report.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use oprc_mesh::cluster_client::Idempotency;
+use oprc_types::catalog::{CatalogView, Node, NodeState};
+use oprc_types::id::NodeId;
+use oprc_types::wire::{Answer, Empty, NodeStatus, Op, SetHost};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::admin::requests::{ask_hosts, await_revision};
+use crate::audit::change_catalog;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{Json, Path};
+
+/// Timeout for the status of a host.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+type NodeResult = Result<Json<NodeStateDocument>>;
+/// The status of each host that has responded.
+pub(super) type Reports = HashMap<NodeId, NodeStatus>;
+
+/// The new state of a host.
+#[derive(Serialize, ToSchema)]
+#[schema(as = NodeState)]
+pub(crate) struct NodeStateDocument {
+    id: String,
+    /// The state in the catalog. `GET /api/v1/cluster` shows the progress, such as moved partitions.
+    #[schema(pattern = "^(draining|live|removed)$")]
+    state: &'static str,
+    /// False if the host had this state before the request.
+    changed: bool,
+}
+
+/// Move all partitions of a host to other hosts
+#[utoipa::path(post, path = "/api/v1/cluster/nodes/{node}/drain", operation_id = "drainHost",
+    responses((status = 200, description = "The new state of the host.", body = NodeStateDocument)))]
+pub(crate) async fn drain(context: Context, Path(node): Path<NodeId>) -> NodeResult {
+    change(&context, node, NodeState::Draining, "draining").await
+}
+
+/// Return a drained host to service
+#[utoipa::path(post, path = "/api/v1/cluster/nodes/{node}/undrain", operation_id = "undrainHost",
+    responses((status = 200, description = "The new state of the host.", body = NodeStateDocument)))]
+pub(crate) async fn undrain(context: Context, Path(node): Path<NodeId>) -> NodeResult {
+    change(&context, node, NodeState::Live, "live").await
+}
+
+/// Remove a host permanently
+#[utoipa::path(post, path = "/api/v1/cluster/nodes/{node}/remove", operation_id = "removeHost",
+    responses((status = 200, description = "The new state of the host.", body = NodeStateDocument)))]
+pub(crate) async fn remove(context: Context, Path(node): Path<NodeId>) -> NodeResult {
+    change(&context, node, NodeState::Removed, "removed").await
+}
+
+/// Responds once the catalog has the `wanted` state, which has this `name`. The partitions move later.
+async fn change(
+    context: &Context,
+    node: NodeId,
+    wanted: NodeState,
+    name: &'static str,
+) -> NodeResult {
+    // The reply of the catalog cannot tell this: an earlier attempt of this request may have made the change.
+    let before = context.state.catalog().node(node).map(Node::state);
+    let op = Op::SetHost(SetHost {
+        node: node.0,
+        state: wanted as i32,
+    });
+    let Answer::HostSet(set) = change_catalog(context, op, Idempotency::Natural).await? else {
+        return Err(ApiError::unexpected_answer());
+    };
+    await_revision(context, set.revision, None).await;
+    Ok(Json(NodeStateDocument {
+        id: node.to_string(),
+        state: name,
+        changed: before != Some(wanted),
+    }))
+}
+
+/// Returns the status of each of these hosts that responds in time.
+pub(super) async fn read_statuses(context: &Context, hosts: BTreeSet<NodeId>) -> Reports {
+    let answers = ask_hosts(context, hosts, &Op::ReadStatus(Empty {}), STATUS_TIMEOUT).await;
+    let status = |(host, answer)| match answer {
+        Ok(Answer::Status(status)) => Some((host, status)),
+        _ => None,
+    };
+    answers.into_iter().filter_map(status).collect()
+}
+
+/// The size in bytes of each log that a host has measured. Each partition counts with its largest replica: hosts compact
+/// at different times, and any of them can become the leader.
+pub(super) fn log_sizes(view: &CatalogView, reported: &Reports) -> HashMap<u64, u64> {
+    let mut largest: HashMap<u64, Option<u64>> = HashMap::new();
+    for replica in reported.values().flat_map(|status| &status.replicas) {
+        let bytes = largest.entry(replica.group).or_default();
+        *bytes = replica.size_bytes.max(*bytes);
+    }
+    let mut sizes = HashMap::new();
+    for info in view.partitions() {
+        if let Some(Some(bytes)) = largest.get(&info.group) {
+            *sizes.entry(info.log_number()).or_default() += bytes;
+        }
+    }
+    sizes
+}

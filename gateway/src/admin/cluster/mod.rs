@@ -1,0 +1,8 @@
+//! The cluster: its state, its hosts and logs, the verification of replicas, and backups.
+
+pub(crate) mod archive;
+pub(crate) mod backup;
+pub(crate) mod hosts;
+pub(crate) mod resize;
+pub(crate) mod status;
+pub(crate) mod verify;

@@ -1,0 +1,439 @@
+//! `GET /cluster`: the hosts, grids, logs and partitions, with the leader and the lag of each replica. The catalog
+//! contains the intended state. The hosts report the actual state; a host that does not respond in time is
+//! shown as unknown.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use oprc_types::catalog::{CatalogView, Grid, Node, NodeState, Redundancy};
+use oprc_types::id::NodeId;
+use oprc_types::wire::{NodeStatus, ReplicaStatus, StalledReplica};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::hosts::{Reports, log_sizes, read_statuses};
+use super::verify::VerificationDocument;
+use crate::admin::text::non_empty;
+use crate::context::Context;
+use crate::http::Json;
+
+/// The Raft group of the catalog.
+const CATALOG_GROUP: u64 = 0;
+/// The reason of a host that others refuse.
+const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
+
+/// The state of the cluster.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Cluster)]
+pub(crate) struct ClusterDocument {
+    /// A random id, chosen when the cluster was created; null until then.
+    id: Option<String>,
+    /// The revision of the catalog at this gateway.
+    revision: u64,
+    nodes: Vec<NodeDocument>,
+    grids: Vec<GridDocument>,
+    /// The Raft group that stores the catalog.
+    catalog: GroupDocument,
+    logs: Vec<LogDocument>,
+    partitions: Vec<PartitionDocument>,
+    /// Further hosts that can be lost, whichever they are, so that all partitions still accept writes.
+    spare_hosts: usize,
+    /// Partitions that accept no writes or lose data if one more host is lost, or already now.
+    warnings: Vec<String>,
+    /// Read-only classes and quarantined methods, each with the command that ends this.
+    suspended: Vec<String>,
+    /// Teams that exceed their storage quota, for each host on which they do.
+    exceeded_quotas: Vec<String>,
+}
+
+/// A host.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Node)]
+struct NodeDocument {
+    id: String,
+    zone: String,
+    /// - `alive`
+    /// - `draining`: alive, but its partitions move to other hosts
+    /// - `lost`: does not respond, or is refused
+    /// - `down`: lost for so long that other hosts take over its replicas
+    /// - `stopping`: hands over its leaderships before it stops
+    /// - `failed`: responds, but no longer serves after an error of its disk
+    state: HostState,
+    /// The number of partitions that it leads; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leads: Option<usize>,
+    /// The number of its replicas; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holds: Option<usize>,
+    /// Processor time that all processes of its machine have used in the last minute, in percent; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    processor_percent: Option<u32>,
+    /// Its release of oprc, such as `0.1.0`; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    /// The newest version of log entries that its build knows. Builds with the same number understand each other.
+    log_version: u32,
+    /// Why the host failed or is refused, why it leads nothing, or why it accepts only deletions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+    /// Counters since the host's start; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    work: Option<NodeCounters>,
+}
+
+/// Whether a host serves.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum HostState {
+    Alive,
+    Draining,
+    Lost,
+    Down,
+    Stopping,
+    Failed,
+}
+
+/// Counters of a host's log. Commits that arrive at the same time share entries and synced writes.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct NodeCounters {
+    /// Committed turns.
+    commits: u64,
+    /// Synced writes of the log.
+    fsyncs: u64,
+    /// Raft entries in these writes.
+    entries: u64,
+    /// Bytes in these writes.
+    bytes: u64,
+}
+
+/// A grid.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Grid)]
+struct GridDocument {
+    name: String,
+    /// The number of partitions.
+    partitions: usize,
+    /// The number of replicas of each partition.
+    replicas: u32,
+}
+
+/// A log, which orders the commits of one or more partitions.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Log)]
+struct LogDocument {
+    /// The number of its Raft group.
+    group: u64,
+    /// The grid of its partitions.
+    grid: String,
+    /// The indexes of its partitions in the grid.
+    partitions: Vec<usize>,
+    /// The host of the leader; null if unknown.
+    leader: Option<String>,
+    /// The commits of the last minute.
+    commits_per_minute: u64,
+    /// An estimate of the disk space of its partitions on one host; null if unknown.
+    size_bytes: Option<u64>,
+}
+
+/// A partition of a grid.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Partition)]
+struct PartitionDocument {
+    /// The grid's name.
+    grid: String,
+    /// The index in the grid, from 0.
+    #[serde(rename = "partition")]
+    index: usize,
+    /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
+    group: u64,
+    /// The Raft group of the log that it moves to; absent unless its log is being split or merged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_group: Option<u64>,
+    #[serde(flatten)]
+    status: GroupDocument,
+}
+
+/// The state of a Raft group.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Group)]
+struct GroupDocument {
+    /// The host of the leader; null if unknown.
+    leader: Option<String>,
+    /// The leader's term; null if unknown.
+    term: Option<u64>,
+    /// The index of the last log entry that the leader applied; null if unknown.
+    applied: Option<u64>,
+    /// The last verification of the replicas; absent if there was none, or if the leader is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verification: Option<VerificationDocument>,
+    replicas: Vec<ReplicaDocument>,
+}
+
+/// A replica of a Raft group.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Replica)]
+struct ReplicaDocument {
+    /// The host.
+    node: String,
+    /// The number of the leader's log entries that this replica has not applied; null if unknown.
+    lag: Option<u64>,
+    /// Why the replica has halted; absent if it runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    halted: Option<String>,
+    /// True while the replica is rebuilt, because its state differed from the others; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    quarantined: bool,
+    /// True while the replica does not catch up with its leader, although its host responds; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stalled: bool,
+}
+
+/// Read the state of hosts, grids and partitions
+#[utoipa::path(get, path = "/api/v1/cluster", operation_id = "readCluster",
+    responses((status = 200, description = "The state of the cluster.", body = ClusterDocument)))]
+pub(crate) async fn read(context: Context) -> Json<ClusterDocument> {
+    let alive = context.state.live_hosts();
+    let reported = read_statuses(&context, alive.clone()).await;
+    let view = context.state.catalog();
+    let known_leader = |group| context.state.mesh.directory().leader(group);
+    let is_alive = |node| alive.contains(&node);
+    Json(cluster_document(&view, is_alive, &reported, known_leader))
+}
+
+/// Combines the catalog with the status that hosts `reported`.
+fn cluster_document(
+    view: &CatalogView,
+    is_alive: impl Fn(NodeId) -> bool,
+    reported: &Reports,
+    known_leader: impl Fn(u64) -> Option<NodeId>,
+) -> ClusterDocument {
+    let old_copies = reported.values().flat_map(|status| &status.old_copies);
+    let old_copies: HashSet<NodeId> = old_copies.map(|node| NodeId(*node)).collect();
+    let is_alive = |node| is_alive(node) && !old_copies.contains(&node);
+    let mut nodes = Vec::new();
+    for node in &view.nodes {
+        let id = NodeId(node.id);
+        // the catalog keeps removed hosts only to reject them if they return
+        if node.state() == NodeState::Removed {
+            continue;
+        }
+        let mut document = node_document(node, is_alive(id), reported.get(&id));
+        if old_copies.contains(&id) {
+            document.reason = Some(OLD_COPY.to_owned());
+        }
+        nodes.push(document);
+    }
+
+    let hosts = view.nodes.iter().map(|node| NodeId(node.id));
+    let hosts = hosts.filter(|node| reported.contains_key(node));
+    let replica = |node| reported.get(&node)?.catalog.as_ref();
+    let leader = known_leader(CATALOG_GROUP);
+    let catalog = group_document(CATALOG_GROUP, hosts, replica, reported, leader);
+
+    let partitions = partition_documents(view, reported, known_leader);
+    let stalled = stalled_replicas(&partitions);
+    let redundancy = Redundancy::of(view, is_alive, |partition, node| {
+        stalled.contains(&(partition.log_number(), node.to_string()))
+    });
+    ClusterDocument {
+        id: view.founding.map(|first| format!("{:016x}", first.cluster)),
+        revision: view.revision,
+        nodes,
+        grids: view.grids.iter().map(grid_document).collect(),
+        catalog,
+        logs: log_documents(view, &partitions, reported),
+        partitions,
+        spare_hosts: redundancy.spare_hosts,
+        warnings: redundancy.warnings(),
+        suspended: view.suspension_warnings(),
+        exceeded_quotas: exceeded_quotas(reported),
+    }
+}
+
+/// The partitions of all grids.
+fn partition_documents(
+    view: &CatalogView,
+    reported: &Reports,
+    known_leader: impl Fn(u64) -> Option<NodeId>,
+) -> Vec<PartitionDocument> {
+    let mut partitions = Vec::new();
+    for grid in &view.grids {
+        for (index, info) in grid.partitions.iter().enumerate() {
+            let replica = |node| {
+                let replicas = &reported.get(&node)?.replicas;
+                replicas.iter().find(|replica| replica.group == info.group)
+            };
+            let (log, hosts) = (info.log_number(), info.replica_hosts());
+            let split_log = Some(info.next_log).filter(|log| *log != 0);
+            partitions.push(PartitionDocument {
+                grid: grid.name.clone(),
+                index,
+                group: log,
+                next_group: split_log.or(info.merged_log()),
+                status: group_document(log, hosts, replica, reported, known_leader(info.group)),
+            });
+        }
+    }
+    partitions
+}
+
+fn exceeded_quotas(reported: &Reports) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (node, status) in reported {
+        for team in &status.exceeded_teams {
+            let consequence = team.consequence();
+            warnings.push(format!(
+                "{team} on host {node}, so {consequence}, or raise --team-quota-mib"
+            ));
+        }
+    }
+    warnings.sort();
+    warnings
+}
+
+/// The log and the host of each stalled replica.
+fn stalled_replicas(partitions: &[PartitionDocument]) -> HashSet<(u64, String)> {
+    let mut stalled = HashSet::new();
+    for PartitionDocument { group, status, .. } in partitions {
+        let replicas = status.replicas.iter().filter(|replica| replica.stalled);
+        stalled.extend(replicas.map(|replica| (*group, replica.node.clone())));
+    }
+    stalled
+}
+
+/// The replicas that lead their groups, by the report of their `host`.
+fn led_by(host: u64, status: &NodeStatus) -> impl Iterator<Item = &ReplicaStatus> {
+    let replicas = status.replicas.iter();
+    replicas.filter(move |replica| replica.leader == host)
+}
+
+/// The logs by number. `partitions` are those of all grids.
+fn log_documents(
+    view: &CatalogView,
+    partitions: &[PartitionDocument],
+    reported: &Reports,
+) -> Vec<LogDocument> {
+    let commits: HashMap<u64, u64> = reported
+        .iter()
+        .flat_map(|(node, status)| led_by(node.0, status))
+        .map(|replica| (replica.group, replica.commits_per_minute))
+        .collect();
+    let sizes = log_sizes(view, reported);
+    let mut logs: BTreeMap<u64, LogDocument> = BTreeMap::new();
+    for (info, partition) in view.partitions().zip(partitions) {
+        let log = logs.entry(partition.group).or_insert_with(|| LogDocument {
+            group: partition.group,
+            grid: partition.grid.clone(),
+            partitions: Vec::new(),
+            leader: partition.status.leader.clone(),
+            commits_per_minute: 0,
+            size_bytes: sizes.get(&partition.group).copied(),
+        });
+        log.partitions.push(partition.index);
+        log.commits_per_minute += commits.get(&info.group).copied().unwrap_or(0);
+    }
+    logs.into_values().collect()
+}
+
+fn grid_document(grid: &Grid) -> GridDocument {
+    GridDocument {
+        name: grid.name.clone(),
+        partitions: grid.partitions.len(),
+        replicas: grid.replicas,
+    }
+}
+
+fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> NodeDocument {
+    let failure = status.and_then(|status| non_empty(status.poisoned_by.clone()));
+    let state = match (&failure, node.state(), is_alive) {
+        (Some(_), ..) => HostState::Failed,
+        (None, NodeState::Down, _) => HostState::Down,
+        (None, _, false) => HostState::Lost,
+        (None, _, true) if status.is_some_and(|status| status.draining) => HostState::Stopping,
+        (None, NodeState::Draining, true) => HostState::Draining,
+        (None, _, true) => HostState::Alive,
+    };
+    let disk_shortage = status.and_then(|status| non_empty(status.disk_shortage.clone()));
+    let work = status.map(|status| NodeCounters {
+        commits: status.commits,
+        fsyncs: status.log_fsyncs,
+        entries: status.log_entries,
+        bytes: status.log_bytes,
+    });
+    NodeDocument {
+        id: NodeId(node.id).to_string(),
+        zone: node.zone.clone(),
+        state,
+        leads: status.map(|status| led_by(node.id, status).count()),
+        holds: status.map(|status| status.replicas.len()),
+        processor_percent: status.and_then(|status| status.processor_percent),
+        version: status.and_then(|status| non_empty(status.version.clone())),
+        log_version: node.log_version,
+        reason: failure.or_else(|| wrong_clock(status?)).or(disk_shortage),
+        work,
+    }
+}
+
+/// The reason why a host with a wrong clock leads nothing.
+fn wrong_clock(status: &NodeStatus) -> Option<String> {
+    let ahead_ms = status.clock_wrong_by_ms;
+    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let seconds = (ahead_ms.unsigned_abs() + 500) / 1_000;
+    (ahead_ms != 0)
+        .then(|| format!("its clock is {seconds} s {side} the others, so it leads nothing"))
+}
+
+/// The state of the group with replicas on `hosts`. `replica` returns the status that a host reported of its replica.
+fn group_document<'s>(
+    group: u64,
+    hosts: impl Iterator<Item = NodeId>,
+    replica: impl Fn(NodeId) -> Option<&'s ReplicaStatus>,
+    reported: &Reports,
+    known_leader: Option<NodeId>,
+) -> GroupDocument {
+    let hosts: Vec<NodeId> = hosts.collect();
+    // a former leader may not know its successor yet: the highest term is right
+    let leading = hosts
+        .iter()
+        .filter_map(|&node| Some((node, replica(node)?)))
+        .filter(|(node, status)| status.leader == node.0)
+        .max_by_key(|(_, status)| status.term);
+    let leader = leading.map(|(node, _)| node).or(known_leader);
+    let last = leading.map(|(_, status)| status.last_index);
+    let lag = |node| Some(last?.saturating_sub(replica(node)?.applied_index));
+    // A deposed leader gets no replies, so it reports healthy replicas as stalled.
+    let terms = hosts.iter().filter_map(|&node| Some(replica(node)?.term));
+    let highest_term = terms.max();
+    let of_leader = leading
+        .filter(|(_, status)| Some(status.term) == highest_term)
+        .and_then(|(node, _)| reported.get(&node));
+    let stalled = of_leader.map_or(&[][..], |status| &status.stalled);
+    let replica_document = |&node: &NodeId| {
+        let status = reported.get(&node);
+        let halted = status.and_then(|host| host.halted.iter().find(|log| log.group == group));
+        let mut quarantined = status.into_iter().flat_map(|status| &status.quarantined);
+        let is_stalled = |other: &StalledReplica| other.group == group && other.node == node.0;
+        ReplicaDocument {
+            node: node.to_string(),
+            lag: lag(node),
+            halted: halted.map(|halted| halted.reason.clone()),
+            quarantined: quarantined.any(|replica| replica.group == group),
+            stalled: status.is_some() && stalled.iter().any(is_stalled),
+        }
+    };
+    // A former leader may still report an older one.
+    let verifications = reported.values().flat_map(|status| &status.verifications);
+    let verification = verifications
+        .filter(|last| last.group == group)
+        .max_by_key(|last| last.index);
+    GroupDocument {
+        leader: leader.map(|node| node.to_string()),
+        term: leading.map(|(_, status)| status.term),
+        applied: leading.map(|(_, status)| status.applied_index),
+        verification: verification.map(VerificationDocument::from),
+        replicas: hosts.iter().map(replica_document).collect(),
+    }
+}
+
+#[cfg(test)]
+#[path = "status_tests.rs"]
+mod tests;

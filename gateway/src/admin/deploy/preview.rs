@@ -1,0 +1,254 @@
+//! `PUT /classes/{class}?dry_run=true`: what a deployment would change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oprc_types::access::ClassPatterns;
+use oprc_types::catalog::{
+    Class, Colocation, ConfigValue, InstancePolicy, MissedRuns, Schedule, SocketMethods,
+    StuckTurnPolicy, Trigger,
+};
+use oprc_types::limits::LIMIT_SETTINGS;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::admin::text::{hex, non_empty};
+
+/// The component, methods and settings of a class as texts, by name. Settings that are not set are left out.
+type Settings = BTreeMap<String, String>;
+
+/// What a deployment would change.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct DeploymentPreview {
+    /// The class's name.
+    class: String,
+    /// The version that the deployment would create; the current one if nothing would change.
+    version: u64,
+    /// The differences to the current version, ordered by name. All settings if the class is new.
+    changes: Vec<SettingChange>,
+}
+
+/// A difference between two versions of a class.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct SettingChange {
+    /// `component`, `method NAME`, a key of the manifest, or a limit from the deploying key, such as `key calls`.
+    name: String,
+    /// Null if only the new version has it.
+    before: Option<String>,
+    /// Null if the new version does not have it.
+    after: Option<String>,
+}
+
+impl DeploymentPreview {
+    /// The difference between the `current` version and the `checked` one.
+    pub(super) fn new(current: Option<&Class>, checked: &Class) -> Self {
+        Self {
+            class: checked.name.clone(),
+            version: checked.version,
+            changes: changes(current.map(settings).unwrap_or_default(), settings(checked)),
+        }
+    }
+}
+
+fn changes(mut before: Settings, mut after: Settings) -> Vec<SettingChange> {
+    let names: BTreeSet<_> = before.keys().chain(after.keys()).cloned().collect();
+    let pairs = names.into_iter().map(|name| SettingChange {
+        before: before.remove(&name),
+        after: after.remove(&name),
+        name,
+    });
+    pairs.filter(|pair| pair.before != pair.after).collect()
+}
+
+fn settings(class: &Class) -> Settings {
+    let settings = &class.settings;
+    let mut texts = BTreeMap::from([("component".to_owned(), hex(&class.digest))]);
+    for method in &class.methods {
+        let mut text = method.signature();
+        text.extend(method.readonly.then_some(", read-only"));
+        text.extend(settings.is_atomic(&method.name).then_some(", atomic"));
+        texts.insert(format!("method {}", method.name), text);
+    }
+    for (setting, value) in LIMIT_SETTINGS.iter().zip(settings.limits.values()) {
+        texts.insert(format!("limits.{}", setting.key), value.to_string());
+    }
+    for index in &settings.indexes {
+        let mut text = index.fields.join(", ");
+        text.extend(list(&index.times).map(|times| format!("; times: {times}")));
+        texts.insert(format!("index {}", index.name), text);
+    }
+    for schedule in &settings.schedules {
+        let name = format!("schedule {}", schedule.name);
+        texts.insert(name, schedule_text(schedule));
+    }
+    for entry in &settings.config {
+        if let Some(ConfigValue::Text(value)) = &entry.value {
+            texts.insert(format!("config.{}", entry.name), value.clone());
+        }
+    }
+    // An absent list allows all, so an empty one must look different.
+    let allowed = |names: &[String]| list(names).or_else(|| Some("(none)".to_owned()));
+    let patterns = |classes: Option<ClassPatterns>| allowed(&classes?.patterns);
+    let access = settings.access.clone().unwrap_or_default();
+    let reach = access.reach.as_ref();
+    let methods = settings.public_methods.as_ref();
+    let triggers: Vec<_> = settings.triggers.iter().map(trigger_text).collect();
+    let is_prefix = settings.colocate() == Colocation::Prefix;
+    let is_held = settings.on_stuck() == StuckTurnPolicy::Hold;
+    let is_reused = settings.instances() == InstancePolicy::Reused;
+    let number = |number: u32| Some(number.to_string()).filter(|_| number > 0);
+    let others = [
+        ("readonly", list(&settings.readonly)),
+        ("deterministic", list(&settings.deterministic)),
+        ("triggers", list(&triggers)),
+        ("http", list(&settings.http_origins)),
+        ("http_networks", list(&settings.http_networks)),
+        ("allow.classes", patterns(access.classes)),
+        ("allow.callers", patterns(access.callers)),
+        ("allow.atomic_callers", patterns(access.atomic_callers)),
+        ("allow.methods", methods.and_then(|own| allowed(&own.names))),
+        ("allow.functions", list(&settings.public_functions)),
+        ("key calls", patterns(reach.map(|key| key.callable.clone()))),
+        ("key reads", patterns(reach.map(|key| key.readable.clone()))),
+        (
+            "key deploys",
+            patterns(reach.and_then(|key| key.deployable.clone())),
+        ),
+        ("colocate", is_prefix.then(|| "prefix".to_owned())),
+        ("on_stuck", is_held.then(|| "hold".to_owned())),
+        ("instances", is_reused.then(|| "reused".to_owned())),
+        ("attempts", number(settings.message_attempts)),
+        ("expire_after_hours", number(settings.expire_after_hours)),
+        ("socket", settings.socket.as_ref().map(socket_text)),
+    ];
+    for (name, text) in others {
+        texts.extend(text.map(|text| (name.to_owned(), text)));
+    }
+    texts
+}
+
+/// The items separated by commas; `None` if there are none.
+fn list(items: &[String]) -> Option<String> {
+    non_empty(items.join(", "))
+}
+
+fn schedule_text(schedule: &Schedule) -> String {
+    let mut text = format!("{} ({}): ", schedule.cron, schedule.timezone);
+    text.extend(schedule.object.as_ref().map(|object| format!("{object}.")));
+    text.extend([&schedule.method, " ", &schedule.arguments]);
+    text.extend((schedule.missed() == MissedRuns::Skip).then_some("; skips missed times"));
+    text
+}
+
+fn socket_text(socket: &SocketMethods) -> String {
+    let call = |key, method: &Option<String>| Some(format!("{key} calls {}", method.as_ref()?));
+    let without_read = socket.allows_without_read;
+    let parts = [
+        call("on_connect", &socket.connect),
+        call("on_message", &socket.message),
+        call("on_close", &socket.close),
+        without_read.then(|| "needs_read = false".to_owned()),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn trigger_text(trigger: &Trigger) -> String {
+    let events: Vec<_> = trigger.on().map(|event| format!("{event:?}")).collect();
+    let events = events.join(" or ").to_lowercase();
+    let mut text = format!("{events} of {} calls {}", trigger.subject, trigger.class);
+    text.extend(trigger.object.as_ref().map(|object| format!("/{object}")));
+    text.extend([".", &trigger.method]);
+    text.extend(trigger.values.then_some(" with values"));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::catalog::{ClassSettings, Index, Method};
+
+    use super::*;
+
+    fn class(methods: &[&str], settings: ClassSettings) -> Class {
+        let method = |name: &&str| Method {
+            name: (*name).to_owned(),
+            ..Method::default()
+        };
+        Class {
+            methods: methods.iter().map(method).collect(),
+            settings,
+            ..Class::default()
+        }
+    }
+
+    #[test]
+    fn loss_of_the_limits_of_a_team_is_listed() {
+        let of_team = settings(&class(&[], ClassSettings::of_team("Shop*")));
+        let listed = changes(of_team, settings(&class(&[], ClassSettings::default())));
+        let lost = listed.iter().filter(|change| change.after.is_none());
+        let names: Vec<_> = lost.map(|change| change.name.as_str()).collect();
+        assert_eq!(names, ["key calls", "key deploys", "key reads"]);
+    }
+
+    #[test]
+    fn values_of_a_trigger_and_missed_times_are_listed() {
+        let of = |values, missed: MissedRuns| {
+            let trigger = Trigger {
+                values,
+                ..Trigger::default()
+            };
+            let schedule = Schedule {
+                missed: missed as i32,
+                ..Schedule::default()
+            };
+            let both = ClassSettings {
+                triggers: vec![trigger],
+                schedules: vec![schedule],
+                ..ClassSettings::default()
+            };
+            settings(&class(&[], both))
+        };
+        let listed = changes(of(false, MissedRuns::RunOnce), of(true, MissedRuns::Skip));
+        assert_eq!(listed.len(), 2);
+    }
+
+    #[test]
+    fn only_differences_are_listed() {
+        let before = class(
+            &["kept", "removed"],
+            ClassSettings {
+                expire_after_hours: 1,
+                ..ClassSettings::default()
+            },
+        );
+        let index = Index {
+            name: "by-status".to_owned(),
+            fields: vec!["status".to_owned(), "-due".to_owned()],
+            times: vec!["due".to_owned()],
+        };
+        let after = ClassSettings {
+            indexes: vec![index],
+            expire_after_hours: 2,
+            ..ClassSettings::default()
+        };
+        let after = class(&["added", "kept"], after);
+        let listed = changes(settings(&before), settings(&after));
+        let names: Vec<_> = listed.iter().map(|change| change.name.as_str()).collect();
+        assert_eq!(
+            names,
+            [
+                "expire_after_hours",
+                "index by-status",
+                "method added",
+                "method removed"
+            ]
+        );
+        let texts = |at: usize| (listed[at].before.as_deref(), listed[at].after.as_deref());
+        assert_eq!(texts(0), (Some("1"), Some("2")));
+        assert_eq!(texts(1), (None, Some("status, -due; times: due")));
+        assert_eq!((texts(2).0, texts(3).1), (None, None));
+        assert!(changes(settings(&after), settings(&after)).is_empty());
+        assert!(
+            changes(BTreeMap::new(), settings(&after)).len() > LIMIT_SETTINGS.len(),
+            "a new class has all settings"
+        );
+    }
+}

@@ -1,0 +1,53 @@
+//! How the handlers send their operations to hosts.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::error::Problem;
+use oprc_types::id::NodeId;
+use oprc_types::wire::{Answer, Op};
+use tokio::time::Instant;
+
+use crate::context::Context;
+use crate::error::Result;
+
+/// Sends an operation that can be repeated without harm. The limits of the target's class do not apply.
+pub(super) async fn send(context: &Context, to: Target<'_>, op: Op) -> Result<Answer> {
+    let (state, deadline) = (&context.state, context.deadline.at);
+    let answer = state.call(to, deadline, Idempotency::Natural, |_| op.clone());
+    answer.await
+}
+
+/// Sends an operation to several hosts at the same time. Each has up to `timeout` for its answer, within the request's deadline.
+pub(super) async fn ask_hosts(
+    context: &Context,
+    hosts: BTreeSet<NodeId>,
+    op: &Op,
+    timeout: Duration,
+) -> Vec<(NodeId, Result<Answer, Problem>)> {
+    let mesh = &context.state.mesh;
+    let deadline = context.deadline.at.min(Instant::now() + timeout);
+    let ask = |host| async move { (host, mesh.call(host, op.clone(), deadline).await) };
+    join_all(hosts.into_iter().map(ask)).await
+}
+
+/// Waits until this gateway has a revision of the catalog, so that the client's next request sees the change.
+///
+/// The change has taken effect in any case, so the deadline ends the wait without an error.
+pub(super) async fn await_revision(context: &Context, revision: u64, host: Option<NodeId>) {
+    let (cluster, deadline) = (&context.state.cluster, context.deadline.at);
+    if !cluster.wait_for_revision(revision, host, deadline).await {
+        tracing::warn!(
+            revision,
+            "this gateway has not received the changed catalog yet"
+        );
+    }
+}
+
+/// The Raft groups of the partitions of all grids.
+pub(super) async fn partition_groups(context: &Context) -> Result<Vec<u64>> {
+    let view = context.load_catalog().await?;
+    Ok(view.partitions().map(|partition| partition.group).collect())
+}

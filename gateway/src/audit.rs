@@ -1,0 +1,86 @@
+//! Adds the operations of a request to the audit log.
+
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::audit::{check_size, describe};
+use oprc_types::error::Execution;
+use oprc_types::wire::{Answer, AuditedOperation, AuditedRequest, Initiator, Op};
+
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+
+/// Sends an operation that changes the catalog to its leader.
+///
+/// # Errors
+/// Those of [`audited`] and [`Context::call`].
+pub(crate) async fn change_catalog(
+    context: &Context,
+    op: Op,
+    idempotency: Idempotency,
+) -> Result<Answer> {
+    let op = audited(context, op)?;
+    context
+        .call(Target::Catalog, idempotency, |_| op.clone())
+        .await
+}
+
+/// Adds the description for the audit log to an operation that changes the catalog.
+///
+/// # Errors
+/// `payload-too-large` if a record has no space for the description.
+pub(crate) fn audited(context: &Context, op: Op) -> Result<Op> {
+    Ok(match description(context, &op)? {
+        Some(description) => Op::Audited(Box::new(AuditedRequest {
+            description,
+            op: Some(op),
+        })),
+        None => op,
+    })
+}
+
+/// Records an operation that does not change the catalog. Call this before the operation begins: if it cannot be recorded, it must not
+/// take place.
+///
+/// # Errors
+/// `unavailable` or `no-quorum`, always with execution `not-run`.
+pub(crate) async fn record(context: &Context, op: &Op) -> Result<()> {
+    let Some(description) = description(context, op)? else {
+        return Ok(());
+    };
+    let request = |_| Op::RecordOperation(description.clone());
+    let recorded = context.call(Target::Catalog, Idempotency::Natural, request);
+    match recorded.await {
+        Ok(Answer::OperationRecorded(_)) => Ok(()),
+        Ok(_) => Err(ApiError::unexpected_answer()),
+        Err(error) => Err(error.execution(Execution::NotRun).hint(
+            "the operation has not begun, because the audit log cannot record it; \
+             `oprc status` shows the leader of the catalog",
+        )),
+    }
+}
+
+/// Describes an operation; `None` if the audit log does not record it.
+fn description(context: &Context, op: &Op) -> Result<Option<AuditedOperation>> {
+    let description = describe(op, initiator(context));
+    description.as_ref().map(check_size).transpose()?;
+    Ok(description)
+}
+
+fn initiator(context: &Context) -> Initiator {
+    let addresses = context.addresses.map(|addresses| {
+        // a proxy does not name the port
+        let client = if addresses.client == addresses.peer.ip() {
+            addresses.peer.to_string()
+        } else {
+            addresses.client.to_string()
+        };
+        (client, addresses.gateway.to_string())
+    });
+    let (address, gateway) = addresses.unwrap_or_default();
+    Initiator {
+        caller: context.caller.name().to_owned(),
+        address,
+        gateway,
+        quota: context.caller.audit_quota(),
+        token_id: context.caller.token_id(),
+    }
+}

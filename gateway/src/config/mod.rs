@@ -1,0 +1,99 @@
+//! Settings of a gateway, with their limits and the error that a client gets beyond them.
+
+pub(crate) mod allowed_hosts;
+pub(crate) mod cors_origins;
+pub(crate) mod trusted_proxies;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use oprc_telemetry::metrics::MetricSource;
+use oprc_types::access::ClassPattern;
+use oprc_types::limits::MIB;
+use oprc_types::wire::Consistency;
+
+use self::allowed_hosts::AllowedHosts;
+use self::cors_origins::CorsOrigins;
+use self::trusted_proxies::TrustedProxies;
+use crate::auth::Access;
+use crate::tls::TlsFiles;
+
+/// Settings of a gateway.
+#[derive(Debug, Clone)]
+pub struct GatewayConfig {
+    /// Address to listen on; port 0 selects a free port.
+    pub listen: SocketAddr,
+    /// Which credentials clients need.
+    pub access: Access,
+    /// Files for TLS; `None` for plain HTTP.
+    pub tls: Option<TlsFiles>,
+    /// Web origins whose pages may use the gateway.
+    pub cors_origins: CorsOrigins,
+    /// Host names by which clients may address the gateway if it requires no credentials.
+    pub allowed_hosts: AllowedHosts,
+    /// Classes whose pages have the origin of the gateway. Browsers show those of others in a sandbox.
+    pub trusted_pages: Vec<ClassPattern>,
+    /// Reverse proxies that may name the client in `X-Forwarded-For`, for the audit log.
+    pub trusted_proxies: TrustedProxies,
+    /// The consistency of requests that name none.
+    pub default_consistency: Consistency,
+    /// Maximum of concurrent calls of one class; beyond it, `overloaded` (429). The gateway admits a sixteenth more in total, so a
+    /// class that uses its maximum does not lock out the others.
+    pub concurrency_max: usize,
+    /// Maximum of open connections; a further one is closed at once.
+    pub connections_max: usize,
+    /// Maximum of open event streams, WebSockets and their subscriptions; beyond it, `overloaded` (429).
+    pub open_streams_max: usize,
+    /// Memory for request bodies, without the first 64 KiB of each; beyond it, `overloaded` (429).
+    pub request_buffer_bytes_max: usize,
+    /// Timeout for receiving a request body, unless the deadline of the request is sooner; then `deadline` (504).
+    pub body_ms: u64,
+    /// Timeout for the upload of a component.
+    pub upload_ms: u64,
+    /// The gateway closes a connection whose client has read nothing of a response, or has sent no request, for this long. With
+    /// HTTP/2 it can take twice as long.
+    pub idle_ms: u64,
+    /// The gateway closes a new connection that has not sent the head of its first request in this time.
+    pub header_ms: u64,
+    /// Time that requests in progress have to finish at shutdown, before their connections are closed.
+    pub drain_ms: u64,
+    /// Further metrics of this process, for the metrics page of the gateway.
+    pub metric_sources: MetricSources,
+}
+
+/// Metrics of other parts of the process.
+#[derive(Clone, Default)]
+pub struct MetricSources(pub Vec<Arc<dyn MetricSource>>);
+
+impl fmt::Debug for MetricSources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} sources", self.0.len())
+    }
+}
+
+impl Default for GatewayConfig {
+    fn default() -> Self {
+        Self {
+            listen: SocketAddr::from(([127, 0, 0, 1], 8080)),
+            access: Access::Open,
+            tls: None,
+            cors_origins: CorsOrigins::default(),
+            allowed_hosts: AllowedHosts::default(),
+            trusted_pages: Vec::new(),
+            trusted_proxies: TrustedProxies::default(),
+            default_consistency: Consistency::Lease,
+            concurrency_max: 1_024,
+            connections_max: 16_384,
+            // each stream can occupy a connection, and some must remain for calls
+            open_streams_max: 10_000,
+            request_buffer_bytes_max: 256 * MIB,
+            body_ms: 30_000,
+            upload_ms: 600_000,
+            idle_ms: 60_000,
+            header_ms: 10_000,
+            drain_ms: 15_000,
+            metric_sources: MetricSources::default(),
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! What every handler needs, whatever the protocol: the gateway, the caller and the deadline.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::Extensions;
+use axum::http::request::Parts;
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::access::Action;
+use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::error::Code;
+use oprc_types::id::ClassName;
+use oprc_types::wire::{Answer, Op};
+use tokio::time::Instant;
+
+use crate::auth::{Caller, Permission};
+use crate::deadline::Deadline;
+use crate::error::{ApiError, Result};
+use crate::limits::Permit;
+use crate::state::GatewayState;
+
+/// The addresses of an HTTP request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Addresses {
+    /// The other end of the connection, which can be a proxy.
+    pub(crate) peer: SocketAddr,
+    pub(crate) gateway: SocketAddr,
+    /// The address of `peer`, or the one that a trusted proxy has named.
+    pub(crate) client: IpAddr,
+}
+
+/// A request of an identified caller. As an extractor, it comes from the layer [`crate::layers::auth`].
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) state: Arc<GatewayState>,
+    pub(crate) caller: Caller,
+    pub(crate) deadline: Deadline,
+    /// `None` for a Zenoh query.
+    pub(crate) addresses: Option<Addresses>,
+}
+
+impl<S: Sync> FromRequestParts<S> for Context {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self> {
+        Self::of(&parts.extensions).cloned()
+    }
+}
+
+impl Context {
+    /// The context in the extensions of a request.
+    ///
+    /// # Errors
+    /// `internal` if the request has not passed the layers.
+    pub(crate) fn of(extensions: &Extensions) -> Result<&Self> {
+        let missing = || ApiError::new(Code::Internal, "the request is not authenticated");
+        extensions.get().ok_or_else(missing)
+    }
+
+    /// The same request with another deadline.
+    pub(crate) fn until(&self, at: Instant) -> Self {
+        let deadline = Deadline {
+            at,
+            is_explicit: true,
+        };
+        Self {
+            deadline,
+            ..self.clone()
+        }
+    }
+
+    /// The caller with the present state of its credentials, which may have been revoked since they were sent.
+    ///
+    /// # Errors
+    /// `unauthenticated`.
+    pub(crate) fn present_caller(&self) -> Result<Caller> {
+        self.state
+            .authenticator
+            .revalidate(&self.caller, &self.state.catalog())
+    }
+
+    /// Checks a permission of the [`Self::present_caller`].
+    ///
+    /// # Errors
+    /// `unauthenticated`, `denied`.
+    pub(crate) fn check(&self, permission: Permission<'_>) -> Result<()> {
+        self.present_caller()?.check(permission)
+    }
+
+    /// Logs that the caller was denied a request.
+    pub(crate) fn log_denial(&self, reason: &str) {
+        let address = self.addresses.map(|addresses| addresses.client);
+        self.state
+            .rejections
+            .denied(self.caller.name(), address, reason);
+    }
+
+    /// Waits until the caller loses the permission for `action` in `class`, and returns the reason. Streams end with it.
+    pub(crate) async fn permission_lost(&self, action: Action, class: &ClassName) -> ApiError {
+        let GatewayState {
+            authenticator,
+            mesh,
+            ..
+        } = &*self.state;
+        authenticator
+            .permission_lost(&self.caller, action, class, mesh.directory())
+            .await
+    }
+
+    /// Admits a call within the limits of `class`. Unknown classes share one entry, so that made-up names use no memory.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(crate) fn admit_call(&self, class: &ClassName) -> Result<Permit> {
+        let catalog = self.state.catalog();
+        let known = catalog.class(class.as_str());
+        let name = known.map_or("", |_| class.as_str());
+        let rates = known.map(|class| class.settings.limits.rates());
+        self.state
+            .limits
+            .admit_call(name, rates.unwrap_or_default())
+    }
+
+    /// As [`GatewayState::call`], within the deadline of this request and the limits of the target's class.
+    ///
+    /// # Errors
+    /// Those of [`Self::admit_call`] and [`GatewayState::call`].
+    pub(crate) async fn call(
+        &self,
+        target: Target<'_>,
+        idempotency: Idempotency,
+        op: impl Fn(u64) -> Op,
+    ) -> Result<Answer> {
+        let _permit = target
+            .class()
+            .map(|class| self.admit_call(class))
+            .transpose()?;
+        self.state
+            .call(target, self.deadline.at, idempotency, op)
+            .await
+    }
+
+    /// The deadline of a call of `class`. By default, a turn may take all the time that its class allows.
+    pub(crate) fn call_deadline(&self, class: &ClassName) -> Instant {
+        let catalog = self.state.catalog();
+        let versions = catalog
+            .class(class.as_str())
+            .into_iter()
+            .flat_map(Class::variants);
+        let wall_ms = versions.map(|class| class.settings.limits.wall_ms).max();
+        self.deadline.with_default_ms(wall_ms.unwrap_or(0))
+    }
+
+    /// A class, and the catalog that has it. If the gateway does not know the class, it asks for a newer catalog.
+    ///
+    /// # Errors
+    /// `not-found`; `unavailable` if no host answers.
+    pub(crate) async fn find_class(
+        &self,
+        name: &ClassName,
+    ) -> Result<(Arc<CatalogView>, Arc<Class>)> {
+        Ok(self
+            .state
+            .cluster
+            .find_class(name, self.deadline.at)
+            .await?)
+    }
+
+    /// The catalog. A gateway that has none yet asks for it.
+    ///
+    /// # Errors
+    /// `unavailable` if no host answers.
+    pub(crate) async fn load_catalog(&self) -> Result<Arc<CatalogView>> {
+        Ok(self.state.cluster.load_catalog(self.deadline.at).await?)
+    }
+}

@@ -1,0 +1,84 @@
+//! Which events of a class a subscriber wants.
+
+use std::sync::Arc;
+
+use oprc_types::events::EventCursor;
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::wire::{Event, ObjectAction};
+
+use super::item::{Gap, GapReason, Item};
+
+/// The events of a class that a subscriber wants.
+#[derive(Debug, Clone)]
+pub(super) struct Filter {
+    pub(super) scope: ObjectScope,
+    /// Only events that change a field whose key begins with this prefix.
+    pub(super) keys: String,
+}
+
+/// The objects that a subscriber wants.
+#[derive(Debug, Clone)]
+pub(super) enum ObjectScope {
+    /// One object, and the Raft group of its partition.
+    Object(ObjectId, u64),
+    /// Objects whose ids begin with this prefix.
+    Prefix(String),
+}
+
+impl Filter {
+    /// The object, if the subscriber wants only one.
+    pub(super) fn object(&self) -> Option<&ObjectId> {
+        match &self.scope {
+            ObjectScope::Object(object, _) => Some(object),
+            ObjectScope::Prefix(_) => None,
+        }
+    }
+
+    pub(super) fn matches(&self, event: &Event) -> bool {
+        let is_in_scope = match &self.scope {
+            ObjectScope::Object(object, _) => event.object == object.as_str(),
+            ObjectScope::Prefix(prefix) => event.object.starts_with(prefix),
+        };
+        is_in_scope && (self.keys.is_empty() || may_change(event, &self.keys))
+    }
+
+    /// The subscriber's part of the hub's position `cursor`.
+    pub(super) fn position(&self, cursor: &EventCursor) -> EventCursor {
+        match self.scope {
+            ObjectScope::Object(_, group) => {
+                EventCursor::single(cursor.class, group, position_in(cursor, group))
+            }
+            ObjectScope::Prefix(_) => cursor.clone(),
+        }
+    }
+
+    /// Tells the subscriber that it misses events before `cursor`.
+    pub(super) fn gap(&self, class: &ClassName, cursor: &EventCursor, reason: GapReason) -> Item {
+        let position = self.position(cursor).id();
+        Item::Gap(Arc::new(Gap {
+            position,
+            class: class.clone(),
+            object: self.object().cloned(),
+            reason,
+        }))
+    }
+}
+
+/// The number of the last event of the partition `group` before `cursor`.
+pub(super) fn position_in(cursor: &EventCursor, group: u64) -> u64 {
+    cursor.positions.get(&group).copied().unwrap_or(0)
+}
+
+/// Deletions, replacements and events with an incomplete list of changes may concern every key.
+fn may_change(event: &Event, prefix: &str) -> bool {
+    let is_whole = matches!(
+        event.action(),
+        ObjectAction::Delete | ObjectAction::Replace | ObjectAction::Recreate
+    );
+    is_whole
+        || event.unlisted > 0
+        || event
+            .changes
+            .iter()
+            .any(|change| change.key.starts_with(prefix))
+}

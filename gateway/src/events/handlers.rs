@@ -1,0 +1,263 @@
+//! Subscriptions as Server-Sent Events (HTML standard, 9.2): blocks of lines, separated by empty lines.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName};
+use axum::response::{IntoResponse as _, Response};
+use futures::StreamExt as _;
+use oprc_types::id::{ClassName, ObjectId};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::item::{Item, Subscription};
+use super::live_query;
+use super::registry::Hubs;
+use super::schema::Event;
+use super::subscribe::subscribe;
+use super::subscription_request::{SubscriptionRequest, invalid_event_id};
+use crate::context::Context;
+use crate::error::Result;
+use crate::http::{Path, Query};
+
+const EVENT_STREAM: &str = "text/event-stream";
+/// The id of the last event that the client received (HTML standard, 9.2.4). It takes precedence over the query,
+/// because a browser repeats the original query when it reconnects.
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+/// Tells nginx not to hold back the response.
+const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+/// Items that are ready at the same time share a chunk of the response, up to this number.
+const CHUNK_ITEMS_MAX: usize = 64;
+
+#[derive(Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct WatchParams {
+    /// Only events that change a field whose key begins with this text.
+    keys: Option<String>,
+    /// Resume after the event with this id; `oldest` begins with the oldest stored event.
+    since: Option<String>,
+    /// Add the values of the changed fields to the events.
+    #[param(default = false)]
+    values: Option<bool>,
+}
+
+impl WatchParams {
+    fn into_request(
+        self,
+        prefix: Option<String>,
+        headers: &HeaderMap,
+    ) -> Result<SubscriptionRequest> {
+        let since = match headers.get(LAST_EVENT_ID) {
+            Some(id) if !id.is_empty() => id.to_str().map_err(|_| invalid_event_id())?,
+            _ => self.since.as_deref().unwrap_or_default(),
+        };
+        let request = SubscriptionRequest::new(
+            prefix.unwrap_or_default(),
+            self.keys.unwrap_or_default(),
+            since,
+        )?;
+        Ok(request.with_values(self.values.unwrap_or_default()))
+    }
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "only the OpenAPI document uses this type")]
+struct ResumeHeader {
+    /// Resume after the event with this id; takes precedence over `since`.
+    #[param(
+        rename = "Last-Event-ID",
+        nullable = false,
+        pattern = "^[A-Za-z0-9_-]*$"
+    )]
+    id: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PrefixParam {
+    /// Only objects whose ids begin with this text.
+    prefix: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LiveQueryParams {
+    /// Only objects that meet all these conditions, as in a listing of objects. The class needs an index for them.
+    #[serde(default, rename = "where")]
+    #[param(required = true, min_items = 1, example = json!(["status=open"]))]
+    conditions: Vec<String>,
+}
+
+/// Stream the commits of an object
+///
+/// Server-Sent Events. Blocks without a name contain an `Event`. `event: gap` reports that events are missing at this point.
+/// `event: end` is the last block. Comments keep the connection alive.
+#[utoipa::path(
+    get, path = "/api/v1/classes/{class}/objects/{id}/events", operation_id = "watchObject", params(WatchParams, ResumeHeader),
+    responses((status = 200, description = "The stream. It continues until the client closes it.",
+        body = Event, content_type = EVENT_STREAM, headers(("Cache-Control"))))
+)]
+pub(crate) async fn of_object(
+    context: Context,
+    State(hubs): State<Arc<Hubs>>,
+    Path((class, object)): Path<(ClassName, ObjectId)>,
+    Query(params): Query<WatchParams>,
+    headers: HeaderMap,
+) -> Result<Response> {
+    let request = params.into_request(None, &headers)?;
+    let subscription = subscribe(&context, &hubs, &class, Some(&object), request);
+    Ok(respond(subscription.await?))
+}
+
+/// Stream the commits of all objects of a class
+///
+/// Server-Sent Events, as for one object.
+#[utoipa::path(
+    get, path = "/api/v1/classes/{class}/events", operation_id = "watchClass", params(PrefixParam, WatchParams, ResumeHeader),
+    responses((status = 200, description = "The stream. It continues until the client closes it.",
+        body = Event, content_type = EVENT_STREAM, headers(("Cache-Control"))))
+)]
+pub(crate) async fn of_class(
+    context: Context,
+    State(hubs): State<Arc<Hubs>>,
+    Path(class): Path<ClassName>,
+    Query(PrefixParam { prefix }): Query<PrefixParam>,
+    Query(params): Query<WatchParams>,
+    headers: HeaderMap,
+) -> Result<Response> {
+    let request = params.into_request(prefix, &headers)?;
+    let subscription = subscribe(&context, &hubs, &class, None, request);
+    Ok(respond(subscription.await?))
+}
+
+/// Stream the objects that a query finds, and how the result changes
+///
+/// Server-Sent Events. `event: reset` begins a new result. `event: enter` adds an object, `event: change` reports a new version and
+/// `event: leave` removes it, each with an `ObjectSummary`. `event: ready` follows the objects that the query has found. `event: end`
+/// is the last block.
+#[utoipa::path(
+    get, path = "/api/v1/classes/{class}/live-query", operation_id = "watchQuery", params(LiveQueryParams),
+    responses((status = 200, description = "The stream. It continues until the client closes it.",
+        body = String, content_type = EVENT_STREAM, headers(("Cache-Control"))))
+)]
+pub(crate) async fn of_query(
+    context: Context,
+    State(hubs): State<Arc<Hubs>>,
+    Path(class): Path<ClassName>,
+    Query(params): Query<LiveQueryParams>,
+) -> Result<Response> {
+    let subscription = live_query::open(&context, &hubs, &class, params.conditions);
+    Ok(respond(subscription.await?))
+}
+
+fn respond(subscription: Subscription) -> Response {
+    let chunks = subscription.ready_chunks(CHUNK_ITEMS_MAX).map(|items| {
+        let mut text = String::new();
+        for item in &items {
+            write_block(&mut text, item);
+        }
+        Ok::<_, Infallible>(text)
+    });
+    let head = [
+        (CONTENT_TYPE, EVENT_STREAM),
+        (CACHE_CONTROL, "no-store"),
+        (ACCEL_BUFFERING, "no"),
+    ];
+    (head, Body::from_stream(chunks)).into_response()
+}
+
+fn write_block(text: &mut String, item: &Item) {
+    // the milliseconds after which a disconnected client reconnects
+    let retry = matches!(item, Item::Opened(_)).then_some("1000");
+    let comment = match item {
+        Item::Opened(Some(_)) => Some("watching"),
+        Item::Heartbeat(Some(_)) => Some("heartbeat"),
+        Item::Opened(None) | Item::Heartbeat(None) => Some("alive"),
+        _ => None,
+    };
+    let data = item.json();
+    let lines = [
+        ("retry", retry),
+        ("event", item.name()),
+        ("id", item.position()),
+        ("data", data.as_deref()),
+        ("", comment),
+    ];
+    for (name, value) in lines {
+        if let Some(value) = value {
+            text.extend([name, ": ", value, "\n"]);
+        }
+    }
+    text.push('\n');
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use oprc_types::events::EventCursor;
+
+    use super::*;
+    use crate::events::item::{Gap, GapReason, ResultChange};
+    use crate::testing::headers;
+
+    #[test]
+    fn last_event_id_takes_precedence_over_the_query() {
+        let parse = |since: &str, last: &str| {
+            let params = WatchParams {
+                since: Some(since.to_owned()),
+                ..WatchParams::default()
+            };
+            params.into_request(None, &headers(&[("last-event-id", last)]))
+        };
+        let begin_at =
+            |since: &str| SubscriptionRequest::new(String::new(), String::new(), since).unwrap();
+        let id = EventCursor::single(1, 2, 3).id();
+        let later = EventCursor::single(1, 2, 4).id();
+        assert_eq!(parse("", "").unwrap(), begin_at(""));
+        assert_eq!(parse("oldest", "").unwrap(), begin_at("oldest"));
+        assert_eq!(parse(&id, "").unwrap(), begin_at(&id));
+        assert_eq!(parse(&id, &later).unwrap(), begin_at(&later));
+        assert!(parse("", "no id").is_err() && parse("x", "").is_err());
+    }
+
+    #[test]
+    fn items_become_blocks() {
+        let gap = Gap {
+            position: "AQ".into(),
+            class: "C".parse().unwrap(),
+            object: Some("o".parse().unwrap()),
+            reason: GapReason::Trimmed,
+        };
+        for (item, expected) in [
+            (
+                Item::Opened(Some("AQ".into())),
+                "retry: 1000\nid: AQ\n: watching\n\n",
+            ),
+            (
+                Item::Heartbeat(Some("AQ".into())),
+                "id: AQ\n: heartbeat\n\n",
+            ),
+            (Item::Opened(None), "retry: 1000\n: alive\n\n"),
+            (
+                Item::Gap(gap.into()),
+                "event: gap\nid: AQ\ndata: {\"id\":\"AQ\",\"class\":\"C\",\"object\":\"o\",\"reason\":\"trimmed\"}\n\n",
+            ),
+            (
+                Item::Result(ResultChange::Enter("x".into(), 2)),
+                "event: enter\ndata: {\"id\":\"x\",\"version\":2}\n\n",
+            ),
+            (
+                Item::Result(ResultChange::Ready(0)),
+                "event: ready\ndata: {\"objects\":0}\n\n",
+            ),
+        ] {
+            let mut text = String::new();
+            write_block(&mut text, &item);
+            assert_eq!(text, expected);
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Distributes the events of one class to its subscribers. It does no I/O.
+//!
+//! A hub receives the events of each partition in order, and merges them into one sequence. The position in this
+//! sequence is the last event number of each partition. It is the id of an event for subscribers of several
+//! partitions. A client that resumes with it misses nothing, because each partition continues after its own number.
+//! For subscribers of one object, the id contains only the object's partition.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use oprc_types::events::EventCursor;
+use oprc_types::id::ClassName;
+use oprc_types::wire::{Condition, Event, EventPage, ReadEvents};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::filter::ObjectScope;
+use super::item::{Commit, GapReason, Item, StreamEnd};
+use super::queue::Queue;
+
+/// What distinguishes the hubs of a gateway.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct HubKey {
+    pub(super) class: ClassName,
+    /// Distinguishes the class from an earlier one with its name.
+    pub(super) class_id: u64,
+    /// The Raft groups of the partitions with the class's objects.
+    pub(super) groups: Vec<u64>,
+    pub(super) content: EventContent,
+}
+
+/// What the events of a hub contain.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum EventContent {
+    /// The keys of the changed fields.
+    Changes,
+    /// Also the values of these fields.
+    Values,
+    /// Only whether the object meets these conditions, for live queries.
+    Matches(Vec<Condition>),
+}
+
+/// The hub of one class, for events with the same content.
+pub(super) struct Hub {
+    pub(super) key: HubKey,
+    state: Mutex<State>,
+    /// Locked while partitions get their readers, so that each gets one.
+    pub(super) reader_start: tokio::sync::Mutex<()>,
+    /// Cancelled when the hub has ended, or has no subscribers left.
+    pub(super) stop: CancellationToken,
+}
+
+#[derive(Default)]
+struct State {
+    /// The last event of each partition that has a reader.
+    position: EventCursor,
+    /// Subscribers of single objects, by object id.
+    by_object: HashMap<String, Vec<Arc<Queue>>>,
+    /// Subscribers of several objects.
+    by_prefix: Vec<Arc<Queue>>,
+    ended: Option<StreamEnd>,
+}
+
+impl State {
+    fn queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
+        self.by_object.values().flatten().chain(&self.by_prefix)
+    }
+}
+
+impl Hub {
+    pub(super) fn new(key: HubKey) -> Self {
+        let mut state = State::default();
+        state.position.class = key.class_id;
+        Self {
+            key,
+            state: Mutex::new(state),
+            reader_start: tokio::sync::Mutex::default(),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// The request for events of a partition. The caller adds the position.
+    pub(super) fn read_request(&self, group: u64) -> ReadEvents {
+        let conditions = match &self.key.content {
+            EventContent::Matches(conditions) => conditions.clone(),
+            EventContent::Changes | EventContent::Values => Vec::new(),
+        };
+        let values = self.key.content == EventContent::Values;
+        ReadEvents {
+            group,
+            class: self.key.class.to_string(),
+            values,
+            conditions,
+            ..ReadEvents::default()
+        }
+    }
+
+    /// Why the hub has ended, if it has.
+    pub(super) fn ended(&self) -> Option<StreamEnd> {
+        self.state.lock().ended
+    }
+
+    /// The last event of each partition that has a reader.
+    pub(super) fn position(&self) -> EventCursor {
+        self.state.lock().position.clone()
+    }
+
+    /// Adds a partition whose reader begins after the event number `position`.
+    pub(super) fn add_partition(&self, group: u64, position: u64) {
+        self.state.lock().position.positions.insert(group, position);
+    }
+
+    /// Adds a subscriber, and returns the position after which its events begin.
+    ///
+    /// # Errors
+    /// The reason why the hub has ended.
+    pub(super) fn join(&self, queue: &Arc<Queue>) -> Result<EventCursor, StreamEnd> {
+        let mut state = self.state.lock();
+        if let Some(end) = state.ended {
+            return Err(end);
+        }
+        let queues = match queue.filter.object() {
+            Some(object) => state.by_object.entry(object.to_string()).or_default(),
+            None => &mut state.by_prefix,
+        };
+        queues.push(queue.clone());
+        Ok(queue.filter.position(&state.position))
+    }
+
+    /// Removes a subscriber, if it has joined.
+    pub(super) fn leave(&self, queue: &Arc<Queue>) {
+        let mut state = self.state.lock();
+        let is_other = |other: &Arc<Queue>| !Arc::ptr_eq(other, queue);
+        let Some(object) = queue.filter.object() else {
+            return state.by_prefix.retain(is_other);
+        };
+        if let Some(queues) = state.by_object.get_mut(object.as_str()) {
+            queues.retain(is_other);
+            if queues.is_empty() {
+                state.by_object.remove(object.as_str());
+            }
+        }
+    }
+
+    /// Delivers the next events of a partition to the subscribers that want them.
+    pub(super) fn deliver(&self, group: u64, page: &EventPage) {
+        let state = &mut *self.state.lock();
+        if let Some(end) = page.gap {
+            state.position.positions.insert(group, end);
+            for queue in state.queues() {
+                if !matches!(queue.filter.scope, ObjectScope::Object(_, home) if home != group) {
+                    queue.push([queue.filter.gap(
+                        &self.key.class,
+                        &state.position,
+                        GapReason::Trimmed,
+                    )]);
+                }
+            }
+        }
+        self.distribute(&state.by_prefix, &page.items, |event| {
+            state.position.positions.insert(group, event.seq);
+            state.position.id()
+        });
+        let mut watched: HashMap<&str, Vec<&Event>> = HashMap::new();
+        for event in page
+            .items
+            .iter()
+            .filter(|event| state.by_object.contains_key(&event.object))
+        {
+            watched.entry(&event.object).or_default().push(event);
+        }
+        for (object, events) in watched {
+            let position =
+                |event: &Event| EventCursor::single(self.key.class_id, group, event.seq).id();
+            self.distribute(&state.by_object[object], events, position);
+        }
+        state.position.positions.insert(group, page.read_up_to);
+    }
+
+    /// Adds events to the queues that want them. `position` returns the id that an event has for all of these.
+    fn distribute<'a>(
+        &self,
+        queues: &[Arc<Queue>],
+        events: impl IntoIterator<Item = &'a Event>,
+        mut position: impl FnMut(&Event) -> String,
+    ) {
+        let wanted = events
+            .into_iter()
+            .filter(|event| queues.iter().any(|queue| queue.filter.matches(event)));
+        let commits: Vec<_> = wanted
+            .map(|event| Commit::new(position(event), &self.key.class, event.clone()))
+            .collect();
+        for queue in queues {
+            let matching = commits
+                .iter()
+                .filter(|commit| queue.filter.matches(&commit.event));
+            queue.push(matching.cloned().map(Item::Commit));
+        }
+    }
+
+    /// Sends the present position to the subscribers that have nothing else to read.
+    pub(super) fn send_heartbeat(&self) {
+        let state = self.state.lock();
+        for queue in state.queues().filter(|queue| queue.is_empty()) {
+            let position = queue.filter.position(&state.position);
+            queue.push([Item::Heartbeat(Some(position.id()))]);
+        }
+    }
+
+    /// Ends the streams of all subscribers, and stops the readers.
+    pub(super) fn end(&self, reason: StreamEnd) {
+        let mut state = self.state.lock();
+        state.ended.get_or_insert(reason);
+        state.queues().for_each(|queue| queue.end(reason));
+        self.stop.cancel();
+    }
+}

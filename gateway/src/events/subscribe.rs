@@ -1,0 +1,170 @@
+//! Opens a subscription, and supplies its items.
+//!
+//! A subscriber that begins now is `Live` at once. One that resumes passes through all three states:
+//!
+//! 1. `Approaching`: it replays events up to the position that the hub had at the start. Then it joins the hub.
+//! 2. `Joined`: it replays the events that the hub has delivered meanwhile. Newer ones wait in its queue.
+//! 3. `Live`: it reads its queue.
+//!
+//! Joining at the start would fill the queue during a long replay.
+
+use std::collections::VecDeque;
+use std::future::ready;
+use std::mem;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream};
+use oprc_types::error::{Code, Execution};
+use oprc_types::id::{ClassName, ObjectId};
+
+use super::filter::{Filter, ObjectScope};
+use super::hub::HubKey;
+use super::item::{Item, StreamEnd, Subscription, until_end};
+use super::partition_reader::{start_readers, supervise};
+use super::queue::Queue;
+use super::registry::{HubLease, Hubs};
+use super::replay::Replay;
+use super::subscription_request::SubscriptionRequest;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::limits::Permit;
+use crate::state::GatewayState;
+
+/// Subscribes to the events of an object, or of the class if `object` is `None`. Returns once the stream is certain to contain every
+/// later commit. The stream ends when the caller loses its permission.
+///
+/// # Errors
+/// `not-found` if the class does not exist; `overloaded` if the gateway has the maximum number of streams; `unavailable` if the
+/// gateway shuts down or the class changes at the moment; `deadline` if a partition does not respond in time.
+pub(crate) async fn subscribe(
+    context: &Context,
+    hubs: &Hubs,
+    class: &ClassName,
+    object: Option<&ObjectId>,
+    request: SubscriptionRequest,
+) -> Result<Subscription> {
+    let state = &context.state;
+    let (view, deployed) = context.find_class(class).await?;
+    if state.shutdown.is_cancelled() {
+        return Err(closed(StreamEnd::Stopping));
+    }
+    let permit = state.limits.streams.take(1)?;
+    let no_partition = || {
+        ApiError::new(
+            Code::Internal,
+            format!("the catalog has no partition for the objects of class {class}"),
+        )
+    };
+    let grid = view.grid(&deployed.grid).ok_or_else(no_partition)?;
+    let all_groups: Vec<u64> = grid.partitions.iter().map(|info| info.group).collect();
+    let (scope, groups) = match object {
+        None => (ObjectScope::Prefix(request.prefix), all_groups.clone()),
+        Some(object) => {
+            let partition = view.locate(&deployed, class, object);
+            let group = partition.ok_or_else(no_partition)?.group;
+            (ObjectScope::Object(object.clone(), group), vec![group])
+        }
+    };
+    let key = HubKey {
+        class: class.clone(),
+        class_id: deployed.id,
+        groups: all_groups,
+        content: request.content,
+    };
+    let lease = hubs.lease(key, |hub| state.spawn(supervise(state.clone(), hub)));
+    start_readers(context, &lease.hub, &groups).await?;
+
+    let queue = Arc::new(Queue::new(Filter {
+        scope,
+        keys: request.keys,
+    }));
+    let (start, phase, gap) = if let Some(start) = request.since.cursor(deployed.id, &groups) {
+        let (replay, gap) = Replay::new(start.clone(), &lease.hub, &queue.filter);
+        (start, Phase::Approaching(replay), gap)
+    } else {
+        (lease.hub.join(&queue).map_err(closed)?, Phase::Live, None)
+    };
+    let ready_items = [Item::Opened(Some(start.id()))]
+        .into_iter()
+        .chain(gap)
+        .collect();
+    let subscriber = Subscriber {
+        state: state.clone(),
+        lease,
+        queue,
+        phase,
+        ready_items,
+        _permit: permit,
+    };
+    let items = stream::unfold(subscriber, |mut subscriber| async move {
+        Some((subscriber.next().await, subscriber))
+    });
+
+    let (context, class, action) = (context.clone(), class.clone(), request.action);
+    let denied = async move { context.permission_lost(action, &class).await };
+    let end = stream::once(ready(Item::End(StreamEnd::Denied)));
+    Ok(until_end(items.take_until(denied).chain(end)))
+}
+
+fn closed(end: StreamEnd) -> ApiError {
+    let detail = match end {
+        StreamEnd::Stopping => "the gateway is shutting down",
+        _ => "the class changed while the stream was opened",
+    };
+    ApiError::new(Code::Unavailable, detail)
+        .execution(Execution::NotRun)
+        .hint("try again")
+}
+
+enum Phase {
+    Approaching(Replay),
+    Joined(Replay),
+    Live,
+}
+
+/// A subscription from its start to its end. It leaves the hub when it is dropped.
+struct Subscriber {
+    state: Arc<GatewayState>,
+    lease: Arc<HubLease>,
+    queue: Arc<Queue>,
+    phase: Phase,
+    /// What precedes the items in the queue: the first item, or the rest of a replayed page.
+    ready_items: VecDeque<Item>,
+    _permit: Permit,
+}
+
+impl Subscriber {
+    async fn next(&mut self) -> Item {
+        let hub = &self.lease.hub;
+        loop {
+            if let Some(item) = self.ready_items.pop_front() {
+                return item;
+            }
+            let (Phase::Approaching(replay) | Phase::Joined(replay)) = &mut self.phase else {
+                return self.queue.pop().await;
+            };
+            // boxed, so that a live subscriber uses little memory
+            let page = Box::pin(replay.next_page(&self.state, hub, &self.queue.filter));
+            let Some(page) = hub.stop.run_until_cancelled(page).await else {
+                return Item::End(hub.ended().unwrap_or(StreamEnd::Stopping));
+            };
+            let is_at_target = page.is_none();
+            self.ready_items = page.unwrap_or_default().into();
+            if is_at_target
+                && let Phase::Approaching(mut replay) = mem::replace(&mut self.phase, Phase::Live)
+            {
+                match hub.join(&self.queue) {
+                    Ok(position) => replay.target = position,
+                    Err(end) => return Item::End(end),
+                }
+                self.phase = Phase::Joined(replay);
+            }
+        }
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        self.lease.hub.leave(&self.queue);
+    }
+}

@@ -1,0 +1,191 @@
+//! Identifies the caller, checks the scope of the operation, and creates the [`Context`] of the handler. No request without an operation
+//! passes this layer, so a route that has no entry in [`crate::routes`] cannot be reached.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use axum::http::{HeaderMap, HeaderValue};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use oprc_types::error::Code;
+
+use super::request::{check_path, check_target, operation};
+use crate::auth::Caller;
+use crate::context::{Addresses, Context};
+use crate::deadline::Deadline;
+use crate::error::{ApiError, Result};
+use crate::grpc;
+use crate::http::operation::Scope;
+use crate::state::GatewayState;
+
+/// A subprotocol of a WebSocket with this prefix contains the token of an API key, or a JWT.
+const BEARER_PREFIX: &str = "oprc.bearer.";
+
+pub(super) async fn authorize(
+    State(state): State<Arc<GatewayState>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response> {
+    check_target(&request)?;
+    let operation = operation(request.extensions())?;
+    check_path(&operation, request.uri().path())?;
+    let headers = request.headers();
+    let addresses = request
+        .extensions()
+        .get::<Addresses>()
+        .map(|ends| Addresses {
+            client: state.config.trusted_proxies.client_ip(ends.peer, headers),
+            ..*ends
+        });
+    let client = addresses.map(|addresses| addresses.client);
+    let caller = match operation.scope {
+        Scope::Public => Caller::default(),
+        _ if operation.is_web_socket => {
+            state
+                .authenticate(&with_credentials(headers), client)
+                .await?
+        }
+        _ => state.authenticate(headers, client).await?,
+    };
+    let deadline = if operation.is_grpc() {
+        grpc::deadline(headers)?
+    } else {
+        Deadline::from_headers(headers)?
+    };
+    let context = Context {
+        state,
+        caller,
+        deadline,
+        addresses,
+    };
+
+    let uri = request.uri().clone();
+    let response = match operation.authorize(&context.caller, uri.path()) {
+        Ok(()) => {
+            request.extensions_mut().insert(context.clone());
+            next.run(request).await
+        }
+        Err(error) => error.into_response(),
+    };
+    if context.caller.is_authenticated()
+        && let Some(detail) = denial(&response)
+    {
+        let subject = if operation.is_grpc() {
+            uri.path().to_owned()
+        } else {
+            operation.subject(uri.path())
+        };
+        context.log_denial(&format!("{} {subject}: {detail}", operation.name));
+    }
+    Ok(response)
+}
+
+/// Why the gateway or a host has denied a request, if it has.
+fn denial(response: &Response) -> Option<String> {
+    if let Some(error) = response.extensions().get::<ApiError>() {
+        let problem = error.problem();
+        return (problem.kind() == Code::Denied).then(|| problem.detail.clone());
+    }
+    let status = response.extensions().get::<tonic::Status>()?;
+    (status.code() == tonic::Code::PermissionDenied).then(|| status.message().to_owned())
+}
+
+/// Returns the headers of a handshake with its credentials. Browsers cannot add the header `Authorization`, so web pages
+/// send their token as a subprotocol.
+fn with_credentials(headers: &HeaderMap) -> Cow<'_, HeaderMap> {
+    if headers.contains_key(AUTHORIZATION) {
+        return Cow::Borrowed(headers);
+    }
+    let values = headers
+        .get_all(SEC_WEBSOCKET_PROTOCOL)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    let token = values
+        .flat_map(|value| value.split(','))
+        .find_map(|name| name.trim().strip_prefix(BEARER_PREFIX));
+    let Some(authorization) =
+        token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok())
+    else {
+        return Cow::Borrowed(headers);
+    };
+    let mut headers = headers.clone();
+    headers.insert(AUTHORIZATION, authorization);
+    Cow::Owned(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::headers;
+
+    #[test]
+    fn token_in_a_subprotocol_is_the_authorization() {
+        let authorization = |given: &[(&'static str, &'static str)]| {
+            let given = headers(given);
+            let value = with_credentials(&given).get(AUTHORIZATION).cloned();
+            value.map(|value| value.to_str().unwrap_or_default().to_owned())
+        };
+        let name = "sec-websocket-protocol";
+        let token = Some("Bearer oprc_1_2".to_owned());
+        assert_eq!(
+            authorization(&[(name, "oprc.v1, oprc.bearer.oprc_1_2")]),
+            token
+        );
+        assert_eq!(
+            authorization(&[(name, "oprc.v1"), (name, "oprc.bearer.oprc_1_2")]),
+            token
+        );
+        assert_eq!(authorization(&[(name, "oprc.v1")]), None);
+        let both = [("authorization", "Bearer a"), (name, "oprc.bearer.b")];
+        assert_eq!(authorization(&both), Some("Bearer a".to_owned()));
+    }
+
+    mod fuzz_tests {
+        use proptest::prelude::*;
+
+        use super::*;
+
+        fn subprotocols() -> impl Strategy<Value = HeaderValue> {
+            let elements = [
+                "oprc.v1",
+                "oprc.bearer.",
+                "oprc_1_2",
+                "Bearer ",
+                ",",
+                ", ",
+                " ",
+                "\t",
+                "\"",
+                "é",
+            ];
+            prop::collection::vec(prop::sample::select(elements.to_vec()), 0..6)
+                .prop_map(|elements| HeaderValue::from_bytes(elements.concat().as_bytes()).unwrap())
+        }
+
+        proptest! {
+            #[test]
+            fn subprotocols_add_at_most_one_offered_token(
+                values in prop::collection::vec(subprotocols(), 0..3),
+                has_own in any::<bool>(),
+            ) {
+                let mut given = HeaderMap::new();
+                for value in &values {
+                    given.append(SEC_WEBSOCKET_PROTOCOL, value.clone());
+                }
+                if has_own {
+                    given.insert(AUTHORIZATION, HeaderValue::from_static("Bearer own"));
+                }
+                let mut headers = with_credentials(&given).into_owned();
+                if !has_own && let Some(added) = headers.remove(AUTHORIZATION) {
+                    let token = added.to_str().unwrap().strip_prefix("Bearer ").unwrap();
+                    let offer = format!("oprc.bearer.{token}");
+                    let is_offered = values.iter().any(|value| value.to_str().is_ok_and(|text| text.contains(&offer)));
+                    prop_assert!(is_offered && !token.contains(','), "{:?}", token);
+                }
+                prop_assert_eq!(headers, given);
+            }
+        }
+    }
+}

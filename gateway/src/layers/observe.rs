@@ -1,0 +1,147 @@
+//! The outermost layer. It finds the operation of a request, traces, logs and counts the request, and renders its error.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue, Method};
+use axum::middleware::Next;
+use axum::response::Response;
+use oprc_telemetry::metrics::OVERFLOW;
+use oprc_telemetry::trace::{KeyValue, Span};
+use oprc_types::error::Code;
+use oprc_types::text::truncated;
+
+use super::request::{RequestOperation, no_operation};
+use crate::error::{ApiError, public};
+use crate::grpc;
+use crate::http::operation::{Operation, Operations, SHOWN_BYTES_MAX};
+use crate::limits::Load;
+use crate::log_budget::log_if_internal;
+use crate::metrics::Protocol;
+use crate::spans::{record_error, server_span};
+use crate::state::GatewayState;
+
+const TRACEPARENT: HeaderName = HeaderName::from_static(oprc_telemetry::trace::TRACEPARENT);
+
+pub(super) async fn observe(
+    State(observer): State<Arc<(Arc<GatewayState>, Operations)>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let (state, operations) = &*observer;
+    let start = Instant::now();
+    let is_grpc = grpc::is_grpc(&request);
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let operation = operations
+        .find(&request)
+        .filter(|operation| operation.is_grpc() == is_grpc);
+    let found = operation
+        .cloned()
+        .ok_or_else(|| no_operation(operations, &request));
+    request.extensions_mut().insert(RequestOperation(found));
+
+    // probes and unknown paths are neither traced nor logged
+    let traced = operation.filter(|operation| operation.load != Load::Probe);
+    let span = traced.map_or_else(Span::default, |operation| begin_span(&request, operation));
+    let mut response = span.within(next.run(request)).await;
+
+    let error = response.extensions_mut().remove::<ApiError>();
+    let code = error.as_ref().map(|error| error.problem().kind());
+    if let Some(error) = error {
+        let path = truncated(uri.path(), SHOWN_BYTES_MAX);
+        let error = match operation {
+            _ if is_grpc => error.on("call", path),
+            Some(operation) => error.on(operation.name, operation.subject(uri.path())),
+            // HEAD and GET must return the same head
+            None if method == Method::HEAD => error.on("GET", path),
+            None => error.on(method.as_str(), path),
+        };
+        render(error, is_grpc, operation.is_some(), &mut response);
+    }
+
+    let (protocol, outcome) = if is_grpc {
+        (Protocol::Grpc, grpc::status_name(response.headers()))
+    } else {
+        (Protocol::Rest, code.map_or("ok", Code::as_str))
+    };
+    let name = operation.map_or(OVERFLOW, |operation| operation.name);
+    state
+        .metrics
+        .record_request(name, protocol, outcome, start.elapsed());
+    if let Some(operation) = traced {
+        let code = code.map(public);
+        end_span(&span, is_grpc, code, &mut response);
+        let (route, status) = (operation.span_route(), response.status().as_u16());
+        let (code, ms) = (code.map(Code::as_str), start.elapsed().as_millis() as u64);
+        tracing::debug!(%method, %route, status, code, ms, trace_id = span.trace_id(), "request handled");
+    }
+    response
+}
+
+/// Turns the response that has carried `error` into its document or its gRPC status. The headers of the inner layers stay.
+fn render(error: ApiError, is_grpc: bool, is_known: bool, response: &mut Response) {
+    let mut rendered = if !is_grpc {
+        log_if_internal(error.problem());
+        error.into_problem_response()
+    } else if !is_known && error.problem().kind() == Code::NotFound {
+        tonic::Status::unimplemented("the gateway has no method of this name").into_http()
+    } else {
+        grpc::status_of(error).into_http()
+    };
+    rendered
+        .headers_mut()
+        .extend(std::mem::take(response.headers_mut()));
+    *response = rendered;
+}
+
+/// Starts a span if the request is sampled. It has the route, because the path contains identifiers, which may be confidential.
+fn begin_span(request: &Request, operation: &Operation) -> Span {
+    let (method, route) = (request.method(), operation.span_route());
+    let name = || {
+        if operation.is_grpc() {
+            route.to_owned()
+        } else {
+            format!("{method} {route}")
+        }
+    };
+    let span = server_span(request.headers(), name);
+    span.set(
+        || match route.split_once('/').filter(|_| operation.is_grpc()) {
+            Some((service, method)) => [
+                KeyValue::new("rpc.system", "grpc"),
+                KeyValue::new("rpc.service", service.to_owned()),
+                KeyValue::new("rpc.method", method.to_owned()),
+            ],
+            None => [
+                KeyValue::new("http.request.method", method.to_string()),
+                KeyValue::new("http.route", route.to_owned()),
+                KeyValue::new("url.path", route.to_owned()),
+            ],
+        },
+    );
+    span
+}
+
+/// Records the outcome, and tells the client the span.
+fn end_span(span: &Span, is_grpc: bool, code: Option<Code>, response: &mut Response) {
+    if is_grpc {
+        let status = grpc::status_code(response.headers());
+        span.set(|| [KeyValue::new("rpc.grpc.status_code", status as i64)]);
+        if status != tonic::Code::Ok {
+            span.fail_as(code.map_or("grpc", Code::as_str));
+        }
+    } else {
+        let status = i64::from(response.status().as_u16());
+        span.set(|| [KeyValue::new("http.response.status_code", status)]);
+        if let Some(code) = code {
+            record_error(span, code);
+        }
+    }
+    if span.is_recorded()
+        && let Some(Ok(header)) = span.traceparent().map(HeaderValue::try_from)
+    {
+        response.headers_mut().insert(TRACEPARENT, header);
+    }
+    span.end();
+}

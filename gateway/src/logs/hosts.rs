@@ -1,0 +1,52 @@
+//! Reads log lines from hosts.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use oprc_types::id::{ClassName, NodeId, ObjectId};
+use oprc_types::wire::{Answer, LogPage, Op, ReadLogs};
+use tokio::time::Instant;
+
+use crate::context::Context;
+
+/// The message that requests the newest `tail` lines of a class, or of one of its objects.
+pub(super) fn newest_lines(class: &ClassName, object: Option<&ObjectId>, tail: usize) -> ReadLogs {
+    ReadLogs {
+        class: class.to_string(),
+        object: object.map(ObjectId::to_string),
+        tail: tail as u32,
+        ..ReadLogs::default()
+    }
+}
+
+/// Reads lines from all live hosts. Each has up to `timeout`, within the request's deadline.
+pub(super) async fn read_hosts(
+    context: &Context,
+    read: &ReadLogs,
+    timeout: Duration,
+) -> Vec<(NodeId, Option<LogPage>)> {
+    let deadline = context.deadline.at.min(Instant::now() + timeout);
+    let ask = |node| async move { (node, read_host(context, node, read.clone(), deadline).await) };
+    join_all(context.state.live_hosts().into_iter().map(ask)).await
+}
+
+/// Reads lines from a host; `None` if the host does not return them before `deadline`.
+pub(super) async fn read_host(
+    context: &Context,
+    node: NodeId,
+    mut read: ReadLogs,
+    deadline: Instant,
+) -> Option<LogPage> {
+    let state = &context.state;
+    // the host may not know yet that an earlier class of this name was purged
+    let class_id = state.catalog().class(&read.class).map(|class| class.id);
+    read.class_id = class_id.unwrap_or(0);
+    match state.mesh.call(node, Op::ReadLogs(read), deadline).await {
+        Ok(Answer::Logs(page)) => Some(page),
+        Ok(_) => None,
+        Err(problem) => {
+            tracing::debug!(%node, %problem, "cannot read log lines from the host");
+            None
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Calls of methods and functions over REST. The gateway forwards arguments and results as bytes; the host converts them from and to JSON.
+
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use oprc_types::access::Action;
+use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::json::parse_document;
+use oprc_types::wire::{Consistency, Invoked, PayloadForm};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+use utoipa::openapi::path::{Parameter, ParameterIn};
+use utoipa::{IntoParams, ToSchema};
+
+use super::asynchronous::{self, InvocationDocument};
+use super::guest_headers::guest_headers;
+use super::request::{InvocationRequest, MethodAddress};
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{
+    ConsistencyParam, IdempotencyKey, JSON, JsonText, OCTETS, Octets, Path, Prefer, Query,
+    accepted_form, body_form, bytes, json_text, prefers_async, with_staleness,
+};
+use crate::logs;
+use crate::metrics::Protocol;
+use crate::openapi::header;
+
+/// Response header with the object's version after the call.
+const VERSION: HeaderName = HeaderName::from_static("oprc-version");
+/// Response header with the version of the class that ran.
+const CLASS_VERSION: HeaderName = HeaderName::from_static("oprc-class-version");
+
+/// The headers that a method receives, for the OpenAPI document.
+pub(super) struct GuestHeaders;
+
+impl IntoParams for GuestHeaders {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let text = "The trace context. The function receives it together with `tracestate`, `baggage`, and all `x-*` headers \
+            except credentials.";
+        vec![header("traceparent", ".*", text)]
+    }
+}
+
+/// Call a method of an object
+///
+/// The body contains the arguments: an object by parameter name, or an array by position. Without arguments the body is optional. If the
+/// only parameter is a `list<u8>`, the body may also be raw bytes.
+#[utoipa::path(post, path = "/api/v1/classes/{class}/objects/{id}/invoke/{method}", operation_id = "invokeMethod",
+    params(ConsistencyParam, IdempotencyKey, Prefer, GuestHeaders),
+    request_body(content((Option<Value> = JSON), (Option<Octets> = OCTETS))),
+    responses(
+        (status = 200, description = "The result.", content((Value = JSON), (Octets = OCTETS)), headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+        (status = 204, description = "The method has no result.", headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+        (status = 202, description = "The asynchronous call is stored durably and will run.", body = InvocationDocument, headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Location"), ("Preference-Applied")))))]
+pub(crate) async fn method(
+    context: Context,
+    Path((class, object, method)): Path<(ClassName, ObjectId, MethodName)>,
+    Query(consistency): Query<ConsistencyParam>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response> {
+    let address = MethodAddress {
+        class: &class,
+        object: Some(&object),
+        method: &method,
+    };
+    let payload = payload(&headers, body)?;
+    run(&context, address, &headers, payload, consistency.get()).await
+}
+
+/// Call a function
+///
+/// The body contains the arguments, as for a method.
+#[utoipa::path(post, path = "/api/v1/classes/{class}/functions/{function}", operation_id = "invokeFunction",
+    params(IdempotencyKey, Prefer, GuestHeaders),
+    request_body(content((Option<Value> = JSON), (Option<Octets> = OCTETS))),
+    responses(
+        (status = 200, description = "The result.", content((Value = JSON), (Octets = OCTETS)), headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+        (status = 204, description = "The method has no result.", headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+        (status = 202, description = "The asynchronous call is stored durably and will run.", body = InvocationDocument, headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Location"), ("Preference-Applied")))))]
+pub(crate) async fn function(
+    context: Context,
+    Path((class, method)): Path<(ClassName, MethodName)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response> {
+    let address = MethodAddress {
+        class: &class,
+        object: None,
+        method: &method,
+    };
+    run(&context, address, &headers, payload(&headers, body)?, None).await
+}
+
+/// Call a method or function that the body names
+#[utoipa::path(post, path = "/api/v1/invoke", operation_id = "invoke",
+    params(ConsistencyParam, IdempotencyKey, Prefer, GuestHeaders),
+    request_body = InvokeDocument,
+    responses(
+        (status = 200, description = "The result.", content((Value = JSON), (Octets = OCTETS)), headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+        (status = 204, description = "The method has no result.", headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+        (status = 202, description = "The asynchronous call is stored durably and will run.", body = InvocationDocument, headers(
+            ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Location"), ("Preference-Applied")))))]
+pub(crate) async fn from_body(
+    context: Context,
+    Query(consistency): Query<ConsistencyParam>,
+    headers: HeaderMap,
+    JsonText(text): JsonText,
+) -> Result<Response> {
+    let document: InvokeDocument<'_> = parse_document(&text, "payload").map_err(|error| {
+        let hint = r#"send {"class": ..., "object": ..., "function": ..., "payload": ...}; object and payload are optional"#;
+        ApiError::invalid(format!("invalid request body: {error}")).hint(hint).on("invoke", "invoke")
+    })?;
+    let call = ParsedCall::new(&document)?;
+    let address = call.address();
+    let result = async {
+        address.check_consistency(consistency.get())?;
+        context.check(Permission::InClass(Action::Call, &call.class))?;
+        let payload = (call.payload.clone(), PayloadForm::Json);
+        run(&context, address, &headers, payload, consistency.get()).await
+    };
+    result.await.map_err(|error| error.on("invoke", address))
+}
+
+/// A call of a method or function.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = InvokeRequest)]
+pub(crate) struct InvokeDocument<'a> {
+    /// The class's name.
+    class: String,
+    /// The object's id; null or absent for a function.
+    object: Option<String>,
+    /// The name of the method or function.
+    function: String,
+    /// The arguments: an object by parameter name, or an array by position. Absent if there are none.
+    #[serde(default, borrow, deserialize_with = "deserialize_present")]
+    #[schema(value_type = Option<Value>)]
+    payload: Option<&'a RawValue>,
+}
+
+/// A call that names its method or function in a document.
+#[derive(Debug)]
+pub(crate) struct ParsedCall {
+    pub(crate) class: ClassName,
+    object: Option<ObjectId>,
+    method: MethodName,
+    /// JSON; empty without arguments.
+    pub(crate) payload: Bytes,
+}
+
+impl ParsedCall {
+    /// Parses the names in a document.
+    ///
+    /// # Errors
+    /// `invalid` for a malformed name.
+    pub(crate) fn new(document: &InvokeDocument<'_>) -> Result<Self> {
+        let payload = document.payload.map_or("", RawValue::get);
+        Ok(Self {
+            class: ClassName::parse(&document.class)?,
+            object: document
+                .object
+                .as_deref()
+                .map(ObjectId::parse)
+                .transpose()?,
+            method: MethodName::parse(&document.function)?,
+            payload: Bytes::copy_from_slice(payload.as_bytes()),
+        })
+    }
+
+    pub(crate) fn address(&self) -> MethodAddress<'_> {
+        MethodAddress {
+            class: &self.class,
+            object: self.object.as_ref(),
+            method: &self.method,
+        }
+    }
+}
+
+/// Distinguishes the payload `null` from an absent one.
+fn deserialize_present<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<&'de RawValue>, D::Error> {
+    <&RawValue>::deserialize(deserializer).map(Some)
+}
+
+/// The arguments in a body, and their form.
+fn payload(headers: &HeaderMap, body: Bytes) -> Result<(Bytes, PayloadForm)> {
+    Ok(match body_form(headers)? {
+        PayloadForm::Json => (json_text(headers, &body)?, PayloadForm::Json),
+        PayloadForm::Raw => (body, PayloadForm::Raw),
+    })
+}
+
+async fn run(
+    context: &Context,
+    address: MethodAddress<'_>,
+    headers: &HeaderMap,
+    (payload, form): (Bytes, PayloadForm),
+    consistency: Option<Consistency>,
+) -> Result<Response> {
+    let request = InvocationRequest {
+        address,
+        payload,
+        form,
+        accept: accepted_form(headers),
+        id: IdempotencyKey::from_headers(headers, context.caller.name())?,
+        context,
+        headers: guest_headers(headers)?,
+        protocol: Protocol::Rest,
+    };
+    if prefers_async(headers) {
+        if consistency.is_some_and(|consistency| consistency != Consistency::Lease) {
+            let error = ApiError::invalid("an asynchronous call has no consistency");
+            return Err(
+                error.hint("omit the parameter consistency, or the header Prefer: respond-async")
+            );
+        }
+        // boxed, like the error below, to keep the future of the common call small
+        return Box::pin(asynchronous::respond_accepted(request)).await;
+    }
+    match request.run(consistency).await {
+        Ok(invoked) => respond(invoked, request.id),
+        Err(error) => Err(Box::pin(logs::add_output(
+            context,
+            address.class,
+            address.object,
+            error,
+        ))
+        .await),
+    }
+}
+
+/// 200 with the result as the body, or 204 for a method without a result.
+pub(super) fn respond(invoked: Invoked, id: IdempotencyKey) -> Result<Response> {
+    let content_type = if invoked.form() == PayloadForm::Raw {
+        OCTETS
+    } else {
+        JSON
+    };
+    let mut response = match invoked.payload {
+        Some(payload) => bytes(content_type, payload),
+        None => StatusCode::NO_CONTENT.into_response(),
+    };
+    for (name, version) in [
+        (VERSION, invoked.version),
+        (CLASS_VERSION, invoked.class_version),
+    ] {
+        if let Some(version) = version {
+            response.headers_mut().insert(name, version.into());
+        }
+    }
+    id.add_headers(with_staleness(response, invoked.stale_ms), invoked.replayed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn null_payload_differs_from_an_absent_one() {
+        let parse = |body: &'static str| serde_json::from_str::<InvokeDocument<'_>>(body).unwrap();
+        assert_eq!(
+            parse(r#"{"class":"A","function":"f","payload": null}"#)
+                .payload
+                .unwrap()
+                .get(),
+            "null"
+        );
+        assert!(parse(r#"{"class":"A","function":"f"}"#).payload.is_none());
+    }
+}

@@ -1,0 +1,216 @@
+//! A call of a method or function, independent of the protocol through which it arrived.
+
+use std::fmt;
+
+use bytes::Bytes;
+use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
+use oprc_types::canary::CallTarget;
+use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::error::{Code, Execution};
+use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::wire::{Answer, Consistency, Header, Invoke, Invoked, Op, PayloadForm};
+use tokio::time::Instant;
+
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::IdempotencyKey;
+use crate::metrics::Protocol;
+
+/// The method or function that a call names.
+#[derive(Clone, Copy)]
+pub(crate) struct MethodAddress<'a> {
+    pub(crate) class: &'a ClassName,
+    /// `None` for a function.
+    pub(crate) object: Option<&'a ObjectId>,
+    pub(crate) method: &'a MethodName,
+}
+
+impl MethodAddress<'_> {
+    /// Checks that the call may have this consistency.
+    ///
+    /// # Errors
+    /// `invalid` for a function with another consistency than `lease`: functions read no object.
+    pub(crate) fn check_consistency(&self, consistency: Option<Consistency>) -> Result<()> {
+        if self.object.is_none()
+            && consistency.is_some_and(|consistency| consistency != Consistency::Lease)
+        {
+            return Err(ApiError::invalid("a call of a function has no consistency")
+                .hint("omit the parameter consistency, or call a method of an object"));
+        }
+        Ok(())
+    }
+
+    /// Checks that a client with the scope `call` or more may call the method by its name.
+    ///
+    /// # Errors
+    /// `denied`, and those of [`Context::find_class`].
+    pub(crate) async fn check_callable(&self, context: &Context) -> Result<()> {
+        let mut catalog = context.state.catalog();
+        // The checks pass for an unknown class, and the call would then fetch the catalog.
+        if !context.caller.is_admin() && catalog.class(self.class.as_str()).is_none() {
+            (catalog, _) = Box::pin(context.find_class(self.class)).await?;
+        }
+        self.check_not_for_sockets(&catalog)?;
+        if context.caller.is_outside_caller(self.class) {
+            catalog.check_public(self.class, self.object, self.method)?;
+        }
+        Ok(())
+    }
+
+    /// The methods of `[class.socket]` trust the id of the connection in their arguments, and clients can learn the ids of others.
+    /// So only the gateway calls them.
+    fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<()> {
+        let is_for_sockets =
+            |version: &Class| version.settings.is_for_sockets(self.method.as_str());
+        let is_denied = catalog
+            .class(self.class.as_str())
+            .is_some_and(|class| match self.object {
+                Some(object) => is_for_sockets(class.serving(CallTarget::Object(object))),
+                // each method can run as a function, and the client's idempotency key chooses the version
+                None => class.variants().any(is_for_sockets),
+            });
+        if !is_denied {
+            return Ok(());
+        }
+        let detail = format!("method {} serves the WebSockets of objects", self.method);
+        Err(ApiError::new(Code::Denied, detail)
+            .hint(
+                "connect to the object's socket; clients cannot call the methods of [class.socket]",
+            )
+            .execution(Execution::NotRun))
+    }
+}
+
+impl fmt::Display for MethodAddress<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            class,
+            object,
+            method,
+        } = self;
+        match object {
+            Some(object) => write!(f, "{class}/{object}.{method}"),
+            None => write!(f, "{class}.{method}"),
+        }
+    }
+}
+
+/// A call with its arguments and options.
+pub(crate) struct InvocationRequest<'a> {
+    pub(crate) address: MethodAddress<'a>,
+    pub(crate) payload: Bytes,
+    pub(crate) form: PayloadForm,
+    /// The form that the result should have.
+    pub(crate) accept: PayloadForm,
+    pub(crate) id: IdempotencyKey,
+    pub(crate) context: &'a Context,
+    /// The request headers that the guest receives.
+    pub(crate) headers: Vec<Header>,
+    pub(crate) protocol: Protocol,
+}
+
+impl InvocationRequest<'_> {
+    /// The call as a message to a host. `readonly` and `revision` are what the gateway knows of the class;
+    /// the host rejects the call if they are out of date.
+    pub(crate) fn invoke(
+        &self,
+        readonly: Option<bool>,
+        consistency: Consistency,
+        revision: u64,
+    ) -> Invoke {
+        Invoke {
+            class: self.address.class.as_str().to_owned(),
+            object: self.address.object.map(|object| object.as_str().to_owned()),
+            method: self.address.method.as_str().to_owned(),
+            payload: self.payload.clone(),
+            form: self.form as i32,
+            result_form: self.accept as i32,
+            invocation: self.id.invocation.clone(),
+            keyed: self.id.from_client,
+            caller: self.context.caller.name().to_owned(),
+            headers: self.headers.clone(),
+            readonly,
+            consistency: consistency as i32,
+            revision,
+            chain: Vec::new(),
+            age: None,
+            may_yield: false,
+            sending_class: String::new(),
+            class_id: 0,
+            is_from_outside: self.context.caller.is_outside_caller(self.address.class),
+        }
+    }
+
+    /// Runs the call and returns its result. `consistency` is `None` for the gateway's default.
+    ///
+    /// # Errors
+    /// As [`MethodAddress::check_callable`] and [`Context::call`].
+    pub(crate) async fn run(&self, consistency: Option<Consistency>) -> Result<Invoked> {
+        self.address.check_callable(self.context).await?;
+        self.run_any_method(consistency, None).await
+    }
+
+    /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`, `socket_class` is the number of the class
+    /// that the WebSocket has connected to. Such a method need not be public.
+    ///
+    /// # Errors
+    /// As [`Context::call`].
+    pub(crate) async fn run_any_method(
+        &self,
+        consistency: Option<Consistency>,
+        socket_class: Option<u64>,
+    ) -> Result<Invoked> {
+        let state = &self.context.state;
+        let consistency = state.consistency(consistency);
+        let MethodAddress {
+            class,
+            object,
+            method,
+        } = self.address;
+        let target = object.map_or(Target::Function(class), |object| {
+            Target::object_read(class, object, consistency)
+        });
+        let request = |view: &CatalogView| {
+            let known = view.class(class.as_str());
+            let readonly = known.zip(object).is_some_and(|(class, object)| {
+                let settings = &class.serving(CallTarget::Object(object)).settings;
+                settings.readonly.iter().any(|name| name == method.as_str())
+            });
+            let idempotency = match object {
+                // the outcomes of functions are not stored
+                None => Idempotency::None,
+                Some(_) if readonly => Idempotency::Natural,
+                Some(_) => Idempotency::Deduplicated,
+            };
+            let revision = known.map_or(0, |class| class.revision);
+            let mut invoke = self.invoke(Some(readonly), consistency, revision);
+            if let Some(class_id) = socket_class {
+                invoke.class_id = class_id;
+                invoke.is_from_outside = false;
+            }
+            let op = Op::Invoke(invoke);
+            ClusterRequest { op, idempotency }
+        };
+        let start = Instant::now();
+        let call = async {
+            let _permit = self.context.admit_call(class)?;
+            let deadline = self.context.call_deadline(class);
+            match state.cluster.call(target, deadline, request).await? {
+                Answer::Invoked(invoked) => Ok(invoked),
+                _ => Err(ApiError::unexpected_answer()),
+            }
+        };
+        let result = call.await;
+        let code = result.as_ref().err().map(|error| error.problem().kind());
+        let (class, method, protocol) = (class.as_str(), method.as_str(), self.protocol as usize);
+        state.metrics.calls.record(
+            &state.catalog(),
+            class,
+            method,
+            protocol,
+            code,
+            start.elapsed(),
+        );
+        result.map_err(|error| error.invocation(&self.id.invocation))
+    }
+}

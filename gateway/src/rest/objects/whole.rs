@@ -1,0 +1,263 @@
+//! Reads and writes whole objects as JSON documents. Each write is a turn on the object's leader, which also checks the preconditions.
+
+use axum::http::header::ETAG;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::limits::KIB;
+use oprc_types::wire::{
+    Answer, Consistency, FieldWrite, Object, ObjectAddress, Op, Precondition, Tag, WriteMode,
+    WriteObject, Written,
+};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::json::{ObjectDocument, WriteKind, WriteRequest, read_object};
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{
+    ConsistencyParam, IdempotencyKey, Json, JsonText, Path, Query, ReadCondition, ReadConditions,
+    WriteCondition, etag, with_staleness,
+};
+
+/// The values of a write up to this size are copied out of their request. The caches of a host keep no larger ones.
+const DETACHED_BYTES_MAX: usize = 256 * KIB;
+
+/// The class and the object in a path.
+pub(crate) type ObjectPath = Path<(ClassName, ObjectId)>;
+
+/// Read an object with all its fields
+#[utoipa::path(get, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "readObject",
+    params(ConsistencyParam, ReadConditions),
+    responses(
+        (status = 200, description = "The object.", body = ObjectDocument, headers(("ETag"), ("Oprc-Stale-Ms"))),
+        (status = 304, description = "The client has the current version.", headers(("ETag"), ("Oprc-Stale-Ms")))))]
+pub(crate) async fn read(
+    context: Context,
+    Path((class, object)): ObjectPath,
+    Query(consistency): Query<ConsistencyParam>,
+    headers: HeaderMap,
+) -> Result<Response> {
+    let found = fetch(&context, &class, &object, consistency.get()).await?;
+    let document = ObjectDocument::new(&class, &object, found.tag.version, &found.fields)?;
+    conditional(&headers, found.tag, found.stale_ms, Json(document))
+}
+
+/// Reads an object with all its fields from the cluster, by default with the gateway's consistency.
+pub(crate) async fn fetch(
+    context: &Context,
+    class: &ClassName,
+    object: &ObjectId,
+    consistency: Option<Consistency>,
+) -> Result<Object> {
+    let consistency = context.state.consistency(consistency);
+    let operation = |revision| {
+        Op::ReadObject(ObjectAddress {
+            class: class.to_string(),
+            object: object.to_string(),
+            consistency: consistency as i32,
+            revision,
+        })
+    };
+    let target = Target::object_read(class, object, consistency);
+    match context
+        .call(target, Idempotency::Natural, operation)
+        .await?
+    {
+        Answer::Object(found) => Ok(found),
+        _ => Err(ApiError::unexpected_answer()),
+    }
+}
+
+/// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has this version.
+pub(super) fn conditional(
+    headers: &HeaderMap,
+    tag: Tag,
+    stale_ms: Option<u64>,
+    full: impl IntoResponse,
+) -> Result<Response> {
+    let mut response = match etag::for_read(headers, tag)? {
+        ReadCondition::Send => full.into_response(),
+        ReadCondition::NotModified => StatusCode::NOT_MODIFIED.into_response(),
+    };
+    response.headers_mut().insert(ETAG, etag::render(tag)?);
+    Ok(with_staleness(response, stale_ms))
+}
+
+/// Replace all fields of an object; create it if needed
+#[utoipa::path(put, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "replaceObject",
+    params(WriteCondition, IdempotencyKey), request_body = WriteRequest,
+    responses(
+        (status = 200, description = "The object was changed.", body = ObjectVersion,
+            headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
+        (status = 201, description = "The object was created.", body = ObjectVersion,
+            headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
+pub(crate) async fn replace(
+    context: Context,
+    Path((class, object)): ObjectPath,
+    WriteCondition(precondition): WriteCondition,
+    id: IdempotencyKey,
+    JsonText(text): JsonText,
+) -> Result<Response> {
+    let fields = read_object(&text, &class, &object, WriteKind::Replace)?;
+    let write = ObjectWrite {
+        mode: WriteMode::Replace,
+        fields,
+        precondition,
+    };
+    let written = apply_write(&context, &class, &object, write, &id).await?;
+    respond_with_version(&class, &object, &written, id)
+}
+
+/// Set or delete some fields of an object; create it if needed
+#[utoipa::path(patch, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "changeObject",
+    params(WriteCondition, IdempotencyKey), request_body = WriteRequest,
+    responses(
+        (status = 200, description = "The object was changed.", body = ObjectVersion,
+            headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
+        (status = 201, description = "The object was created.", body = ObjectVersion,
+            headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
+pub(crate) async fn change(
+    context: Context,
+    Path((class, object)): ObjectPath,
+    WriteCondition(precondition): WriteCondition,
+    id: IdempotencyKey,
+    JsonText(text): JsonText,
+) -> Result<Response> {
+    let fields = read_object(&text, &class, &object, WriteKind::Merge)?;
+    let write = ObjectWrite {
+        mode: WriteMode::Merge,
+        fields,
+        precondition,
+    };
+    let written = apply_write(&context, &class, &object, write, &id).await?;
+    respond_with_version(&class, &object, &written, id)
+}
+
+/// The version of an object after a write.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ObjectVersion<'a> {
+    class: &'a str,
+    id: &'a str,
+    /// The number of commits.
+    version: u64,
+}
+
+fn respond_with_version(
+    class: &ClassName,
+    object: &ObjectId,
+    written: &Written,
+    id: IdempotencyKey,
+) -> Result<Response> {
+    let tag = written.tag.ok_or_else(ApiError::unexpected_answer)?;
+    let status = if written.created {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    let version = ObjectVersion {
+        class: class.as_str(),
+        id: object.as_str(),
+        version: tag.version,
+    };
+    let response = (status, [(ETAG, etag::render(tag)?)], Json(version));
+    id.add_headers(response.into_response(), written.replayed)
+}
+
+/// Delete an object
+#[utoipa::path(delete, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "deleteObject",
+    params(WriteCondition, IdempotencyKey),
+    responses((status = 204, description = "The object was deleted.", headers(("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
+pub(crate) async fn delete(
+    context: Context,
+    Path((class, object)): ObjectPath,
+    WriteCondition(precondition): WriteCondition,
+    id: IdempotencyKey,
+) -> Result<Response> {
+    let write = ObjectWrite {
+        mode: WriteMode::Delete,
+        fields: Vec::new(),
+        precondition,
+    };
+    let written = apply_write(&context, &class, &object, write, &id).await?;
+    id.add_headers(StatusCode::NO_CONTENT.into_response(), written.replayed)
+}
+
+/// A change of an object and its precondition.
+pub(crate) struct ObjectWrite {
+    pub(crate) mode: WriteMode,
+    pub(crate) fields: Vec<FieldWrite>,
+    pub(crate) precondition: Option<Precondition>,
+}
+
+/// Copies the values of a small write out of their request. A host in this process may keep them in its cache, and counts only their
+/// length; a slice would keep the whole body.
+fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
+    let values = fields.iter().filter_map(|field| field.value.as_deref());
+    if values.map(<[u8]>::len).sum::<usize>() <= DETACHED_BYTES_MAX {
+        for field in &mut fields {
+            field.value = field.value.as_deref().map(Bytes::copy_from_slice);
+        }
+    }
+    fields
+}
+
+/// Writes an object. Writes with the same `id` take effect once.
+///
+/// # Errors
+/// Those of [`Context::call`].
+pub(crate) async fn apply_write(
+    context: &Context,
+    class: &ClassName,
+    object: &ObjectId,
+    write: ObjectWrite,
+    id: &IdempotencyKey,
+) -> Result<Written> {
+    let fields = with_detached_values(write.fields);
+    let operation = |revision| {
+        Op::WriteObject(WriteObject {
+            class: class.to_string(),
+            object: object.to_string(),
+            precondition: write.precondition.clone(),
+            mode: write.mode as i32,
+            fields: fields.clone(),
+            revision,
+            invocation: id.invocation.clone(),
+            keyed: id.from_client,
+            consistency: context.state.consistency(None) as i32,
+            class_id: 0,
+        })
+    };
+    let target = Target::Object(class, object);
+    match context
+        .call(target, Idempotency::Deduplicated, operation)
+        .await
+    {
+        Ok(Answer::Written(written)) => Ok(written),
+        Ok(_) => Err(ApiError::unexpected_answer()),
+        Err(error) => Err(error.invocation(&id.invocation)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_write_does_not_keep_its_body() {
+        let body = Bytes::from(vec![b'7'; DETACHED_BYTES_MAX + 1]);
+        let write = |bytes| {
+            let field = |value| FieldWrite {
+                key: "k".into(),
+                value: Some(value),
+            };
+            with_detached_values(vec![field(body.slice(..1)), field(body.slice(1..bytes))])
+        };
+        let _small = write(DETACHED_BYTES_MAX);
+        assert!(body.is_unique());
+        let _large = write(DETACHED_BYTES_MAX + 1);
+        assert!(!body.is_unique());
+    }
+}

@@ -1,0 +1,63 @@
+//! Whether the process runs and can serve calls, and its metrics.
+
+use axum::response::Response;
+use oprc_telemetry::metrics::CONTENT_TYPE;
+use oprc_types::error::{Code, Execution};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{Json, bytes};
+use crate::state::GatewayState;
+
+/// The state of the gateway.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Health {
+    /// `ok` or `ready`.
+    status: &'static str,
+}
+
+/// Check that the gateway responds
+#[utoipa::path(get, path = "/healthz", responses((status = 200, description = "The gateway responds.", body = Health)))]
+pub(crate) async fn health() -> Json<Health> {
+    Json(Health { status: "ok" })
+}
+
+/// Check that the gateway can serve calls
+///
+/// It can if a host is alive and it has the catalog, until it shuts down.
+#[utoipa::path(get, path = "/readyz", operation_id = "readiness",
+    responses((status = 200, description = "The gateway can serve calls.", body = Health)))]
+pub(crate) async fn ready(context: Context) -> Result<Json<Health>> {
+    check_ready(&context.state)?;
+    Ok(Json(Health { status: "ready" }))
+}
+
+/// # Errors
+/// `unavailable`, with the reason why the gateway cannot serve calls.
+pub(crate) fn check_ready(state: &GatewayState) -> Result<()> {
+    let reason = if state.shutdown.is_cancelled() {
+        "the gateway is shutting down"
+    } else if state.live_hosts().is_empty() {
+        "no host is alive"
+    } else if state.catalog().revision == 0 {
+        "the gateway has not received the catalog yet"
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(Code::Unavailable, reason).execution(Execution::NotRun))
+}
+
+/// Read the metrics of this process for Prometheus
+#[utoipa::path(get, path = "/metrics",
+    responses((status = 200, description = "The metrics.", body = String, content_type = CONTENT_TYPE)))]
+pub(crate) async fn metrics(context: Context) -> Result<Response> {
+    // concurrent requests share one page, so this needs no limit
+    match context.state.metrics_page.text().await {
+        Ok(text) => Ok(bytes(CONTENT_TYPE, text.to_string())),
+        Err(error) => {
+            Err(ApiError::new(Code::Internal, error.to_string()).execution(Execution::NotRun))
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Every route of the gateway, with the name of its operation and the scope that it needs. Path, method and parameters stand at the
+//! handler, in its `#[utoipa::path]`.
+
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::{any, get};
+use oprc_types::access::Action;
+use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
+use utoipa_axum::routes;
+
+use self::table::{AppState, Table};
+use crate::admin::backlog::{calls, dead_letters, held_turns};
+use crate::admin::classes::{catalog, config, statistics, suspension};
+use crate::admin::cluster::{archive, backup, hosts, resize, status, verify};
+use crate::admin::deploy::{self, versions};
+use crate::admin::{api_keys, audit_log};
+use crate::events::{self, Hubs};
+use crate::http::operation::Scope::{self, Admin, AnyInClass, Authenticated, Metrics, Public};
+use crate::limits::Load;
+use crate::rest::calls::{asynchronous, invoke, readonly};
+use crate::rest::class_http::serve;
+use crate::rest::objects::{count, fields, query, timers, whole};
+use crate::rest::{console, probes};
+use crate::state::GatewayState;
+use crate::{grpc, layers, logs, openapi, web_socket};
+
+const READ: Scope = Scope::InClass(Action::Read);
+const CALL: Scope = Scope::InClass(Action::Call);
+/// Direct writes bypass the rules in the code of the class, so they need more than `call`.
+const WRITE: Scope = Scope::InClass(Action::Invoke);
+const DEPLOY: Scope = Scope::InClass(Action::Deploy);
+
+/// The application: all routes, inside the layers.
+pub(crate) fn router(state: &Arc<GatewayState>) -> Router {
+    let hubs = Arc::new(Hubs::default());
+    let (rest, mut operations, document) = rest_routes().finish();
+    grpc::operations().for_each(|operation| operations.add(operation));
+    let grpc = grpc::router(state, &hubs);
+    let router = rest.with_state(AppState { hubs, document }).merge(grpc);
+    layers::apply(router, state, operations)
+}
+
+/// The OpenAPI document of the gateway.
+#[cfg(test)]
+pub(crate) fn gateway_document() -> serde_json::Value {
+    let (_, _, document) = rest_routes().finish();
+    serde_json::from_slice(&document.0).unwrap_or_default()
+}
+
+fn rest_routes() -> Table {
+    let groups = [
+        calls, objects, streams, classes, backlog, cluster, keys, health,
+    ];
+    groups
+        .into_iter()
+        .fold(Table::default(), |table, add| add(table))
+}
+
+fn calls(table: Table) -> Table {
+    table
+        .group("calls", Load::Call)
+        .route("invoke", CALL, routes!(invoke::method))
+        .route("invoke", CALL, routes!(readonly::call))
+        .with_any_query()
+        .route("invoke", CALL, routes!(invoke::function))
+        .route("invoke", Authenticated, routes!(invoke::from_body))
+        .class_http("serve", CALL, routes!(serve::serve), &any(serve::serve))
+        .group("calls", Load::Stream)
+        .route(
+            "read invocation",
+            Authenticated,
+            routes!(asynchronous::read),
+        )
+        .group("calls", Load::Admin)
+        .route(
+            "cancel invocation",
+            Authenticated,
+            routes!(asynchronous::cancel),
+        )
+}
+
+fn objects(table: Table) -> Table {
+    table
+        .group("objects", Load::Call)
+        .route("list objects", READ, routes!(query::list))
+        .route("count objects", READ, routes!(count::read))
+        .route("read object", READ, routes!(whole::read))
+        .route("replace object", WRITE, routes!(whole::replace))
+        .route("change object", WRITE, routes!(whole::change))
+        .route("delete object", WRITE, routes!(whole::delete))
+        .route("list fields", READ, routes!(fields::list))
+        .route("read field", READ, routes!(fields::read))
+        .route("write field", WRITE, routes!(fields::write))
+        .with_body(Some(FIELD_VALUE_BYTES_MAX))
+        .route("delete field", WRITE, routes!(fields::delete))
+        .route("list timers", READ, routes!(timers::list))
+        .route("cancel timer", WRITE, routes!(timers::cancel))
+}
+
+fn streams(table: Table) -> Table {
+    table
+        .group("events", Load::Stream)
+        .route("watch", READ, routes!(events::handlers::of_object))
+        .route("watch", READ, routes!(events::handlers::of_class))
+        .route("watch query", READ, routes!(events::handlers::of_query))
+        // the socket checks each of its requests
+        .route(
+            "open web socket",
+            Authenticated,
+            routes!(web_socket::handshake::open),
+        )
+        .with_upgrade()
+        // by default it also needs `read`, which the handler checks
+        .route(
+            "open web socket",
+            CALL,
+            routes!(web_socket::handshake::open_object),
+        )
+        .with_upgrade()
+}
+
+fn classes(table: Table) -> Table {
+    table
+        .group("classes", Load::Admin)
+        // the listing has only the classes that the caller may see
+        .route("list classes of", Authenticated, routes!(catalog::list))
+        .route("describe", AnyInClass, routes!(catalog::describe))
+        .route("list versions", AnyInClass, routes!(catalog::versions))
+        .route("read statistics", AnyInClass, routes!(statistics::read))
+        .route(
+            "read document",
+            AnyInClass,
+            routes!(openapi::handlers::of_class),
+        )
+        .route("deploy", DEPLOY, routes!(versions::deploy))
+        .with_body(None)
+        .route("read deployment", DEPLOY, routes!(deploy::status::read))
+        .route("roll back", DEPLOY, routes!(versions::roll_back))
+        .route("promote", DEPLOY, routes!(versions::promote))
+        .route("remove class", DEPLOY, routes!(catalog::remove))
+        .route("list configuration", DEPLOY, routes!(config::values))
+        .route("change configuration", DEPLOY, routes!(config::set_values))
+        .with_body(Some(config::BODY_BYTES_MAX))
+        .route("list secrets", DEPLOY, routes!(config::secrets))
+        .route("change secrets", DEPLOY, routes!(config::set_secrets))
+        .with_body(Some(config::BODY_BYTES_MAX))
+        .route("suspend", Admin, routes!(suspension::read_only))
+        .route("resume", Admin, routes!(suspension::writable))
+        .route("suspend", Admin, routes!(suspension::quarantine))
+        .route("resume", Admin, routes!(suspension::release))
+        .group("classes", Load::Stream)
+        // the output of functions may contain data that callers must not see
+        .route("read logs", DEPLOY, routes!(logs::recent::read))
+}
+
+fn backlog(table: Table) -> Table {
+    table
+        .group("objects", Load::Admin)
+        .route("list calls", READ, routes!(calls::inbox))
+        .route("list calls", READ, routes!(calls::mailbox))
+        .route("list calls", READ, routes!(calls::outcomes))
+        .group("classes", Load::Admin)
+        .route("list calls", READ, routes!(calls::class_inbox))
+        .route("list dead letters", READ, routes!(dead_letters::list))
+        .route("change dead letters", Admin, routes!(dead_letters::retry))
+        .route("change dead letters", Admin, routes!(dead_letters::purge))
+        .route("list held turns", READ, routes!(held_turns::list))
+        .route("read held turn", READ, routes!(held_turns::show))
+        .route("change held turn", Admin, routes!(held_turns::retry))
+        .route("change held turn", Admin, routes!(held_turns::release))
+}
+
+fn cluster(table: Table) -> Table {
+    table
+        .group("cluster", Load::Admin)
+        .route("read state of", Admin, routes!(status::read))
+        .route("read audit log of", Admin, routes!(audit_log::list))
+        .route("change host", Admin, routes!(hosts::drain))
+        .route("change host", Admin, routes!(hosts::undrain))
+        .route("change host", Admin, routes!(hosts::remove))
+        .route("verify replicas of", Admin, routes!(verify::begin))
+        .route("split partitions of", Admin, routes!(resize::split))
+        .route("merge logs of", Admin, routes!(resize::merge))
+        .route("create backup of", Admin, routes!(backup::create))
+        .route("read backup of", Admin, routes!(backup::read))
+        .route("mark logs of", Admin, routes!(archive::mark))
+        .route("read log entries of", Admin, routes!(archive::read))
+        .route("pin log entries of", Admin, routes!(archive::pin))
+        .with_body(Some(archive::BODY_BYTES_MAX))
+}
+
+fn keys(table: Table) -> Table {
+    table
+        .group("keys", Load::Admin)
+        .route("list keys of", Admin, routes!(api_keys::list))
+        .route("create key of", Admin, routes!(api_keys::create))
+        .route("revoke key", Admin, routes!(api_keys::revoke))
+        .route("rotate key", Admin, routes!(api_keys::rotate))
+        .route("confirm key", Admin, routes!(api_keys::confirm))
+}
+
+fn health(table: Table) -> Table {
+    table
+        .group("health", Load::Admin)
+        .route(
+            "read document",
+            Public,
+            routes!(openapi::handlers::of_gateway),
+        )
+        .group("health", Load::Probe)
+        .route("health", Public, routes!(probes::health))
+        .with_any_query()
+        .route("readiness", Public, routes!(probes::ready))
+        .with_any_query()
+        .route("read metrics", Metrics, routes!(probes::metrics))
+        .pages("read console of", &console::ROUTES, &get(console::read))
+}

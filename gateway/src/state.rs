@@ -1,0 +1,133 @@
+//! The state that all requests of a gateway share.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use oprc_mesh::Mesh;
+use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
+use oprc_telemetry::metrics::{MetricSource, MetricsPage};
+use oprc_types::catalog::CatalogView;
+use oprc_types::id::NodeId;
+use oprc_types::wire::{Answer, Consistency, Op};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::auth::{Authenticator, Caller, RejectionLog};
+use crate::config::GatewayConfig;
+use crate::error::Result;
+use crate::limits::Limits;
+use crate::metrics::Metrics;
+
+/// The connection to the cluster, the configuration and the limits.
+pub(crate) struct GatewayState {
+    pub(crate) mesh: Mesh,
+    pub(crate) cluster: ClusterClient,
+    pub(crate) config: GatewayConfig,
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) authenticator: Authenticator,
+    pub(crate) rejections: RejectionLog,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Metrics page of the whole process.
+    pub(crate) metrics_page: MetricsPage,
+    /// Cancelled when the gateway begins to shut down. Streams end then.
+    pub(crate) shutdown: CancellationToken,
+    /// The tasks that outlive their request; see [`Self::track`].
+    pub(crate) tasks: TaskTracker,
+    /// Cancelled when the time for the shutdown is over.
+    pub(crate) abort: CancellationToken,
+}
+
+impl GatewayState {
+    pub(crate) fn new(config: GatewayConfig, authenticator: Authenticator, mesh: Mesh) -> Self {
+        let limits = Arc::new(Limits::new(&config));
+        let metrics = Arc::new(Metrics::new(limits.clone(), mesh.clone()));
+        let own_sources: [Arc<dyn MetricSource>; 2] = [metrics.clone(), Arc::new(mesh.clone())];
+        let other_sources = config.metric_sources.0.iter().cloned();
+        Self {
+            cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
+            metrics_page: MetricsPage::new(own_sources.into_iter().chain(other_sources)),
+            mesh,
+            config,
+            limits,
+            authenticator,
+            metrics,
+            rejections: RejectionLog::default(),
+            shutdown: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            abort: CancellationToken::new(),
+        }
+    }
+
+    /// Makes the shutdown wait for `task`, and end it when the time for that is over.
+    pub(crate) fn track<F: Future<Output = ()>>(
+        &self,
+        task: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let task = self.abort.clone().run_until_cancelled_owned(task);
+        self.tasks
+            .track_future(async { task.await.unwrap_or_default() })
+    }
+
+    /// Runs `task` in the background; see [`Self::track`].
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.track(task));
+    }
+
+    /// The newest catalog known here.
+    pub(crate) fn catalog(&self) -> Arc<CatalogView> {
+        self.mesh.directory().catalog()
+    }
+
+    /// The hosts that are alive, as far as this gateway knows.
+    pub(crate) fn live_hosts(&self) -> BTreeSet<NodeId> {
+        self.mesh.directory().live_nodes()
+    }
+
+    /// The consistency of a request that has asked for this one, or for none.
+    pub(crate) fn consistency(&self, requested: Option<Consistency>) -> Consistency {
+        requested.unwrap_or(self.config.default_consistency)
+    }
+
+    /// Identifies the sender of a request from `address`, and logs invalid credentials.
+    ///
+    /// # Errors
+    /// Those of [`Authenticator::authenticate`].
+    pub(crate) async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        address: Option<std::net::IpAddr>,
+    ) -> Result<Caller> {
+        let caller = self
+            .authenticator
+            .authenticate(headers, &self.catalog())
+            .await;
+        caller.inspect_err(|error| {
+            self.rejections
+                .unauthenticated(headers, address, error.problem());
+        })
+    }
+
+    /// Sends an operation to the host that can serve it; see [`ClusterClient::call`]. `op` gets the revision of the target's class that
+    /// this gateway knows, so that the host waits until it knows that revision too.
+    ///
+    /// The limits of the class do not apply. Requests of clients for a class use [`crate::context::Context::call`].
+    ///
+    /// # Errors
+    /// Those of [`ClusterClient::call`].
+    pub(crate) async fn call(
+        &self,
+        target: Target<'_>,
+        deadline: Instant,
+        idempotency: Idempotency,
+        op: impl Fn(u64) -> Op,
+    ) -> Result<Answer> {
+        let request = |catalog: &CatalogView| {
+            let class = target.class().and_then(|name| catalog.class(name.as_str()));
+            let op = op(class.map_or(0, |class| class.revision));
+            ClusterRequest { op, idempotency }
+        };
+        Ok(self.cluster.call(target, deadline, request).await?)
+    }
+}

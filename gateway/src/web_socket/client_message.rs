@@ -1,0 +1,284 @@
+//! Parses the messages of clients: `{"id", "subscribe" | "unsubscribe" | "call"}`.
+
+use oprc_types::id::{ClassName, ObjectId};
+use serde::Deserialize;
+
+use crate::error::{ApiError, Result};
+use crate::events::SubscriptionRequest;
+use crate::rest::calls::invoke::{InvokeDocument, ParsedCall};
+
+/// Maximum length of an id.
+pub(super) const ID_BYTES_MAX: usize = 128;
+
+/// A message with the id for its response. Without a valid id there is only an error.
+#[derive(Debug)]
+pub(super) struct ClientMessage {
+    pub(super) id: Option<String>,
+    pub(super) request: Result<ClientRequest>,
+}
+
+/// What a client wants.
+#[derive(Debug)]
+pub(super) enum ClientRequest {
+    Subscribe(SubscribeRequest),
+    Unsubscribe,
+    Call(CallRequest),
+}
+
+/// A subscription to events.
+#[derive(Debug)]
+pub(super) struct SubscribeRequest {
+    pub(super) class: ClassName,
+    pub(super) source: EventSource,
+}
+
+/// The events that a client subscribes to.
+#[derive(Debug)]
+pub(super) enum EventSource {
+    /// Those of an object, or of all objects of the class.
+    Objects(Option<ObjectId>, SubscriptionRequest),
+    /// The changes in the result of a query with these conditions.
+    Query(Vec<String>),
+}
+
+/// A call of a method or function.
+#[derive(Debug)]
+pub(super) struct CallRequest {
+    pub(super) call: ParsedCall,
+    pub(super) idempotency_key: Option<String>,
+    pub(super) timeout_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MessageDocument<'a> {
+    id: String,
+    subscribe: Option<SubscribeDocument>,
+    #[serde(default)]
+    unsubscribe: bool,
+    #[serde(borrow)]
+    call: Option<InvokeDocument<'a>>,
+    idempotency_key: Option<String>,
+    timeout_ms: Option<u64>,
+}
+
+/// The options of event streams and live queries in REST.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SubscribeDocument {
+    class: String,
+    object: Option<String>,
+    #[serde(default)]
+    prefix: String,
+    #[serde(default)]
+    keys: String,
+    #[serde(default)]
+    since: String,
+    #[serde(default)]
+    values: bool,
+    #[serde(default, rename = "where")]
+    conditions: Vec<String>,
+}
+
+impl ClientMessage {
+    pub(super) fn parse(text: &[u8]) -> Self {
+        let document: MessageDocument<'_> = match serde_json::from_slice(text) {
+            Ok(document) => document,
+            Err(error) => return Self::invalid(&format!("invalid message: {error}")),
+        };
+        if document.id.is_empty() || document.id.len() > ID_BYTES_MAX {
+            return Self::invalid(&format!(
+                "the id of a message must have 1 to {ID_BYTES_MAX} bytes"
+            ));
+        }
+        let id = Some(document.id.clone());
+        Self {
+            id,
+            request: ClientRequest::parse(document),
+        }
+    }
+
+    fn invalid(detail: &str) -> Self {
+        Self {
+            id: None,
+            request: Err(malformed(detail)),
+        }
+    }
+}
+
+fn malformed(detail: &str) -> ApiError {
+    ApiError::invalid(detail)
+        .hint("send {\"id\": ..., \"subscribe\": {...}}, {\"id\": ..., \"unsubscribe\": true} or {\"id\": ..., \"call\": {...}}")
+}
+
+impl ClientRequest {
+    fn parse(document: MessageDocument<'_>) -> Result<Self> {
+        let MessageDocument {
+            subscribe,
+            unsubscribe,
+            call,
+            idempotency_key,
+            timeout_ms,
+            ..
+        } = document;
+        match (subscribe, unsubscribe, call) {
+            (None, false, Some(call)) => {
+                let call = ParsedCall::new(&call)?;
+                Ok(Self::Call(CallRequest {
+                    call,
+                    idempotency_key,
+                    timeout_ms,
+                }))
+            }
+            _ if idempotency_key.is_some() || timeout_ms.is_some() => Err(malformed(
+                "idempotency_key and timeout_ms are only for calls",
+            )),
+            (Some(subscribe), false, None) => {
+                SubscribeRequest::parse(subscribe).map(Self::Subscribe)
+            }
+            (None, true, None) => Ok(Self::Unsubscribe),
+            _ => Err(malformed(
+                "a message must have one of subscribe, unsubscribe and call",
+            )),
+        }
+    }
+}
+
+impl SubscribeRequest {
+    fn parse(document: SubscribeDocument) -> Result<Self> {
+        let SubscribeDocument {
+            class,
+            object,
+            prefix,
+            keys,
+            since,
+            values,
+            conditions,
+        } = document;
+        let class = ClassName::parse(&class)?;
+        let object = object.as_deref().map(ObjectId::parse).transpose()?;
+        if conditions.is_empty() {
+            if object.is_some() && !prefix.is_empty() {
+                return Err(ApiError::invalid(
+                    "prefix selects objects of a class, not of a single object",
+                ));
+            }
+            let request = SubscriptionRequest::new(prefix, keys, &since)?.with_values(values);
+            return Ok(Self {
+                class,
+                source: EventSource::Objects(object, request),
+            });
+        }
+        if object.is_some()
+            || values
+            || [&prefix, &keys, &since]
+                .iter()
+                .any(|option| !option.is_empty())
+        {
+            return Err(ApiError::invalid(
+                "a subscription with where can have no other option than class",
+            ));
+        }
+        Ok(Self {
+            class,
+            source: EventSource::Query(conditions),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// The id and the request or error, in short.
+    fn parse(text: &str) -> (Option<String>, String) {
+        let message = ClientMessage::parse(text.as_bytes());
+        let request = match message.request {
+            Err(error) => error.problem().detail.clone(),
+            Ok(ClientRequest::Unsubscribe) => "unsubscribe".to_owned(),
+            Ok(ClientRequest::Call(request)) => {
+                let payload = String::from_utf8(request.call.payload.to_vec()).unwrap();
+                format!(
+                    "{} {payload} {:?}",
+                    request.call.address(),
+                    request.timeout_ms
+                )
+            }
+            Ok(ClientRequest::Subscribe(SubscribeRequest { class, source })) => match source {
+                EventSource::Objects(object, _) => format!("{class} {}", object.is_some()),
+                EventSource::Query(conditions) => format!("{class} {}", conditions.len()),
+            },
+        };
+        (message.id, request)
+    }
+
+    #[test]
+    fn message_has_an_id_and_one_request() {
+        for (text, expected) in [
+            (r#"{"id":"1","unsubscribe":true}"#, "unsubscribe"),
+            (r#"{"id":"1","subscribe":{"class":"A"}}"#, "A false"),
+            (
+                r#"{"id":"1","subscribe":{"class":"A","object":"b","since":"oldest","values":true}}"#,
+                "A true",
+            ),
+            (
+                r#"{"id":"1","subscribe":{"class":"A","where":["a=1","b<2"]}}"#,
+                "A 2",
+            ),
+            (
+                r#"{"id":"1","call":{"class":"A","object":"b","function":"f","payload":{"x": 1}},"timeout_ms":5}"#,
+                r#"A/b.f {"x": 1} Some(5)"#,
+            ),
+        ] {
+            assert_eq!(
+                parse(text),
+                (Some("1".to_owned()), expected.to_owned()),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn invalid_request_keeps_its_id() {
+        for (text, error) in [
+            (r#"{"id":"1"}"#, "must have one of"),
+            (
+                r#"{"id":"1","unsubscribe":true,"subscribe":{"class":"A"}}"#,
+                "must have one of",
+            ),
+            (
+                r#"{"id":"1","unsubscribe":true,"timeout_ms":1}"#,
+                "only for calls",
+            ),
+            (r#"{"id":"1","subscribe":{"class":"1"}}"#, "class name"),
+            (
+                r#"{"id":"1","subscribe":{"class":"A","object":"b","prefix":"c"}}"#,
+                "not of a single object",
+            ),
+            (
+                r#"{"id":"1","subscribe":{"class":"A","where":["a=1"],"since":"oldest"}}"#,
+                "no other option",
+            ),
+        ] {
+            let (id, request) = parse(text);
+            assert!(id.is_some() && request.contains(error), "{text}: {request}");
+        }
+    }
+
+    #[test]
+    fn message_without_a_valid_id_is_rejected() {
+        let with_id =
+            |bytes: usize| format!(r#"{{"id":"{}","unsubscribe":true}}"#, "x".repeat(bytes));
+        assert!(parse(&with_id(ID_BYTES_MAX)).0.is_some());
+        for text in [
+            "{}",
+            "5",
+            r#"{"id":"1","x":1}"#,
+            &with_id(0),
+            &with_id(ID_BYTES_MAX + 1),
+        ] {
+            assert_eq!(parse(text).0, None, "{text}");
+        }
+    }
+}

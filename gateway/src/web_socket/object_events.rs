@@ -1,0 +1,87 @@
+//! Converts what an object emits to the messages of one of its WebSockets.
+
+use axum::extract::ws::{Message, Utf8Bytes, close_code};
+use oprc_types::wire::Emitted;
+
+use super::client_socket::Ending;
+
+/// The topic of events for all connections of the object. `socket/ID` is for the connection with this id.
+const TOPIC: &str = "socket";
+/// The same for events that close connections. It is no suffix, because guests can take the ID from the arguments of a client.
+const CLOSE_TOPIC: &str = "socket-close";
+/// Size of the reason in a close frame (RFC 6455, 5.5).
+pub(super) const REASON_BYTES_MAX: usize = 123;
+
+/// The messages for `connection` in the events of a commit, and whether the object closes the connection after them.
+pub(super) fn messages(emitted: &[Emitted], connection: &str) -> (Vec<Message>, Option<Ending>) {
+    let mut messages = Vec::new();
+    for Emitted { topic, payload } in emitted {
+        if is_for(topic, CLOSE_TOPIC, connection) {
+            let reason = String::from_utf8_lossy(payload);
+            return (messages, Some(closed_by_object(&reason)));
+        }
+        if is_for(topic, TOPIC, connection) {
+            let text = Utf8Bytes::try_from(payload.clone());
+            messages.push(text.map_or_else(|_| Message::Binary(payload.clone()), Message::Text));
+        }
+    }
+    (messages, None)
+}
+
+/// How an object ends a connection. A `reason` that is a JSON string loses its quotes.
+pub(super) fn closed_by_object(reason: &str) -> Ending {
+    let reason: String = serde_json::from_str(reason).unwrap_or_else(|_| reason.to_owned());
+    let end = reason.floor_char_boundary(REASON_BYTES_MAX);
+    Ending::close(close_code::POLICY, &reason[..end])
+}
+
+fn is_for(topic: &str, prefix: &str, connection: &str) -> bool {
+    let rest = topic.strip_prefix(prefix);
+    rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('/') == Some(connection))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    fn emit(topic: &str, payload: &'static [u8]) -> Emitted {
+        Emitted {
+            topic: topic.to_owned(),
+            payload: Bytes::from_static(payload),
+        }
+    }
+
+    #[test]
+    fn connection_gets_what_is_for_all_and_for_itself() {
+        let emitted = [
+            emit("socket", b"{\"a\": 1}"),
+            emit("socket/c", b"plain \"text\""),
+            emit("socket/c", b"\xff"),
+            emit("socket/d", b"1"),
+            emit("sockets", b"1"),
+            emit("other", b"1"),
+        ];
+        let expected = [
+            Message::Text("{\"a\": 1}".into()),
+            Message::Text("plain \"text\"".into()),
+            Message::Binary(Bytes::from_static(b"\xff")),
+        ];
+        assert_eq!(messages(&emitted, "c").0, expected);
+        assert_eq!(messages(&emitted, "e").0, expected[..1]);
+    }
+
+    #[test]
+    fn no_message_follows_the_close() {
+        let emitted = [
+            emit("socket", b"1"),
+            emit("socket-close/c", b"\"bye\""),
+            emit("socket", b"2"),
+        ];
+        let (sent, ending) = messages(&emitted, "c");
+        assert_eq!(sent, [Message::Text("1".into())]);
+        assert!(matches!(ending, Some(Ending::Close(frame)) if frame.reason.as_str() == "bye"));
+        assert!(messages(&emitted, "d").1.is_none());
+    }
+}

@@ -1,0 +1,155 @@
+//! Carries out the requests of a WebSocket, each with the checks and the errors of the same request in REST.
+
+use bytes::Bytes;
+use oprc_types::access::Action;
+use oprc_types::error::Code;
+use oprc_types::id::ClassName;
+use oprc_types::limits::DEADLINE_MS_MAX;
+use oprc_types::wire::{Header, PayloadForm};
+use tokio::time::Instant;
+
+use super::client_message::{CallRequest, EventSource, SubscribeRequest};
+use super::server_message;
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::deadline::Deadline;
+use crate::error::{ApiError, Result};
+use crate::events::{Hubs, Subscription, live_query, subscribe};
+use crate::http::IdempotencyKey;
+use crate::limits::{Load, RequestPermit};
+use crate::metrics::Protocol;
+use crate::rest::calls::request::{InvocationRequest, MethodAddress};
+
+/// The client of a WebSocket.
+pub(super) struct Client {
+    /// That of the handshake. Each request has its own deadline.
+    pub(super) context: Context,
+    /// Headers of the handshake that guests receive with each call.
+    pub(super) headers: Vec<Header>,
+}
+
+impl Client {
+    /// Opens a subscription.
+    pub(super) async fn subscribe(
+        &self,
+        hubs: &Hubs,
+        request: SubscribeRequest,
+    ) -> Result<Subscription> {
+        let SubscribeRequest { class, source } = request;
+        let subscription = async {
+            let deadline = Deadline::default_from(Instant::now());
+            let (context, _permit) = self.admit(Load::Stream, Action::Read, &class, deadline)?;
+            match source {
+                EventSource::Objects(object, request) => {
+                    subscribe(&context, hubs, &class, object.as_ref(), request).await
+                }
+                EventSource::Query(conditions) => {
+                    live_query::open(&context, hubs, &class, conditions).await
+                }
+            }
+        };
+        let subscription = subscription.await;
+        subscription.map_err(|error| self.failed(error.on("watch", &class)))
+    }
+
+    /// Runs a call, and returns the message with its result.
+    pub(super) async fn call(&self, id: &str, request: &CallRequest) -> Result<String> {
+        let (address, payload) = (request.call.address(), &request.call.payload);
+        let result = async {
+            let deadline = match request.timeout_ms {
+                None => Deadline::default_from(Instant::now()),
+                Some(ms) => Deadline::in_ms(ms).ok_or_else(|| invalid_timeout(ms))?,
+            };
+            let key = match &request.idempotency_key {
+                None => IdempotencyKey::generate(),
+                Some(key) => IdempotencyKey::parse(key, self.context.caller.name())?,
+            };
+            let (context, _permit) = self.admit_call(address.class, payload, deadline)?;
+            let invocation = self.invocation(&context, address, payload, key);
+            let invoked = invocation.run(None).await?;
+            Ok(server_message::result(
+                id,
+                &invoked,
+                &invocation.id.invocation,
+            ))
+        };
+        let result: Result<_> = result.await;
+        result.map_err(|error| self.failed(error.on("invoke", address)))
+    }
+
+    /// A call with JSON arguments.
+    pub(super) fn invocation<'a>(
+        &self,
+        context: &'a Context,
+        address: MethodAddress<'a>,
+        payload: &Bytes,
+        id: IdempotencyKey,
+    ) -> InvocationRequest<'a> {
+        InvocationRequest {
+            address,
+            payload: payload.clone(),
+            form: PayloadForm::Json,
+            accept: PayloadForm::Json,
+            id,
+            context,
+            headers: self.headers.clone(),
+            protocol: Protocol::Rest,
+        }
+    }
+
+    /// As [`Self::admit`], for a call with these arguments.
+    pub(super) fn admit_call(
+        &self,
+        class: &ClassName,
+        payload: &Bytes,
+        deadline: Deadline,
+    ) -> Result<(Context, RequestPermit)> {
+        let (context, permit) = self.admit(Load::Call, Action::Call, class, deadline)?;
+        let bytes_max = context.caller.body_bytes_max(usize::MAX);
+        if payload.len() > bytes_max {
+            let detail =
+                format!("the arguments exceed the limit of {bytes_max} bytes of this API key");
+            return Err(ApiError::new(Code::PayloadTooLarge, detail));
+        }
+        Ok((context, permit))
+    }
+
+    /// Checks the credentials and the permission again, and admits a request. Returns its context.
+    fn admit(
+        &self,
+        load: Load,
+        action: Action,
+        class: &ClassName,
+        deadline: Deadline,
+    ) -> Result<(Context, RequestPermit)> {
+        let caller = self.context.present_caller()?;
+        caller.check(Permission::InClass(action, class))?;
+        let permit = self.context.state.limits.admit_request(&caller, load)?;
+        Ok((
+            Context {
+                caller,
+                deadline,
+                ..self.context.clone()
+            },
+            permit,
+        ))
+    }
+
+    /// Logs the error of a request if it is a denial.
+    pub(super) fn failed(&self, error: ApiError) -> ApiError {
+        let problem = error.problem();
+        if problem.kind() == Code::Denied && self.context.caller.is_authenticated() {
+            let (operation, subject, detail) =
+                (&problem.operation, &problem.subject, &problem.detail);
+            self.context
+                .log_denial(&format!("{operation} {subject}: {detail}"));
+        }
+        error
+    }
+}
+
+fn invalid_timeout(ms: u64) -> ApiError {
+    ApiError::invalid(format!(
+        "timeout_ms = {ms} is outside the range from 1 to {DEADLINE_MS_MAX}"
+    ))
+}

@@ -1,0 +1,126 @@
+//! Writes the messages of the gateway: events, results and errors, each with the id of the client's message.
+
+use oprc_types::wire::Invoked;
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::error::{ApiError, problem_document};
+use crate::events::Item;
+use crate::rest::calls::asynchronous::ResultDocument;
+
+/// The result of a call.
+#[derive(Serialize)]
+struct ResultMessage<'a> {
+    id: &'a str,
+    /// `null` for a method without a result.
+    result: Option<ResultDocument>,
+    /// The object's version after the call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u64>,
+    /// The id of the call in logs.
+    invocation_id: &'a str,
+    /// The result of an earlier call with the same idempotency key.
+    replayed: bool,
+}
+
+#[derive(Serialize)]
+struct ErrorMessage<'a> {
+    id: Option<&'a str>,
+    error: Option<Box<RawValue>>,
+}
+
+/// The result of a call with the id `invocation_id`.
+pub(super) fn result(id: &str, invoked: &Invoked, invocation_id: &str) -> String {
+    let message = ResultMessage {
+        id,
+        result: ResultDocument::new(invoked),
+        version: invoked.version,
+        invocation_id,
+        replayed: invoked.replayed,
+    };
+    to_text(&message)
+}
+
+/// The error of a request. `id` is `None` if the client's message has no valid id.
+pub(super) fn error(id: Option<&str>, error: &ApiError) -> String {
+    to_text(&ErrorMessage {
+        id,
+        error: problem_document(error.problem()),
+    })
+}
+
+/// The documents have only strings, numbers and JSON texts, so this cannot fail.
+fn to_text(message: &impl Serialize) -> String {
+    serde_json::to_string(message).unwrap_or_default()
+}
+
+/// The end of a subscription that the client has ended.
+pub(super) fn unsubscribed(id: &str) -> String {
+    event(id, "end", None, Some(r#"{"reason":"unsubscribed"}"#))
+}
+
+/// An item of the subscription `id`. A commit is a `message`, as in browsers. A heartbeat only has the position to resume from, and
+/// so there is no message for that of a live query.
+pub(super) fn item(id: &str, item: &Item) -> Option<String> {
+    let (position, data) = (item.position(), item.json());
+    let default_name = if data.is_some() {
+        "message"
+    } else {
+        "position"
+    };
+    let name = item.name().unwrap_or(default_name);
+    (position.is_some() || data.is_some()).then(|| event(id, name, position, data.as_deref()))
+}
+
+/// `data` is JSON. Names and positions have no characters that need an escape.
+fn event(id: &str, name: &str, position: Option<&str>, data: Option<&str>) -> String {
+    let mut text = format!(r#"{{"id":{},"event":"{name}""#, json!(id));
+    if let Some(position) = position {
+        text.extend([r#","position":""#, position, "\""]);
+    }
+    if let Some(data) = data {
+        text.extend([r#","data":"#, data]);
+    }
+    text + "}"
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use oprc_types::wire::Event;
+
+    use super::*;
+    use crate::events::{Commit, StreamEnd};
+
+    #[test]
+    fn items_become_messages_with_the_id_of_the_subscription() {
+        let message = |of: Item| item("a\"", &of);
+        let opened = message(Item::Opened(Some("AQ".into()))).unwrap();
+        assert_eq!(opened, r#"{"id":"a\"","event":"position","position":"AQ"}"#);
+        let commit = Commit::new("Ag".into(), &"C".parse().unwrap(), Event::default());
+        let commit = message(Item::Commit(commit)).unwrap();
+        let begin =
+            r#"{"id":"a\"","event":"message","position":"Ag","data":{"id":"Ag","class":"C","#;
+        assert!(
+            commit.starts_with(begin) && commit.ends_with("]}}"),
+            "{commit}"
+        );
+        let end = message(Item::End(StreamEnd::Moved)).unwrap();
+        assert!(
+            end.contains(r#""event":"end","data":{"reason":"class-moved""#),
+            "{end}"
+        );
+        assert_eq!(message(Item::Heartbeat(None)), None);
+    }
+
+    #[test]
+    fn error_without_an_id_has_null() {
+        let text = error(None, &ApiError::invalid("no"));
+        assert!(
+            text.starts_with(r#"{"id":null,"error":{"title":"#)
+                && text.contains(r#""code":"invalid""#)
+        );
+    }
+}

@@ -371,7 +371,7 @@ mod tests {
     fn problems_of_the_server() {
         let documents = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../gateway/src/http/snapshots/oprc_gateway__http__api_error__tests__problem_documents.snap"
+            "/../gateway/src/snapshots/oprc_gateway__error__tests__problem_documents.snap"
         );
         let documents = std::fs::read_to_string(documents).unwrap();
         let text = |document: &str| {

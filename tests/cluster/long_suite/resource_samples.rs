@@ -86,12 +86,12 @@ impl Curves {
             }
         }
         if !latencies_us.is_empty() {
-            for (source, part) in [("median", 0.5), ("p90", 0.9)] {
+            for (source, percent) in [("median", 50), ("p90", 90)] {
                 self.add(
                     Quantity::Latency,
                     source,
                     second,
-                    percentile(latencies_us, part) as f64 / 1_000.0,
+                    percentile(latencies_us, percent) as f64 / 1_000.0,
                 );
             }
         }
@@ -266,8 +266,8 @@ fn leak_is_drift_and_a_filled_cache_is_not() {
 }
 
 /// A percentile of sorted times; 0 if there are none.
-fn percentile(sorted_us: &[u64], part: f64) -> u64 {
-    let at = (sorted_us.len() as f64 * part) as usize;
+fn percentile(sorted_us: &[u64], percent: usize) -> u64 {
+    let at = sorted_us.len() * percent / 100;
     let time = sorted_us.get(at).or(sorted_us.last());
     time.copied().unwrap_or(0)
 }

@@ -75,6 +75,9 @@ pub(crate) enum Failure {
     /// Objects whose errors `oprc backup restore-objects` has printed.
     #[error("{0} of the objects could not be restored")]
     FailedObjects(u64),
+    /// Objects whose errors `oprc class upgrade` has printed.
+    #[error("{0} of the objects could not be upgraded")]
+    NotUpgraded(u64),
     /// `oprc bench` has no valid result.
     #[error("{0}")]
     Bench(String),
@@ -220,6 +223,9 @@ impl Failure {
             ),
             Self::ObjectStore { hint, .. } => *hint,
             Self::ExistingObjects(_) => Some("--overwrite replaces them by those of the backup"),
+            Self::NotUpgraded(_) => Some(
+                "they are unchanged; correct the upgrade hook or their fields, and repeat the command",
+            ),
             Self::FailedObjects(_) => Some(
                 "remove the causes of the errors above, then restore each of these objects with --overwrite",
             ),

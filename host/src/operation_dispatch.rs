@@ -318,9 +318,12 @@ impl Server {
             let problem = Problem::new(Code::Unavailable, "this host has not joined a cluster yet");
             return Err(problem.with_execution(Execution::NotRun));
         }
+        // before the catalog, which is then at least as new
+        let is_catching_up = !self.odgm.is_ready();
         let selected = read.select(&self.odgm.catalog().view());
         Ok(CatalogRead {
             leaderships: self.odgm.leadership().borrow().clone(),
+            is_catching_up,
             ..selected
         })
     }

@@ -216,8 +216,8 @@ impl Mesh {
         self.node.session.as_ref()
     }
 
-    /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer, or belongs to another
-    /// cluster.
+    /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer, belongs to another
+    /// cluster, or is still catching up with the catalog.
     pub(crate) async fn read_catalog_from(&self, node: NodeId, deadline: Instant) -> bool {
         self.node.read_catalog_from(node, deadline).await == CatalogSource::OwnCluster
     }

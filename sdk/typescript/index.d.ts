@@ -3,8 +3,11 @@
  * The SDK for classes in TypeScript.
  *
  * A class of oprc is a plain class. Its properties are the state of one object: each is stored in the field with
- * its name, as JSON. A method reads and changes them like any other properties. The changes are stored together when
- * the method returns. If it throws, nothing is stored. An `async` method ends when all its promises are settled.
+ * its name, as JSON, and comes back with its declared type. A method reads and changes them like any other properties.
+ * The changes are stored together when the method returns. If it throws, nothing is stored. An `async` method ends when all its
+ * promises are settled.
+ *
+ * To change the stored shape, declare `static stateVersion = 2` and `static upgradeState(from: number, state: StoredState)`.
  *
  * A unit test creates the class with `new` and calls its methods. Messages, timers and events then have no effect, and
  * calls of other objects throw. `oprc-sdk/testing` runs tests with a server.
@@ -33,7 +36,7 @@ export class CallError extends Error {
 
 /**
  * A map with one field for each entry, for state that is too large to read in every call. Keys are strings, values
- * are anything that JSON can express. Entries are ordered by key.
+ * are anything that a property can be. Entries are ordered by key. A change inside a value is stored, as in `map.get(key).count++`.
  *
  * In a unit test, the entries are in memory.
  */
@@ -43,6 +46,8 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   has(key: string): boolean;
   /** Returns whether the entry existed. */
   delete(key: string): boolean;
+  /** Deletes all entries. */
+  clear(): void;
   /** The entries whose keys begin with `prefix`. */
   entries(prefix?: string): IterableIterator<[string, V]>;
   keys(prefix?: string): IterableIterator<string>;
@@ -51,14 +56,14 @@ export class FieldMap<V> implements Iterable<[string, V]> {
 }
 
 /**
- * A list with one field for each element, for state that is too large to read in every call. Elements are anything that JSON
- * can express. Adding or removing one at either end writes two fields, whatever the length.
+ * A list with one field for each element, for state that is too large to read in every call. Elements are anything that a
+ * property can be, and a change inside one is stored. Adding or removing one at either end writes two fields, whatever the length.
  *
  * In a unit test, the elements are in memory.
  */
 export class FieldList<V> implements Iterable<V> {
   readonly length: number;
-  /** Returns a copy of an element. A negative index counts from the end. */
+  /** Returns an element. A negative index counts from the end. */
   at(index: number): V | undefined;
   /** Replaces an element. Throws a `RangeError` if there is none with this index. */
   set(index: number, value: V): this;
@@ -70,25 +75,41 @@ export class FieldList<V> implements Iterable<V> {
   pop(): V | undefined;
   /** Removes and returns the first element. */
   shift(): V | undefined;
+  /** Removes all elements. */
+  clear(): void;
   [Symbol.iterator](): IterableIterator<V>;
 }
+
+/**
+ * The fields of an object as they are stored, for `static upgradeState`. A key is the name of a property, or `stock/apple` for an entry
+ * of a map. Values are read as plain JSON, so a `Date` is its text. They can be written in either form.
+ */
+export type StoredState = FieldMap<any>;
 
 /** The methods that a class needs for the functions of a world: `implements Exports<typeof world>`. Each one can be `async`. */
 export type Exports<W> = {
   [K in keyof W]: W[K] extends (...args: infer A) => infer R ? (...args: A) => R | Promise<R> : W[K];
 };
 
-/** A value after its way through JSON: a 64-bit integer is a `number` if that is exact. */
-export type Received<T> = T extends bigint
-  ? number | bigint
-  : T extends object
-    ? { [K in keyof T]: Received<T[K]> }
-    : T;
+/** The JSON in which a value is stored. An integer beyond 2^53 is a `bigint`. */
+export type Stored<T> = T extends Date | Uint8Array
+  ? string
+  : T extends bigint
+    ? number | bigint
+    : T extends ReadonlySet<infer V>
+      ? Stored<V>[]
+      : T extends ReadonlyMap<infer K, infer V>
+        ? Record<string, Stored<V>> | [Stored<K>, Stored<V>][]
+        : T extends undefined
+          ? null
+          : T extends object
+            ? { [K in keyof T]: Stored<T[K]> }
+            : T;
 
 /** The methods of `T`, called on another object. */
 export type Remote<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => infer R
-    ? (...args: A) => Received<Awaited<R>>
+    ? (...args: A) => Awaited<R>
     : never;
 };
 
@@ -115,7 +136,7 @@ export function functions<T>(className: string): Remote<T>;
 
 /** What {@link find} looks for. */
 export type Query<K extends string = string> = {
-  /** Conditions such as `status=open`, `due<5` or `name^=Al` (begins with). Objects meet all of them. */
+  /** Conditions such as `status=open`, `status!=open`, `due<5` or `name^=Al` (begins with). Objects meet all of them. */
   where?: string[];
   /** Fields of the index to order the objects by, such as `-due,name`; `-` stands for descending order. */
   order?: string;
@@ -130,7 +151,7 @@ export type Query<K extends string = string> = {
 /** A page of objects that a query has found. */
 export type Page<T> = {
   /** The objects, in the order of the query. A field that is missing or has more than 64 KiB is not in `fields`. */
-  items: { id: string; version: number; fields: Partial<T> }[];
+  items: { id: string; version: number; fields: Partial<Stored<T>> }[];
   /** Where the next page begins; undefined on the last page. */
   next: Uint8Array | undefined;
 };
@@ -166,8 +187,17 @@ export function cancelTimer(key: string): boolean;
  */
 export function expire(field: string, delay: number | undefined): void;
 
-/** Publishes an event with this method's changes. The value is sent as JSON. */
+/** Publishes an event with this method's changes. A `Uint8Array` is sent as it is, any other value as JSON. */
 export function emit(topic: string, value: unknown): void;
+
+/** The WebSockets of this object. Messages are sent when the method has committed: a string as text, bytes as a binary message. */
+export const socket: {
+  send(connection: string, data: string | Uint8Array): void;
+  /** Sends to all connections. */
+  broadcast(data: string | Uint8Array): void;
+  /** Closes a connection with the code 1008. */
+  close(connection: string, reason?: string): void;
+};
 
 /**
  * Returns a value or secret of the class's configuration; undefined if there is none with this name. Call it in a method, not at

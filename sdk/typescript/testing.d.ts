@@ -1,9 +1,7 @@
-import type { Received } from "./index.js";
-
 /** The methods of `T` on a test server. */
 export type Tested<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => infer R
-    ? (...args: A) => Promise<Received<Awaited<R>>>
+    ? (...args: A) => Promise<Awaited<R>>
     : never;
 };
 

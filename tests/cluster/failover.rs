@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use futures::future::join_all;
 use oprc_tests::{Class, Party, Plan, eventually, guests, run, seed};
 use rand::Rng as _;
 use serde_json::json;
@@ -58,4 +59,35 @@ async fn kill_leaders(plan: Plan) {
     let median = times[times.len() / 2];
     let worst = times[times.len() - 1];
     println!("failover over {kills} kills: median {median:?}, worst {worst:?}");
+}
+
+/// A host that has just started may not have applied the deployment again. Clients retry `unavailable`, but not `not-found`.
+#[test]
+fn class_is_never_missing_after_a_restart_of_all_processes() {
+    run(async {
+        let cluster = Plan::of(3).start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let class = Class::deploy(&cluster, "Restarted", guests::counter(), "").await;
+        let call = class
+            .object("a")
+            .method("increment")
+            .json(&json!({ "by": 1 }));
+        for _ in 0..3 {
+            cluster
+                .parties()
+                .into_iter()
+                .for_each(|party| cluster.kill(party));
+            let hosts = join_all(
+                cluster
+                    .hosts()
+                    .into_iter()
+                    .map(|host| cluster.start_host(host)),
+            );
+            let calls = eventually("a call succeeds", || async {
+                let reply = call.clone().try_send().await.ok()?;
+                (reply.status < 500).then(|| reply.expect(200))
+            });
+            tokio::join!(cluster.start_gateway(0), hosts, calls);
+        }
+    });
 }

@@ -1,12 +1,12 @@
 //! An object of a class with `expire_after_hours` is deleted like by a client, and not before that time has passed since its
 //! last write. A field is deleted after the time that `fields.expire` has set.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Class, Kind, Object, Server, eventually, guests, run};
 use oprc_types::error::Code;
-use serde_json::json;
+use serde_json::{Map, json};
 
 async fn is_deleted(object: &Object) {
     eventually("the object is deleted", || async {
@@ -95,10 +95,11 @@ fn field_is_deleted_after_its_last_time() {
         assert_eq!(timers["items"], json!([]), "its own timers only");
         assert_eq!(object.fields().await["note/000001"], 7);
 
+        let version = object.version().await;
         server.restart_ahead(Duration::from_mins(90)).await;
         // the messages of the timers run in the order of their times, so this field is the last one
         eventually("the field is deleted", || async {
-            object.fields().await["note/000001"].is_null().then_some(())
+            (object.version().await > version).then_some(())
         })
         .await;
         assert_eq!(object.fields().await, json!({ "count": 1, "n": 1 }));
@@ -142,11 +143,12 @@ fn expiry_of_a_purged_class_deletes_nothing_in_the_next_class() {
             .invoke("expire", json!(["note/000001", 3_600_000]))
             .await
             .expect(204);
+        let version = object.version().await;
         server
             .restart_ahead(Duration::from_mins(150 + 25 * 60))
             .await;
         eventually("the field of the new class is deleted", || async {
-            object.fields().await["note/000001"].is_null().then_some(())
+            (object.version().await > version).then_some(())
         })
         .await;
         assert_eq!(object.fields().await["n"], 1);
@@ -190,14 +192,118 @@ fn what_expires_in_a_removed_class_is_deleted_after_the_next_deployment() {
         class.redeploy(guests::mailer(), manifest).await.ok();
         token_class.redeploy(guests::mailer(), "").await.ok();
         object.get().await.expect(200);
-        assert_eq!(token.fields().await, json!({ "n": 1 }));
+        assert_eq!(token.fields().await, json!({}));
+        let version = token.version().await;
         server
             .restart_ahead(Duration::from_mins(150 + 24 * 60))
             .await;
         is_deleted(&object).await;
         eventually("the field is deleted", || async {
-            token.fields().await["n"].is_null().then_some(())
+            (token.version().await > version).then_some(())
         })
         .await;
+    });
+}
+
+/// The timers of so many fields need some time after the restart.
+#[test]
+fn expired_field_is_not_read_before_it_is_deleted() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Token", guests::mailer(), "").await;
+        let object = class.object("a");
+        let keys = (0..500)
+            .map(|number| format!("code/{number}"))
+            .chain(["count".to_owned(), "n".to_owned()]);
+        let at_ms = (SystemTime::now() + Duration::from_hours(1))
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs()
+            * 1_000;
+        let times: Map<_, _> = keys
+            .clone()
+            .zip(at_ms..)
+            .map(|(key, at_ms)| (key, json!(at_ms)))
+            .collect();
+        let fields: Map<_, _> = keys
+            .chain(["kept".to_owned()])
+            .map(|key| (key, json!(7)))
+            .collect();
+        let document = json!({ "fields": fields, "expires_at_ms": times });
+        class
+            .http
+            .put(object.path())
+            .json(&document)
+            .send()
+            .await
+            .expect(201);
+        assert_eq!(
+            object.invoke("count", json!([])).await.expect(200).json(),
+            7
+        );
+
+        server.restart_ahead(Duration::from_mins(90)).await;
+        assert_eq!(object.fields().await, json!({ "kept": 7 }));
+        object
+            .field("GET", "count")
+            .send()
+            .await
+            .problem(Code::NotFound);
+        assert_eq!(
+            object.invoke("count", json!([])).await.expect(200).json(),
+            0
+        );
+        // The new value does not have the old time. The timers run in their order, so the one set here is the last.
+        object.invoke("bump", json!([])).await.expect(204);
+        let version = object.version().await;
+        object
+            .invoke("expire", json!(["kept", 1]))
+            .await
+            .expect(204);
+        eventually("the timers have run", || async {
+            let inbox = class
+                .http
+                .get(format!("{}/inbox", object.path()))
+                .send()
+                .await
+                .expect(200)
+                .json();
+            (inbox["items"] == json!([]) && object.version().await > version + 1).then_some(())
+        })
+        .await;
+        assert_eq!(object.fields().await, json!({ "n": 1 }));
+    });
+}
+
+#[test]
+fn restored_field_keeps_its_time() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Token", guests::mailer(), "").await;
+        let object = class.object("a");
+        object
+            .put(&json!({ "soon": 1, "later": 2, "never": 3 }))
+            .send()
+            .await
+            .expect(201);
+        for (field, hours) in [("soon", 1), ("later", 3)] {
+            object
+                .invoke("expire", json!([field, hours * 3_600_000]))
+                .await
+                .expect(204);
+        }
+        server.cli(&["backup", "create", "backups"]).await.ok();
+        object.delete().send().await.expect(204);
+
+        server.restart_ahead(Duration::from_hours(2)).await;
+        server
+            .cli(&["backup", "restore-objects", "backups", &class.name])
+            .await
+            .ok();
+        assert_eq!(object.fields().await, json!({ "later": 2, "never": 3 }));
+        server.restart_ahead(Duration::from_hours(4)).await;
+        assert_eq!(object.fields().await, json!({ "never": 3 }));
     });
 }

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 both!(objects_are_found_in_order);
 embedded!(
     answers_have_the_requested_fields,
+    conditions_mean_what_they_say,
+    cursor_of_another_index_is_rejected,
     guests_find_objects,
     methods_and_writes_move_objects,
     times_compare_by_their_instants
@@ -74,6 +76,56 @@ pub(crate) async fn find(
         next = following;
     }
     all
+}
+
+async fn conditions_mean_what_they_say(server: Server) {
+    for manifest in [String::new(), index("by-status", &["status"])] {
+        let class = Class::deploy(&server, "Order", guests::kv(), &manifest).await;
+        for (id, fields) in [
+            ("a", json!({ "n": 1 })),
+            ("b", json!({ "status": "done" })),
+            ("c", json!({ "status": "open" })),
+            ("d", json!({ "status": "paid" })),
+        ] {
+            class.object(id).put(&fields).send().await.expect(201);
+        }
+        built(&class).await;
+        for limit in [1, 100] {
+            assert_eq!(
+                find(&class, &["status!=open"], "", limit).await,
+                ["a", "b", "d"]
+            );
+            assert_eq!(
+                find(&class, &["status!=open", "status!=null"], "-status", limit).await,
+                ["d", "b"]
+            );
+            assert_eq!(find(&class, &["status^=\"op\""], "", limit).await, ["c"]);
+        }
+        for condition in ["status<>open", "status==open", "status = open"] {
+            let path = format!("{}/objects?where={}", class.path(), encode(condition));
+            class.http.get(path).send().await.problem(Code::Invalid);
+        }
+    }
+}
+
+async fn cursor_of_another_index_is_rejected(server: Server) {
+    let class = Class::deploy(&server, "Score", guests::kv(), "").await;
+    for id in ["a", "b"] {
+        class
+            .object(id)
+            .put(&json!({ "points": 1 }))
+            .send()
+            .await
+            .expect(201);
+    }
+    let (_, next) = page(&class, "order=-points&limit=1").await;
+    class
+        .redeploy(guests::kv(), &index("by-points", &["points"]))
+        .await
+        .ok();
+    built(&class).await;
+    let path = format!("{}/objects?order=-points{}", class.path(), next.unwrap());
+    class.http.get(path).send().await.problem(Code::Invalid);
 }
 
 async fn objects_are_found_in_order(server: Server) {

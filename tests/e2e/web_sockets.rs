@@ -288,7 +288,11 @@ async fn limits_end_nothing_but_the_request(server: Server) {
     socket.send_text(padded(MESSAGE_BYTES_MAX)).await;
     assert_eq!(socket.next().await["result"], 1);
     socket.send_text(padded(MESSAGE_BYTES_MAX + 1)).await;
-    assert_eq!(socket.try_next().await, None);
+    let close = timeout(PATIENCE, socket.0.next()).await.unwrap();
+    assert!(
+        matches!(&close, Some(Ok(Message::Close(Some(frame)))) if u16::from(frame.code) == 1009),
+        "{close:?}"
+    );
 }
 
 /// With keys, too: browsers let each page read a WebSocket.

@@ -37,7 +37,8 @@ pub(crate) struct SecretArgs {
     /// The class
     #[arg(value_name = "CLASS")]
     pub(crate) class: ClassName,
-    /// With set and rm: the name of the secret. The value is read from standard input; a terminal does not show it
+    /// With set and rm: the name of the secret. The value is read from standard input; a terminal does not show it. A single
+    /// line loses its line break
     #[arg(value_name = "NAME", required_if_eq_any([("action", "set"), ("action", "rm")]))]
     pub(crate) name: Option<Secret>,
     #[command(flatten)]

@@ -23,6 +23,11 @@ pub(crate) enum SuspensionAction {
     ///
     /// Messages to it wait.
     Quarantine(QuarantineArgs),
+    /// Bring all objects of a class to its state version, and store the initial values of new fields
+    ///
+    /// Calls go on meanwhile, and each object is upgraded in a turn of its own. Afterwards queries find the new values. It is safe to
+    /// interrupt and to repeat: an object that is up to date is not written.
+    Upgrade(ClassUpgradeArgs),
 }
 
 impl SuspensionAction {
@@ -31,6 +36,7 @@ impl SuspensionAction {
         match self {
             Self::ReadOnly(args) => &args.client,
             Self::Quarantine(args) => &args.client,
+            Self::Upgrade(args) => &args.client,
         }
     }
 }
@@ -47,6 +53,20 @@ pub(crate) struct ReadOnlyArgs {
     /// Whether the class is read-only
     #[arg(value_name = "STATE")]
     pub(crate) state: SuspensionState,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+/// `oprc class upgrade`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  oprc class upgrade Order")]
+pub(crate) struct ClassUpgradeArgs {
+    /// The class
+    #[arg(value_name = "CLASS")]
+    pub(crate) class: ClassName,
+    /// Continue an earlier run, from the cursor that it has printed last
+    #[arg(long, value_name = "CURSOR")]
+    pub(crate) cursor: Option<String>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

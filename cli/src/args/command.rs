@@ -145,7 +145,7 @@ pub(crate) enum Command {
     Config(ConfigArgs),
     /// Set, list or remove secrets that the code of a class reads, such as API keys
     Secret(SecretArgs),
-    /// Make a class read-only, or quarantine one of its methods
+    /// Upgrade the objects of a class, make it read-only, or quarantine one of its methods
     Class(SuspensionArgs),
     /// Call a method of an object, or a function of a class
     Invoke(InvokeArgs),

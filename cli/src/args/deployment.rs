@@ -41,7 +41,7 @@ pub(crate) struct DeployArgs {
     /// The manifest [default: oprc.toml in the current directory, if it exists]
     #[arg(long, value_name = "FILE")]
     pub(crate) manifest: Option<PathBuf>,
-    /// Deploy even if methods of the running version are missing or have other types
+    /// Deploy even if methods of the running version are missing or have other types, or stored values would be lost
     ///
     /// Also compiles a component again that the server refused before.
     #[arg(long)]

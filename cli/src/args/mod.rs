@@ -53,7 +53,9 @@ pub(crate) use backup::{
 pub(crate) use bench::{BenchArgs, Peer, Workload};
 pub(crate) use call_listings::{CallsArgs, CallsListing};
 pub(crate) use class_config::{ConfigAction, ConfigArgs, SecretArgs};
-pub(crate) use class_suspension::{SuspensionAction, SuspensionArgs, SuspensionState};
+pub(crate) use class_suspension::{
+    ClassUpgradeArgs, SuspensionAction, SuspensionArgs, SuspensionState,
+};
 pub(crate) use client::{ClientArgs, DEFAULT_SERVER, Format, SERVER_HEADING};
 pub(crate) use client_code::{ClientCodeArgs, ClientLanguage};
 pub(crate) use cluster::{NodeAction, NodeArgs, PartitionAction, PartitionArgs, VerifyArgs};

@@ -19,6 +19,15 @@ const TUPLE_LENGTH_MAX: usize = 12;
 /// Names of types that the module uses.
 const GLOBAL_NAMES: &[&str] = &[
     "Bytes",
+    "D",
+    "Default",
+    "E",
+    "N",
+    "S",
+    "STANDARD",
+    "T",
+    "TEMPORARY",
+    "UNCERTAIN",
     "CallError",
     "Deserialize",
     "DeserializeOwned",

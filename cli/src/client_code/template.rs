@@ -22,8 +22,13 @@ impl Template {
         methods: &str,
     ) -> String {
         debug_assert!(self.text.contains(self.types) && self.text.contains(self.methods));
-        self.text
-            .replace("MyClass", class)
+        let parts = self
+            .text
+            .split("MyClassClient")
+            .map(|part| part.replace("MyClass", class));
+        parts
+            .collect::<Vec<_>>()
+            .join(&client_name(interface))
             .replace("class-name", &interface.class)
             .replace("version 0", &format!("version {}", interface.version))
             .replace(self.types, types)
@@ -33,7 +38,11 @@ impl Template {
 
 /// Takes the names of the client and of the type with the methods. Returns the latter.
 pub(super) fn take_class_name(interface: &ClassInterface, scope: &mut Scope) -> String {
-    let class = scope.take(pascal_case(&interface.class));
-    scope.take(format!("{class}Client"));
-    class
+    scope.take(client_name(interface));
+    scope.take(pascal_case(&interface.class))
+}
+
+/// Users write this name, so it does not get the underscore of a class that is named like a type of the language.
+fn client_name(interface: &ClassInterface) -> String {
+    format!("{}Client", pascal_case(&interface.class))
 }

@@ -75,6 +75,20 @@ fn types_with_the_same_name_get_longer_names() {
 }
 
 #[test]
+fn class_does_not_hide_a_global_object() {
+    for name in ["Math", "Date", "Object", "JSON"] {
+        let class = json!({ "class": name, "version": 1, "methods": [] });
+        let code = typescript_client(&interface(&class.to_string()));
+        assert!(!code.contains(&format!("export class {name} ")), "{code}");
+        assert!(
+            code.to_lowercase()
+                .contains(&format!("export class {name}client ").to_lowercase()),
+            "{code}"
+        );
+    }
+}
+
+#[test]
 fn unknown_type_is_rejected() {
     let class = r#"{ "class": "A", "version": 1, "methods": [
         { "name": "f", "params": [], "result": "list<stream>", "readonly": false }] }"#;

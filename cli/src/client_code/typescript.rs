@@ -16,7 +16,18 @@ const TEMPLATE: Template = Template {
 
 /// Names of types that the module uses.
 const GLOBAL_NAMES: &[&str] = &[
+    "AbortSignal",
     "Array",
+    "BigInt",
+    "Date",
+    "JSON",
+    "Math",
+    "Number",
+    "Object",
+    "String",
+    "TEMPORARY",
+    "TypeError",
+    "UNCERTAIN",
     "Attempt",
     "CallError",
     "CallOptions",

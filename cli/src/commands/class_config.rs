@@ -159,7 +159,15 @@ fn utf8(bytes: Vec<u8>, name: &str) -> Result<String, Failure> {
         .map_err(|_| Failure::Usage(format!("the value of {name} is not UTF-8")))
 }
 
-/// Reads a secret from standard input, without the line break at its end.
+/// A single line loses the break that `echo` or the Enter key has added. A document, such as a key in PEM, keeps all its bytes.
+fn without_entered_break(secret: &str) -> &str {
+    match secret.strip_suffix('\n') {
+        Some(line) if !line.contains('\n') => line.strip_suffix('\r').unwrap_or(line),
+        _ => secret,
+    }
+}
+
+/// Reads a secret from standard input.
 fn read_secret(name: &ConfigName) -> Result<String, Failure> {
     let stdin = io::stdin();
     let read = if stdin.is_terminal() {
@@ -174,8 +182,7 @@ fn read_secret(name: &ConfigName) -> Result<String, Failure> {
         source,
     })?;
     let secret = utf8(bytes, name.as_str())?;
-    let secret = secret.strip_suffix('\n').unwrap_or(&secret);
-    let secret = secret.strip_suffix('\r').unwrap_or(secret);
+    let secret = without_entered_break(&secret);
     if secret.is_empty() {
         return Err(Failure::Usage(
             "standard input is empty; `oprc secret rm` removes a secret".into(),
@@ -200,6 +207,18 @@ fn read_hidden_line(stdin: &io::Stdin) -> io::Result<String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn only_a_single_line_loses_its_break() {
+        for (input, secret) in [
+            ("a\n", "a"),
+            ("a\r\n", "a"),
+            (" a\r", " a\r"),
+            ("a\nb\n", "a\nb\n"),
+        ] {
+            assert_eq!(without_entered_break(input), secret);
+        }
+    }
 
     #[test]
     fn values_are_texts() {

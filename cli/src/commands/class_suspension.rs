@@ -8,6 +8,7 @@ use crate::failure::Failure;
 
 pub(crate) async fn run(args: SuspensionArgs) -> Result<(), Failure> {
     match args.action {
+        SuspensionAction::Upgrade(args) => super::class_upgrade::run(args).await,
         SuspensionAction::ReadOnly(args) => {
             change(
                 &args.client,

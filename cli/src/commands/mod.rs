@@ -9,6 +9,7 @@ mod backup_objects;
 pub(crate) mod call_listings;
 pub(crate) mod class_config;
 pub(crate) mod class_suspension;
+mod class_upgrade;
 pub(crate) mod classes;
 pub(crate) mod client_code;
 mod create_backup;

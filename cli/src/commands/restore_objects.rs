@@ -2,6 +2,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::ObjectPart;
+use oprc_types::catalog::STATE_VERSION_FIELD;
 use oprc_types::id::ClassName;
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
@@ -9,6 +10,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::backup_objects::read_objects;
+use super::class_upgrade::state_version;
 use super::point_in_time_restore::SelectedBackup;
 use super::set::exact_value;
 use crate::args::{Format, RestoreObjectsArgs};
@@ -25,6 +27,8 @@ struct ObjectWriter {
     client: Client,
     class: ClassName,
     overwrite: bool,
+    /// The class has a state version above 1, so each write must say which one its values have.
+    needs_state_version: bool,
     /// Whether errors are printed as JSON.
     as_json: bool,
     /// Of the object that was written last. Its next part may follow, so it is not counted yet.
@@ -76,6 +80,9 @@ pub(crate) async fn run(args: RestoreObjectsArgs) -> Result<(), Failure> {
     let as_json = matches!(format, Format::Json);
     let mut writer = ObjectWriter::new(Client::new(&client)?, &address, overwrite, as_json);
     let selected = SelectedBackup::open(&dir, backup, at).await?;
+    writer.needs_state_version = state_version(&writer.client, &address.class)
+        .await
+        .is_ok_and(|version| version > Some(1));
     read_objects(&selected, &address, async |parts| {
         writer.write(&parts).await
     })
@@ -114,6 +121,7 @@ impl ObjectWriter {
             client,
             class: address.class.clone(),
             overwrite,
+            needs_state_version: false,
             as_json,
             last: None,
             counts: Counts::default(),
@@ -191,14 +199,18 @@ impl ObjectWriter {
                 .request(Method::PATCH, &path)
                 .header(IF_MATCH, etag),
         };
-        let fields: Map<String, Value> = part
+        let mut fields: Map<String, Value> = part
             .fields
             .iter()
             .map(|field| (field.key.clone(), exact_value(&field.value)))
             .collect();
+        if self.needs_state_version {
+            let version = Value::from(part.state_version);
+            fields.insert(STATE_VERSION_FIELD.to_owned(), version);
+        }
         let request = request
             .header(CONTENT_TYPE, JSON)
-            .body(json!({ "fields": fields }).to_string());
+            .body(json!({ "fields": fields, "expires_at_ms": part.expires_at_ms }).to_string());
         match self.client.send(request).await {
             Ok(response) => {
                 let absent = || self.client.unexpected_response("a write has no ETag");

@@ -7,7 +7,7 @@ use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use proptest::prelude::*;
 
 use crate::rest::calls::invoke::InvokeDocument;
-use crate::rest::objects::json::{WriteKind, read_object};
+use crate::rest::objects::json::{WriteDocument, WriteKind, read_object};
 
 /// Elements of documents in any order.
 fn elements() -> impl Strategy<Value = String> {
@@ -59,7 +59,7 @@ proptest! {
         let object = ObjectId::parse("b").unwrap();
         let body = Bytes::from(body);
         for kind in [WriteKind::Replace, WriteKind::Merge] {
-            if let Ok(writes) = read_object(&body, &class, &object, kind) {
+            if let Ok(WriteDocument { fields: writes, .. }) = read_object(&body, &class, &object, kind) {
                 let keys: HashSet<_> = writes.iter().map(|write| &write.key).collect();
                 prop_assert_eq!(keys.len(), writes.len());
                 prop_assert!(keys.into_iter().all(|key| FieldKey::parse(key).is_ok()));

@@ -1,5 +1,7 @@
 //! `oprc.v1.ObjectService`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use oprc_types::access::Action;
 use oprc_types::id::{FieldKey, ObjectId};
@@ -282,6 +284,7 @@ impl WriteRequest {
             let id = idempotency_key(&options.idempotency_key, &headers, &context.caller)?;
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite {
+                expires_at_ms: BTreeMap::new(),
                 mode: self.mode,
                 fields: field_writes(self.set, self.delete)?,
                 precondition: etag::for_write(&conditions)?,

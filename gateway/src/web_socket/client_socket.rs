@@ -7,7 +7,8 @@ use std::time::Duration;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tungstenite::error::{Error, ProtocolError};
 
 use crate::context::Context;
 
@@ -32,6 +33,20 @@ impl Ending {
         })
     }
 
+    /// The close code for a message that cannot be read (RFC 6455, 7.4.1).
+    fn of_read_error(error: axum::Error) -> Self {
+        match error.into_inner().downcast_ref() {
+            Some(Error::Capacity(_)) => Self::close(close_code::SIZE, "the message is too large"),
+            Some(Error::Utf8(_)) => Self::close(close_code::INVALID, "the text is not UTF-8"),
+            Some(Error::Protocol(error))
+                if *error != ProtocolError::ResetWithoutClosingHandshake =>
+            {
+                Self::close(close_code::PROTOCOL, "the frame is malformed")
+            }
+            _ => Self::Disconnected,
+        }
+    }
+
     pub(super) fn credentials_revoked() -> Self {
         Self::close(
             close_code::POLICY,
@@ -53,6 +68,8 @@ pub(super) struct ClientSocket {
     is_alive: bool,
     /// The pings and pongs of the client since the last ping.
     control_frames: u32,
+    /// A read has failed, after which the library reads no more.
+    is_unreadable: bool,
 }
 
 impl ClientSocket {
@@ -61,13 +78,18 @@ impl ClientSocket {
             socket,
             is_alive: true,
             control_frames: 0,
+            is_unreadable: false,
         }
     }
 
     /// Waits for a text or binary message. The library answers pings, and ends after a close frame. Cancel safe.
     pub(super) async fn receive(&mut self) -> Result<Message, Ending> {
         loop {
-            let message = self.socket.next().await.ok_or(Ending::Disconnected)??;
+            let message = self.socket.next().await.ok_or(Ending::Disconnected)?;
+            let message = message.map_err(|error| {
+                self.is_unreadable = true;
+                Ending::of_read_error(error)
+            })?;
             self.is_alive = true;
             if matches!(message, Message::Text(_) | Message::Binary(_)) {
                 return Ok(message);
@@ -110,6 +132,9 @@ impl ClientSocket {
         if let Ending::Close(reason) = ending
             && self.send([Message::Close(Some(reason))]).await.is_ok()
         {
+            if self.is_unreadable {
+                return sleep(CLOSE_TIMEOUT).await;
+            }
             let closed = async { while let Some(Ok(_)) = self.socket.next().await {} };
             let _ = timeout(CLOSE_TIMEOUT, closed).await; // it may have left
         }

@@ -7,6 +7,8 @@ use super::client_socket::Ending;
 
 /// The topic of events for all connections of the object. `socket/ID` is for the connection with this id.
 const TOPIC: &str = "socket";
+/// The same for messages that are binary even if their bytes are UTF-8.
+const BINARY_TOPIC: &str = "socket-binary";
 /// The same for events that close connections. It is no suffix, because guests can take the ID from the arguments of a client.
 const CLOSE_TOPIC: &str = "socket-close";
 /// Size of the reason in a close frame (RFC 6455, 5.5).
@@ -23,6 +25,8 @@ pub(super) fn messages(emitted: &[Emitted], connection: &str) -> (Vec<Message>, 
         if is_for(topic, TOPIC, connection) {
             let text = Utf8Bytes::try_from(payload.clone());
             messages.push(text.map_or_else(|_| Message::Binary(payload.clone()), Message::Text));
+        } else if is_for(topic, BINARY_TOPIC, connection) {
+            messages.push(Message::Binary(payload.clone()));
         }
     }
     (messages, None)
@@ -59,6 +63,7 @@ mod tests {
             emit("socket", b"{\"a\": 1}"),
             emit("socket/c", b"plain \"text\""),
             emit("socket/c", b"\xff"),
+            emit("socket-binary/c", b"hi"),
             emit("socket/d", b"1"),
             emit("sockets", b"1"),
             emit("other", b"1"),
@@ -67,6 +72,7 @@ mod tests {
             Message::Text("{\"a\": 1}".into()),
             Message::Text("plain \"text\"".into()),
             Message::Binary(Bytes::from_static(b"\xff")),
+            Message::Binary(Bytes::from_static(b"hi")),
         ];
         assert_eq!(messages(&emitted, "c").0, expected);
         assert_eq!(messages(&emitted, "e").0, expected[..1]);

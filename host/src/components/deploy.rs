@@ -221,6 +221,8 @@ async fn check_revision(
     component
         .check_calls(&deploy.settings)
         .map_err(|problem| problem.on("deploy", &class))?;
+    let state = Box::pin(component.describe_state(&class, &deploy.settings)).await;
+    let state = state.map_err(|problem| problem.on("deploy", &class))?;
     Ok(NewRevision {
         class,
         digest,
@@ -228,6 +230,7 @@ async fn check_revision(
         methods,
         generic,
         serves_http,
+        state,
         deployed_at_ms: now_ms(),
         force: deploy.force,
         canary: canary_percent,

@@ -93,7 +93,10 @@ fn read_values(partition: &Partition, event: &Event) -> Result<EventValues, Prob
     let Some(head) = reader.head(event.class, &object)? else {
         return Ok(EventValues::default());
     };
-    let read = |key: &FieldKey| Ok(reader.field(event.class, &object, &head, key)?);
+    let now_ms = partition.now_ms();
+    let read = |key: &FieldKey| {
+        Ok(reader.live_field(event.class, &object, &head, key.as_str(), now_ms)?)
+    };
     Ok(EventValues {
         tag: head.tag,
         ..select_values(&event.changes, read)?

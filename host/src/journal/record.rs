@@ -32,6 +32,9 @@ pub(super) struct InputsRecord {
     pub(super) responses: Vec<ResponseRecord>,
     #[prost(message, repeated, tag = "6")]
     pub(super) polls: Vec<PollRecord>,
+    /// When the turn began, in milliseconds since the Unix epoch. Only its first record has it.
+    #[prost(uint64, optional, tag = "12")]
+    pub(super) start_ms: Option<u64>,
     /// Present if the turn has read the configuration of its class.
     #[prost(message, optional, tag = "10")]
     pub(super) config: Option<ConfigRecord>,

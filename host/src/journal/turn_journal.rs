@@ -54,6 +54,8 @@ struct Inputs {
     config: Option<ConfigRecord>,
     /// `config` is not stored yet.
     has_new_config: bool,
+    /// See [`Journal::start_ms`].
+    start_ms: Option<u64>,
     /// See [`Journal::found_timers`].
     found_timers: Vec<String>,
 }
@@ -185,6 +187,7 @@ impl Journal {
                 inputs.recorded.push_back((answer.number, encoded));
             }
             inputs.polls.add_recorded(record.polls);
+            inputs.start_ms = inputs.start_ms.or(record.start_ms);
             inputs.config = record.config.or(inputs.config);
             responses.extend(record.responses);
         }
@@ -254,6 +257,11 @@ impl Journal {
         });
         inputs.has_new_config = true;
         current.to_vec()
+    }
+
+    /// When the first run of the turn began, in milliseconds since the Unix epoch. If that is not known yet, it is `own_ms`.
+    pub(crate) fn start_ms(&self, own_ms: u64) -> u64 {
+        *self.inputs.lock().start_ms.get_or_insert(own_ms)
     }
 
     /// The run was told that its object has a committed timer of this name.
@@ -397,7 +405,11 @@ impl Journal {
 
     /// Like [`Self::take_new`], for the entry that begins the hold. That is written also without inputs.
     pub(crate) fn take_first(&self) -> Bytes {
-        self.encode(self.take_inputs())
+        let start_ms = self.inputs.lock().start_ms;
+        self.encode(InputsRecord {
+            start_ms,
+            ..self.take_inputs()
+        })
     }
 
     fn encode(&self, inputs: InputsRecord) -> Bytes {
@@ -418,6 +430,7 @@ impl Journal {
             deadline: std::mem::take(&mut inputs.deadline.new),
             answers: std::mem::take(&mut inputs.new),
             polls: inputs.polls.take_new(),
+            start_ms: None,
             config: if has_new_config {
                 inputs.config.clone()
             } else {

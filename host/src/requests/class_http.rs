@@ -143,6 +143,7 @@ fn context(
         class: class.name.clone(),
         class_id: class.class.id,
         team: class.team,
+        state_version: class.class.state_version(),
         method: MethodName::parse(HTTP_HANDLER_METHOD)?,
         payload: bytes::Bytes::new(),
         form: PayloadForm::Raw,

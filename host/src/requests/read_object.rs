@@ -35,6 +35,8 @@ pub(crate) struct ObjectSnapshot {
     /// The class's number.
     class: u64,
     object: ObjectId,
+    /// Fields whose time is over at this time are absent.
+    now_ms: u64,
     pub(crate) head: Head,
     pub(crate) stale_ms: Option<u64>,
 }
@@ -83,6 +85,7 @@ pub(crate) async fn object_snapshot(
     Ok(ObjectSnapshot {
         reader,
         class: location.class,
+        now_ms: location.partition.now_ms(),
         object,
         head,
         stale_ms: permission.stale_ms,
@@ -132,9 +135,10 @@ pub(crate) async fn read_object(
         object,
         head,
         stale_ms,
+        now_ms,
     } = snapshot;
     let range = FieldRange::first(OBJECT_READ_FIELDS_MAX, OBJECT_READ_BYTES_MAX);
-    let page = || reader.fields(class, &object, &head, range);
+    let page = || reader.live_fields(class, &object, &head, range, now_ms);
     let reads = &turns.guests.objects.reads;
     let (fields, more) = reads.read(&read.class, deadline, page).await?;
     if more {
@@ -174,8 +178,9 @@ pub(crate) async fn read_field(
         object,
         head,
         stale_ms,
+        now_ms,
     } = snapshot;
-    let value = reader.field(class, &object, &head, &key)?;
+    let value = reader.live_field(class, &object, &head, key.as_str(), now_ms)?;
     let value = value
         .ok_or_else(|| Problem::new(Code::NotFound, format!("the object has no field {key}")))?;
     Ok(FieldRead {
@@ -208,6 +213,7 @@ pub(crate) async fn list_fields(
         object,
         head,
         stale_ms,
+        now_ms,
     } = snapshot;
     let range = FieldRange {
         prefix: &list.prefix,
@@ -215,7 +221,7 @@ pub(crate) async fn list_fields(
         items: limit,
         bytes: PAGE_BYTES_MAX,
     };
-    let page = || reader.fields(class, &object, &head, range);
+    let page = || reader.live_fields(class, &object, &head, range, now_ms);
     let reads = &turns.guests.objects.reads;
     let (items, more) = reads.read(&list.class, deadline, page).await?;
     Ok(FieldPage {

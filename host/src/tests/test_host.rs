@@ -151,6 +151,7 @@ pub(super) fn new_revision(
         methods: Vec::new(),
         generic: false,
         serves_http: false,
+        state: None,
         deployed_at_ms: 0,
         force: false,
         canary: None,

@@ -29,6 +29,7 @@ use super::receiver_check::ReceiverCheck;
 use super::request::{FieldExpiry, MethodCall, TurnBody, TurnRequest};
 use super::run_result;
 use super::snapshot::TurnSnapshot;
+use super::transaction::field_expirations::FieldExpirations;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
@@ -357,14 +358,16 @@ fn write_set_of(
     snapshot: &TurnSnapshot,
     receivers: &mut ReceiverCheck,
 ) -> Result<Option<WriteSet>, Problem> {
-    let Some(change) = external_write::plan(write, snapshot)? else {
+    let Some(mut change) = external_write::plan(write, snapshot)? else {
         return Ok(None);
     };
     let class = class.serving(CallTarget::Object(&snapshot.object));
-    WriteSet::of_write(class, snapshot, change, receivers).map(Some)
+    external_write::check_state_version(class, snapshot, &change)?;
+    let expirations = external_write::expirations(write, snapshot, &mut change)?;
+    WriteSet::of_write(class, snapshot, change, expirations, receivers).map(Some)
 }
 
-/// Settles the message of the field's timer. Deletes the field, unless it has a new timer by now. The message becomes a dead letter
+/// Settles the message of the field's timer. Deletes the field, unless it has another time or none by now. The message becomes a dead letter
 /// if another team refuses a trigger.
 fn write_set_of_expiry(
     class: &Class,
@@ -372,22 +375,22 @@ fn write_set_of_expiry(
     snapshot: &TurnSnapshot,
 ) -> Result<WriteSet, Problem> {
     let FieldExpiry { key, source, .. } = expiry;
-    let has_new_time = snapshot.has_timer(&field_timer(key.as_str()))?;
-    let change = if has_new_time || snapshot.field(key)?.is_none() {
-        ObjectChange::none()
-    } else {
-        let deletion = FieldWrite {
+    // The message shows that a time is over, whatever the clock of this host says. A newer time would have a timer.
+    let is_due = snapshot.field_time(key.as_str())?.is_some()
+        && !snapshot.has_timer(&field_timer(key.as_str()))?;
+    let mut change = ObjectChange::none();
+    let mut expirations = FieldExpirations::default();
+    if is_due {
+        expirations.set(key.clone(), None, &snapshot.location.limits)?;
+        change.change = Change::Merge;
+        change.writes.push(FieldWrite {
             key: key.as_str().to_owned(),
             value: None,
-        };
-        ObjectChange {
-            change: Change::Merge,
-            writes: vec![deletion],
-        }
-    };
+        });
+    }
     let class = class.serving(CallTarget::Object(&snapshot.object));
     let mut receivers = ReceiverCheck::lenient();
-    let mut write_set = WriteSet::of_write(class, snapshot, change, &mut receivers)?;
+    let mut write_set = WriteSet::of_write(class, snapshot, change, expirations, &mut receivers)?;
     let settlement = |ready| match receivers.first_refusal() {
         None => settle(ready, SettleAction::Consumed),
         Some(refusal) => SettleMessage {

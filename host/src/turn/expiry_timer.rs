@@ -1,8 +1,11 @@
 //! Sets the timers that delete objects and fields: for an object of a class with `expire_after_hours` in each commit that writes
 //! it, and for a field if the guest has called `fields.expire`.
 
-use oprc_odgm::{Change, EXPIRY_TIMER, MessageEffects, OutgoingMessage, field_timer};
+use std::collections::{BTreeMap, BTreeSet};
+
+use oprc_odgm::{Change, EXPIRY_TIMER, MessageEffects, OutgoingMessage, field_timer, time_record};
 use oprc_types::error::{Code, Problem};
+use oprc_types::wire::FieldWrite;
 
 use super::snapshot::TurnSnapshot;
 use super::transaction::field_expirations::FieldExpirations;
@@ -41,31 +44,87 @@ fn bound(snapshot: &TurnSnapshot, mut timer: OutgoingMessage) -> OutgoingMessage
     timer
 }
 
-/// Sets and cancels the timers of fields. They count for the class's `write_kib`, together with the fields of `change`.
-///
-/// # Errors
-/// `write-limit`. The database cannot be read.
-pub(super) fn set_field_timers(
-    snapshot: &TurnSnapshot,
-    expirations: FieldExpirations,
-    change: &ObjectChange,
-    messages: &mut MessageEffects,
-) -> Result<(), Problem> {
-    let group = snapshot.location.partition.group();
-    let class = snapshot.class.as_str();
-    let object = snapshot.object.as_str();
-    let first_timer = messages.sends.len();
-    for (key, due_ms) in expirations.into_times() {
-        let key = key.as_str();
-        if let Some(due_ms) = due_ms {
-            let timer = OutgoingMessage::field_expiry(class, object, group, key, due_ms);
-            messages.sends.push(bound(snapshot, timer));
-        } else if snapshot.has_timer(&field_timer(key))? {
-            messages.cancels.push(field_timer(key));
+/// The times of fields that a turn sets or removes, in milliseconds since the Unix epoch.
+pub(super) struct FieldTimes(BTreeMap<String, Option<u64>>);
+
+impl FieldTimes {
+    /// Takes the times that a turn has set, and settles the expired fields that it touches.
+    ///
+    /// The turn has not seen these fields, but their timers may still be on the way. So a new value loses the old time, which would
+    /// delete it; and a new time deletes the old value, which would return.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn new(
+        snapshot: &TurnSnapshot,
+        expirations: FieldExpirations,
+        change: &mut ObjectChange,
+    ) -> Result<Self, Problem> {
+        let times = expirations
+            .into_times()
+            .map(|(key, at_ms)| (key.as_str().to_owned(), at_ms));
+        let mut times: BTreeMap<_, _> = times.collect();
+        match change.change {
+            Change::Delete => times.clear(),
+            Change::Recreate => {}
+            // All records of the object are replaced, but a time belongs to its key.
+            Change::Replace => {
+                for (key, at_ms) in snapshot.field_times()? {
+                    times
+                        .entry(key)
+                        .or_insert(Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms));
+                }
+            }
+            Change::Keep | Change::Merge => {
+                let mut unwritten: BTreeSet<_> = times.keys().cloned().collect();
+                for FieldWrite { key, .. } in &change.writes {
+                    if !unwritten.remove(key) && snapshot.is_expired(key)? {
+                        times.insert(key.clone(), None);
+                    }
+                }
+                for key in unwritten {
+                    if snapshot.is_expired(&key)? {
+                        change.writes.push(FieldWrite { key, value: None });
+                        change.change = Change::Merge;
+                    }
+                }
+            }
         }
+        Ok(Self(times))
     }
-    let write_kib = snapshot.location.limits.write_kib;
-    check_size(&messages.sends[first_timer..], change, write_kib)
+
+    /// Adds the records of the times to `change`, and their timers to `messages`. Both count for the class's `write_kib`.
+    ///
+    /// # Errors
+    /// `write-limit`. The database cannot be read.
+    pub(super) fn add_to(
+        self,
+        snapshot: &TurnSnapshot,
+        change: &mut ObjectChange,
+        messages: &mut MessageEffects,
+    ) -> Result<(), Problem> {
+        let group = snapshot.location.partition.group();
+        let (class, object) = (snapshot.class.as_str(), snapshot.object.as_str());
+        let first_timer = messages.sends.len();
+        for (key, at_ms) in self.0 {
+            if let Some(at_ms) = at_ms {
+                let timer = OutgoingMessage::field_expiry(class, object, group, &key, at_ms);
+                messages.sends.push(bound(snapshot, timer));
+            } else if snapshot.has_timer(&field_timer(&key))? {
+                messages.cancels.push(field_timer(&key));
+            }
+            if change.change == Change::Keep
+                && (at_ms.is_some() || snapshot.field_time(&key)?.is_some())
+            {
+                change.change = Change::Merge;
+            }
+            if at_ms.is_some() || change.change == Change::Merge {
+                change.writes.push(time_record(&key, at_ms));
+            }
+        }
+        let write_kib = snapshot.location.limits.write_kib;
+        check_size(&messages.sends[first_timer..], change, write_kib)
+    }
 }
 
 fn check_size(

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_odgm::Change;
-use oprc_types::catalog::{Class, ClassLimits};
+use oprc_types::catalog::{Class, ClassLimits, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB};
@@ -10,6 +10,7 @@ use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
 use prost::Message as _;
 
 use super::snapshot::TurnSnapshot;
+use super::transaction::field_expirations::FieldExpirations;
 use super::transaction::write_buffer::ObjectChange;
 
 /// Size of a request that its values may keep in memory, in addition to twice their own size.
@@ -31,6 +32,85 @@ pub(super) fn plan(
         detach(&mut planned.writes, write.encoded_len());
     }
     Ok(planned)
+}
+
+/// The times that a write sets. A value whose time is over already is not written: its field is deleted.
+///
+/// # Errors
+/// `invalid` for a key, `write-limit`.
+pub(super) fn expirations(
+    write: &WriteObject,
+    snapshot: &TurnSnapshot,
+    change: &mut ObjectChange,
+) -> Result<FieldExpirations, Problem> {
+    let mut expirations = FieldExpirations::default();
+    for field in &mut change.writes {
+        let Some(&at_ms) = write.expires_at_ms.get(&field.key) else {
+            continue;
+        };
+        let at_ms = Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms);
+        field.value = field.value.take().filter(|_| at_ms.is_some());
+        expirations.set(
+            FieldKey::parse(&field.key)?,
+            at_ms,
+            &snapshot.location.limits,
+        )?;
+    }
+    if change.change == Change::Replace {
+        change.writes.retain(|field| field.value.is_some());
+    }
+    Ok(expirations)
+}
+
+/// Rejects a write after which the state version of the object would not describe its values. The next turn would then skip the
+/// upgrade, or apply it to values that have the new shape already.
+///
+/// # Errors
+/// `conflict` if the write must name a version and does not, or names one that the class or the other fields do not have.
+pub(super) fn check_state_version(
+    class: &Class,
+    snapshot: &TurnSnapshot,
+    change: &ObjectChange,
+) -> Result<(), Problem> {
+    let current = class.state_version().max(1);
+    let named = change
+        .writes
+        .iter()
+        .find(|write| write.key == STATE_VERSION_FIELD);
+    let named = named
+        .map(|write| stored_state_version(write.value.as_deref()))
+        .transpose()?;
+    if named.is_none() && (current == 1 || change.writes.iter().all(|write| write.value.is_none()))
+    {
+        return Ok(());
+    }
+    // The version of the fields that remain.
+    let mut kept = None;
+    if change.change == Change::Merge && snapshot.head.is_some() {
+        let stored = snapshot.field(&FieldKey::parse(STATE_VERSION_FIELD)?)?;
+        kept = stored_state_version(stored.as_deref()).ok();
+    }
+    let (detail, hint) = match (named, kept) {
+        (Some(named), _) if named > current => (
+            format!("the write has the state version {named}, and the class only {current}"),
+            "deploy the code for this version first".to_owned(),
+        ),
+        (_, Some(kept)) if kept != named.unwrap_or(current) => (
+            format!(
+                "the object has the state version {kept}, and the write {}",
+                named.unwrap_or(current)
+            ),
+            "run `oprc class upgrade` first, or replace the whole object".to_owned(),
+        ),
+        (None, None) => (
+            format!(
+                "the class has the state version {current}, and the write does not say which one its values have"
+            ),
+            format!("also write the field {STATE_VERSION_FIELD}"),
+        ),
+        _ => return Ok(()),
+    };
+    Err(Problem::new(Code::Conflict, detail).hint(hint))
 }
 
 /// Frees what a commit would keep of its request, which can consist of deletions of absent fields. The cache of the log counts
@@ -156,7 +236,7 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
                 // The deletion of an absent field is harmless, so the check can end.
                 if field.value.is_some() || read_bytes > snapshot.old_values_bytes_max() {
                     writes.push(field.clone());
-                } else if let Some(old) = snapshot.field(&FieldKey::parse(&field.key)?)? {
+                } else if let Some(old) = snapshot.live_field(&FieldKey::parse(&field.key)?)? {
                     read_bytes += old.len();
                     writes.push(field.clone());
                 } else if mode == WriteMode::DeleteField {

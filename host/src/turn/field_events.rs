@@ -34,13 +34,17 @@ pub(super) fn field_events(
         return Ok((Vec::new(), budget));
     }
     let mut events = FieldEvents::new(class);
-    for write in changed
-        .writes
-        .iter()
-        .filter(|write| may_fire(triggers, write))
-    {
-        let old = before.field(&FieldKey::parse(&write.key)?)?;
+    for write in &changed.writes {
+        // The write replaces the deletion by the timer, which may be late.
+        let is_expired = before.is_expired(&write.key)?;
+        if !is_expired && !may_fire(triggers, write) {
+            continue;
+        }
+        let mut old = before.field(&FieldKey::parse(&write.key)?)?;
         budget.take(old.as_ref().map_or(0, Bytes::len))?;
+        if is_expired {
+            events.add(&write.key, old.take(), None)?;
+        }
         events.add(&write.key, old, write.value.clone())?;
     }
     if matches!(
@@ -147,7 +151,8 @@ fn for_each_field(
 /// limits, and so has their memory.
 struct FieldEvents<'a> {
     class: &'a Class,
-    by_key: BTreeMap<String, TriggeringEvent>,
+    /// By the key, and by whether the field has a value afterwards. So the deletion of an expired value precedes the next one.
+    by_key: BTreeMap<(String, bool), TriggeringEvent>,
     /// One for each trigger that an event fires.
     messages: usize,
     /// Size of the values.
@@ -178,7 +183,8 @@ impl<'a> FieldEvents<'a> {
             .iter()
             .filter(|trigger| trigger.fires_on(kind, key));
         let messages = fired.clone().count();
-        if messages == 0 || self.by_key.contains_key(key) {
+        let position = (key.to_owned(), new.is_some());
+        if messages == 0 || self.by_key.contains_key(&position) {
             return Ok(());
         }
         self.messages += messages;
@@ -193,7 +199,7 @@ impl<'a> FieldEvents<'a> {
             new,
             problem: None,
         };
-        self.by_key.insert(key.to_owned(), event);
+        self.by_key.insert(position, event);
         let limits = &settings.limits;
         if self.messages as u64 > limits.messages_max || self.bytes as u64 > limits.write_kib * 1024
         {
@@ -274,7 +280,10 @@ mod tests {
             let mut events = FieldEvents::new(&class);
             events.add("k", Some(value(bytes)), None).unwrap();
             assert_eq!(
-                (events.by_key["k"].old.is_some(), events.bytes > 0),
+                (
+                    events.by_key[&("k".to_owned(), false)].old.is_some(),
+                    events.bytes > 0
+                ),
                 (kept, kept)
             );
         }

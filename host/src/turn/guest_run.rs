@@ -177,6 +177,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         class: class.name.clone(),
         class_id: class.class.id,
         team: class.team,
+        state_version: class.class.state_version(),
         method: method.clone(),
         payload: invoke.payload.clone(),
         form: invoke.form(),

@@ -25,6 +25,8 @@ pub(crate) struct TurnSnapshot {
     pub(super) head: Option<Head>,
     /// Commits in flight that the attempt builds on. `None` if it starts from the committed state.
     pub(super) speculative: Option<SpeculativeState>,
+    /// Fields whose time is over at this time are absent, in milliseconds since the Unix epoch. It is the same for the whole turn.
+    pub(super) start_ms: u64,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
 }
@@ -61,6 +63,7 @@ impl TurnSnapshot {
         let class = class.clone();
         let object = object.clone();
         Ok(Self {
+            start_ms: location.partition.now_ms(),
             class,
             object,
             location,
@@ -88,6 +91,7 @@ impl TurnSnapshot {
         let class = class.clone();
         let object = object.clone();
         Ok(Self {
+            start_ms: location.partition.now_ms(),
             class,
             object,
             location,
@@ -153,6 +157,82 @@ impl TurnSnapshot {
                 .field(self.location.class, &self.object, head, key)?),
             None => Ok(None),
         }
+    }
+
+    /// When a field expires, in milliseconds since the Unix epoch. Turns that change times are never built on, so the committed
+    /// state is complete.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn field_time(&self, key: &str) -> Result<Option<u64>, Problem> {
+        let Some(head) = &self.head else {
+            return Ok(None);
+        };
+        Ok(self
+            .reader
+            .field_time(self.location.class, &self.object, head, key)?)
+    }
+
+    /// The same for all fields that have a time.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn field_times(&self) -> Result<Vec<(String, u64)>, Problem> {
+        let Some(head) = &self.head else {
+            return Ok(Vec::new());
+        };
+        Ok(self
+            .reader
+            .field_times(self.location.class, &self.object, head)?)
+    }
+
+    /// Whether the time of a field was over when the turn began.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn is_expired(&self, key: &str) -> Result<bool, Problem> {
+        Ok(self
+            .field_time(key)?
+            .is_some_and(|at_ms| at_ms <= self.start_ms))
+    }
+
+    /// Like [`Self::field`], but `None` if the field has expired.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn live_field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+        match self.field(key)? {
+            Some(_) if self.is_expired(key.as_str())? => Ok(None),
+            value => Ok(value),
+        }
+    }
+
+    /// Like [`Self::fields`], without those that have expired.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn live_fields(
+        &self,
+        prefix: &str,
+        after: &str,
+        items: usize,
+    ) -> Result<SnapshotPage, Problem> {
+        let Some(head) = &self.head else {
+            return self.fields(prefix, after, items);
+        };
+        let page = |after: &str| {
+            self.fields(prefix, after, items)
+                .map(|page| (page.items, page.more))
+        };
+        let (items, more) = self.reader.live_page(
+            self.location.class,
+            &self.object,
+            head,
+            after,
+            self.start_ms,
+            page,
+        )?;
+        Ok(SnapshotPage { items, more })
     }
 
     /// At most `items` fields whose keys begin with `prefix` and are greater than `after`.

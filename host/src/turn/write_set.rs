@@ -3,7 +3,7 @@
 
 use oprc_odgm::{
     Change, CommitOutcome, Head, HoldChange, MessageEffects, OutgoingMessage, SettleAction,
-    StoredResult, TimerTotals, shortened_problem,
+    StoredResult, TimerTotals, is_time_record, shortened_problem,
 };
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
@@ -11,7 +11,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::{Emitted, Tag};
 
-use super::expiry_timer::set_field_timers;
+use super::expiry_timer::FieldTimes;
 use super::field_events::{ReadBudget, field_events};
 use super::idempotency::IdempotencyKey;
 use super::message_address::MessageSender;
@@ -22,6 +22,7 @@ use super::receiver_check::ReceiverCheck;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
+use super::transaction::field_expirations::FieldExpirations;
 use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
 use super::trigger_depth::{self, TriggerDepth};
@@ -151,9 +152,10 @@ impl WriteSet {
             events,
             messages,
         } = changes;
-        let change = fields
+        let mut change = fields
             .into_change(snapshot.head.is_some())
             .unwrap_or_else(ObjectChange::none);
+        let times = FieldTimes::new(snapshot, expirations, &mut change)?;
         // This can wait. So it comes before the messages and timers, which no share counts yet.
         let read = || field_events(class, snapshot, &change, *budget);
         let (fired, used) = reads.read_for_turn(&snapshot.class, read).await?;
@@ -173,7 +175,7 @@ impl WriteSet {
             released: None,
         };
         receivers.cancel_replaced_timers(snapshot, &mut messages.cancels)?;
-        set_field_timers(snapshot, expirations, &change, &mut messages)?;
+        times.add_to(snapshot, &mut change, &mut messages)?;
         let write_set = Self {
             events: events.into_items(),
             messages,
@@ -307,11 +309,14 @@ impl WriteSet {
     pub(super) fn of_write(
         class: &Class,
         snapshot: &TurnSnapshot,
-        change: ObjectChange,
+        mut change: ObjectChange,
+        expirations: FieldExpirations,
         receivers: &mut ReceiverCheck,
     ) -> Result<Self, Problem> {
+        let times = FieldTimes::new(snapshot, expirations, &mut change)?;
         let (events, _) = field_events(class, snapshot, &change, ReadBudget::default())?;
         let mut write_set = Self::of_change(change);
+        times.add_to(snapshot, &mut write_set.change, &mut write_set.messages)?;
         write_set.add_triggered(class, snapshot, TurnSource::Caller, &events, receivers)?;
         Ok(write_set)
     }
@@ -395,9 +400,14 @@ impl WriteSet {
         }
     }
 
-    /// Whether the commit sets or cancels timers of its object. A deletion cancels all.
+    /// Whether the commit sets or cancels timers of its object, or times of its fields. A deletion cancels all.
     pub(super) fn changes_timers(&self) -> bool {
         self.change.change == Change::Delete
+            || self
+                .change
+                .writes
+                .iter()
+                .any(|write| is_time_record(&write.key))
             || !self.messages.cancels.is_empty()
             || self.messages.sends.iter().any(|sent| sent.key.is_some())
     }

@@ -29,6 +29,8 @@ pub(crate) struct CallContext {
     pub(crate) class_id: u64,
     /// The team of the class, if it has one.
     pub(crate) team: Option<Team>,
+    /// The state version of the class. 0 if it does not declare its state.
+    pub(crate) state_version: u32,
     /// The method's or function's name.
     pub(crate) method: MethodName,
     /// The arguments. Empty for no arguments.
@@ -93,6 +95,7 @@ impl CallContext {
             class: ClassName::parse(class)?,
             class_id: 0,
             team: None,
+            state_version: 0,
             method: MethodName::parse(method)?,
             payload: Bytes::new(),
             form: PayloadForm::Json,

@@ -8,10 +8,11 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::catalog::{ClassSettings, Method, Schedule, SocketMethods};
+use oprc_types::catalog::{ClassSettings, Method, StateShape, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::MIB;
+use oprc_types::id::ClassName;
 use oprc_types::wire::PayloadForm;
+use prost::Message as _;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
@@ -28,7 +29,7 @@ use super::engine_config::{STACK_BYTES, places_of};
 use super::error::invalid;
 use super::error_mapping;
 use super::exported_functions::ExportedFunction;
-use super::grid_access::ObjectAccess;
+use super::grid_access::{NoAccess, ObjectAccess};
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::kept_pages::sole_memory_bytes;
 use super::large_turns::move_if_large;
@@ -37,6 +38,7 @@ use super::own_time::OwnTime;
 use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
 use super::spin_imports::{untyped_import_fuel, with_spin_imports};
+use super::state_export::{StateExport, record_version};
 use super::store_data;
 use super::store_data::StoreData;
 use super::sync_call::call_with_values;
@@ -46,8 +48,9 @@ use crate::value::{
 
 /// The types of a method take up to about this many bytes for each byte of their text.
 const SIGNATURE_FACTOR: usize = 16;
-/// Memory for all arguments in a manifest together. A deployment decodes them outside the shares of the class.
-const MANIFEST_ARGUMENTS_BYTES_MAX: usize = 8 * MIB;
+
+/// The name of the call that asks for the shape of the state. Only a deployment makes it: its context has no state version yet.
+const DESCRIBE_METHOD: &str = "oprc.describe";
 
 /// A component that is ready to run: compiled, linked, and with the indexes of its exports.
 pub(crate) struct LoadedComponent {
@@ -61,13 +64,18 @@ pub(crate) struct LoadedComponent {
     memory_bytes: usize,
     /// See [`untyped_import_fuel`]. `None` if the component imports no services of Spin.
     untyped_import_fuel: Option<usize>,
-    interface: ComponentInterface,
+    pub(super) interface: ComponentInterface,
     pub(super) http_handler: Option<HttpHandler>,
+    state: Option<StateExport>,
     pub(super) limits: RuntimeLimits,
 }
 
 /// The function of a call and its decoded arguments. They are checked before an instance is created, and count for the memory of the class.
 enum CallPlan<'a> {
+    /// `oprc:odgm/stored-state.describe`, for a deployment.
+    Describe(&'a StateExport),
+    /// No method: the turn only upgrades the state of its object.
+    Upgrade,
     /// `oprc:odgm/handler.invoke`, which gets the payload unchanged.
     Handler(&'a ComponentExportIndex),
     /// A function from bytes to bytes.
@@ -108,6 +116,7 @@ impl LoadedComponent {
         let ComponentExports {
             interface,
             http_handler,
+            state,
         } = ComponentExports::find(component, &engine)?;
         Ok(Self {
             engine,
@@ -118,6 +127,7 @@ impl LoadedComponent {
             untyped_import_fuel: has_untyped_imports.then(|| untyped_import_fuel(component)),
             interface,
             http_handler,
+            state,
             limits,
         })
     }
@@ -137,68 +147,6 @@ impl LoadedComponent {
         self.interface.describe(readonly)
     }
 
-    /// Checks that the component has the methods that the settings of a class call, and that they accept the arguments.
-    ///
-    /// # Errors
-    /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large` for large ones.
-    pub(crate) fn check_calls(&self, settings: &ClassSettings) -> Result<(), Problem> {
-        let ComponentInterface::Typed(methods) = &self.interface else {
-            return Ok(());
-        };
-        let bytes_max = store_data::arguments_bytes_max(&settings.limits);
-        let mut memory = ArgumentMemory::new(bytes_max.min(MANIFEST_ARGUMENTS_BYTES_MAX));
-        let mut check = |setting: &str, method: &str, arguments: &str| -> Result<(), Problem> {
-            let export = methods.get(method).ok_or_else(|| {
-                invalid(format!(
-                    "{setting} calls `{method}`, but the component has no such method"
-                ))
-                .hint(format!("its methods: {}", names(methods)))
-            })?;
-            let decoded = export.signature.decode_arguments(
-                arguments.as_bytes(),
-                PayloadForm::Json,
-                &mut memory,
-            );
-            decoded.map(drop).map_err(|mut problem| {
-                problem.detail = format!("{setting}: {}", problem.detail);
-                if problem.kind() == Code::PayloadTooLarge {
-                    return problem.hint("give the schedules of the class smaller arguments");
-                }
-                problem
-            })
-        };
-        for Schedule {
-            name,
-            method,
-            arguments,
-            ..
-        } in &settings.schedules
-        {
-            check(&format!("schedule {name}"), method, arguments)?;
-        }
-        let Some(SocketMethods {
-            connect,
-            message,
-            close,
-            ..
-        }) = &settings.socket
-        else {
-            return Ok(());
-        };
-        for (setting, method) in [("on_connect", connect), ("on_close", close)] {
-            if let Some(method) = method {
-                check(setting, method, r#"{"connection":""}"#)?;
-            }
-        }
-        let Some(message) = message else {
-            return Ok(());
-        };
-        // a method can accept texts, bytes, or both
-        check("on_message", message, r#"{"connection":"","text":""}"#).or_else(|error| {
-            check("on_message", message, r#"{"connection":"","bytes":""}"#).map_err(|_| error)
-        })
-    }
-
     /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all methods.
     pub(crate) fn is_generic(&self) -> bool {
         matches!(self.interface, ComponentInterface::Generic(_))
@@ -215,6 +163,29 @@ impl LoadedComponent {
     /// Returns whether the component exports a handler of `wasi:http`.
     pub(crate) fn serves_http(&self) -> bool {
         self.http_handler.is_some()
+    }
+
+    /// Asks the component what the objects of `class` store. `None` if it does not export `oprc:odgm/stored-state`.
+    ///
+    /// # Errors
+    /// `invalid-component` for an invalid answer, and the problems of [`Self::call`].
+    pub(crate) async fn describe_state(
+        &self,
+        class: &ClassName,
+        settings: &ClassSettings,
+    ) -> Result<Option<StateShape>, Problem> {
+        if self.state.is_none() {
+            return Ok(None);
+        }
+        let mut call = CallContext::blank(class.as_str(), DESCRIBE_METHOD)?;
+        call.team = settings.team();
+        call.limits.memory_mib = call.limits.memory_mib.max(settings.limits.memory_mib);
+        call.deadline += call.wall_time();
+        let (output, _) = self.run(Arc::new(call), Box::new(NoAccess)).await;
+        let shape = StateShape::decode(output?.payload.unwrap_or_default());
+        shape
+            .map(Some)
+            .map_err(|error| Problem::new(Code::Internal, error.to_string()))
     }
 
     /// Runs a call. Also returns `access` with the writes of the call; after an error the caller discards them.
@@ -243,6 +214,13 @@ impl LoadedComponent {
 
     /// Decodes the arguments. A short request can make this long, so it is part of the first step of a turn that has its place.
     fn plan(&self, call: &CallContext) -> Result<CallPlan<'_>, Problem> {
+        match (&self.state, call.method.as_str()) {
+            (Some(state), DESCRIBE_METHOD) if call.state_version == 0 => {
+                return Ok(CallPlan::Describe(state));
+            }
+            (Some(_), UPGRADE_METHOD) => return Ok(CallPlan::Upgrade),
+            _ => {}
+        }
         let methods = match &self.interface {
             ComponentInterface::Generic(index) => return Ok(CallPlan::Handler(index)),
             ComponentInterface::Typed(methods) => methods,
@@ -353,7 +331,26 @@ impl LoadedComponent {
             Some(instance) => instance,
             None => *instance.insert(self.instantiate(store).await?),
         };
+        store.data_mut().signature = match &plan {
+            CallPlan::Bytes(export, ..) | CallPlan::Values(export, _) => {
+                Some(export.signature_text.clone())
+            }
+            CallPlan::Describe(_) | CallPlan::Upgrade | CallPlan::Handler(_) => None,
+        };
+        if let Some(state) = &self.state {
+            state
+                .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))
+                .await?;
+        }
         let output = match plan {
+            CallPlan::Describe(state) => {
+                let shape = Box::pin(state.describe(store, instance, call)).await?;
+                return Ok(bytes_output(shape.encode_to_vec(), PayloadForm::Raw));
+            }
+            CallPlan::Upgrade => CallOutput {
+                payload: None,
+                form: PayloadForm::Json,
+            },
             CallPlan::Handler(index) => {
                 store.data_mut().result.expect(ResultKind::Bytes, 2);
                 let invoke = instance
@@ -413,6 +410,7 @@ impl LoadedComponent {
             }
         };
         let output = check_result_size(output, call)?;
+        record_version(store.data_mut())?;
         // the output waits for the commit of the turn
         let output_bytes = output.payload.as_ref().map_or(0, Bytes::len);
         store.data_mut().count_buffers(output_bytes)?;

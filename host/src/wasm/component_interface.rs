@@ -17,6 +17,7 @@ use super::exported_functions::{
     ExportedFunction, FunctionExport, MethodCollector, convert_signature, push_function,
 };
 use super::spin_imports::is_spin_interface;
+use super::state_export::{STATE_INTERFACE, StateExport};
 use crate::value::WitType;
 
 /// The interface of a generic component, in any version 0.1.
@@ -88,6 +89,7 @@ const SUPPORTED_IMPORTS: &[&str] = &[
 pub(super) struct ComponentExports {
     pub(super) interface: ComponentInterface,
     pub(super) http_handler: Option<HttpHandler>,
+    pub(super) state: Option<StateExport>,
 }
 
 /// The function `handle` of a component that serves HTTP.
@@ -161,6 +163,7 @@ pub(super) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     let ty = component.component_type();
     let unsupported: Vec<_> = ty
         .imports(engine)
+        .filter(|(_, import)| !has_only_types(&import.ty, engine))
         .map(|(name, _)| name)
         .filter(|name| !SUPPORTED_IMPORTS.contains(&name.split('@').next().unwrap_or(name)))
         .filter(|name| !is_spin_interface(name))
@@ -187,6 +190,16 @@ pub(super) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     Err(invalid(detail).hint(hint))
 }
 
+/// Whether an import is an interface of types, which needs nothing of the host. A world imports each interface whose types it uses.
+fn has_only_types(import: &ComponentItem, engine: &Engine) -> bool {
+    let ComponentItem::ComponentInstance(instance) = import else {
+        return false;
+    };
+    let mut exports = instance.exports(engine).peekable();
+    exports.peek().is_some()
+        && exports.all(|(_, export)| matches!(export.ty, ComponentItem::Type(_)))
+}
+
 impl ComponentExports {
     /// Finds and checks the exports of a component.
     ///
@@ -197,6 +210,7 @@ impl ComponentExports {
         let mut functions = Vec::new();
         let mut handler = None;
         let mut http_handler = None;
+        let mut state = None;
         for (name, item) in ty.exports(engine) {
             match item.ty {
                 ComponentItem::ComponentFunc(func) => {
@@ -213,6 +227,9 @@ impl ComponentExports {
                 {
                     let handle = instance.get_export(engine, "handle").map(|item| item.ty);
                     http_handler = Some(find_http_handler(component, name, handle)?);
+                }
+                ComponentItem::ComponentInstance(_) if name.starts_with(STATE_INTERFACE) => {
+                    state = Some(StateExport::find(component, name)?);
                 }
                 // entry points for other hosts, such as the `wasi:cli/run` of every command
                 ComponentItem::ComponentInstance(_) if name.starts_with("wasi:") => {}
@@ -249,6 +266,7 @@ impl ComponentExports {
         Ok(Self {
             interface,
             http_handler,
+            state,
         })
     }
 }

@@ -4,6 +4,7 @@
 //! resource: see [`super::resource_call`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use oprc_types::error::Problem;
 use oprc_types::id::MethodName;
@@ -28,6 +29,8 @@ const _: () = assert!(
 pub(super) struct ExportedFunction {
     /// What callers see. For a method of a resource, it includes the parameters and the error of the constructor.
     pub(super) signature: Signature,
+    /// The signature in WIT, for `context.signature`.
+    pub(super) signature_text: Arc<str>,
     pub(super) index: ComponentExportIndex,
     /// The type is `func(list<u8>) -> list<u8>`. Such a call needs no `Val` for each byte.
     pub(super) bytes_to_bytes: bool,
@@ -127,6 +130,7 @@ impl<'a> MethodCollector<'a> {
         let bytes_to_bytes =
             signature.accepts_raw_body() && signature.result == Some(WitType::Bytes);
         let export = ExportedFunction {
+            signature_text: signature.describe(name, false).signature().into(),
             signature,
             index: self.index_of(function)?,
             bytes_to_bytes,
@@ -162,6 +166,7 @@ impl<'a> MethodCollector<'a> {
             _ => false,
         };
         let export = ExportedFunction {
+            signature_text: signature.describe(name, false).signature().into(),
             signature,
             index: self.index_of(method)?,
             bytes_to_bytes: false,
@@ -204,7 +209,7 @@ impl<'a> MethodCollector<'a> {
             invalid(format!("an exported function has an invalid name: {error}"))
                 .hint("rename it in the WIT of the component")
         })?;
-        self.signature_bytes += export.signature.describe(name, false).signature().len();
+        self.signature_bytes += export.signature_text.len();
         if self.signature_bytes > SIGNATURES_BYTES_MAX {
             return Err(invalid(format!(
                 "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"

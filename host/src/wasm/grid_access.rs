@@ -35,6 +35,14 @@ pub(crate) trait ObjectAccess: Any + Send {
     fn version(&self) -> u64 {
         0
     }
+    /// Whether the object exists, with the writes of this run.
+    fn exists(&self) -> bool {
+        false
+    }
+
+    /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write too; it commits nothing.
+    fn set_upgrading(&mut self, _is_upgrading: bool) {}
+
     /// A field's value.
     fn get(&mut self, _key: &FieldKey) -> Result<Option<Bytes>, TurnError> {
         Err(no_object())
@@ -195,7 +203,7 @@ impl InstanceLease {
     }
 }
 
-/// The access of an idle instance. No guest code runs with it.
+/// The access of an instance that runs no call: it is idle, or describes its state to a deployment.
 pub(super) struct NoAccess;
 
 impl ObjectAccess for NoAccess {
@@ -205,16 +213,60 @@ impl ObjectAccess for NoAccess {
         _: Callee,
         _: Instant,
     ) -> BoxFuture<'static, Result<CallOutcome, TurnError>> {
-        unreachable!("an idle instance has called an object")
+        no_access()
     }
 
     fn outgoing_http(&self, _: &CallContext) -> OutgoingContext {
-        unreachable!("an idle instance has used HTTP")
+        OutgoingContext {
+            permission: EffectPermission::ReadOnlyMethod,
+            requests_sent: Arc::default(),
+            key_salt: Bytes::new(),
+            may_be_rerun: false,
+            gate: Box::new(|_, _| no_access()),
+        }
     }
 
     fn remote_objects(&self, _: &CallContext) -> Arc<dyn RemoteObjects> {
-        unreachable!("an idle instance has read an object")
+        Arc::new(Self)
     }
+}
+
+impl RemoteObjects for NoAccess {
+    fn read<'a>(
+        &'a self,
+        _: &'a ClassName,
+        _: &'a ObjectId,
+        _: &'a FieldKey,
+        _: Instant,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, TurnError>> {
+        no_access()
+    }
+
+    fn list<'a>(
+        &'a self,
+        _: &'a ClassName,
+        _: &'a str,
+        _: &'a str,
+        _: usize,
+        _: Instant,
+    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), TurnError>> {
+        no_access()
+    }
+
+    fn find<'a>(
+        &'a self,
+        _: &'a ClassName,
+        _: ObjectQuery,
+        _: usize,
+        _: Instant,
+    ) -> BoxFuture<'a, Result<wire::QueryPage, TurnError>> {
+        no_access()
+    }
+}
+
+fn no_access<T>() -> BoxFuture<'static, Result<T, TurnError>> {
+    let detail = "the component used other objects or HTTP while it described its state";
+    Box::pin(async move { Err(Problem::new(Code::InvalidComponent, detail)) })
 }
 
 fn no_object() -> Problem {
@@ -326,6 +378,11 @@ pub(crate) enum CallOutcome {
 
 /// Committed reads of any object. The object may be on another host, so a read takes up to its `deadline`.
 pub(crate) trait RemoteObjects: Send + Sync + 'static {
+    /// The signature of a method in WIT; see `objects.signature`.
+    fn signature(&self, _class: &ClassName, _method: &str) -> Option<String> {
+        None
+    }
+
     /// Reads a field of an object.
     fn read<'a>(
         &'a self,

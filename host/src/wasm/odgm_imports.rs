@@ -1,7 +1,7 @@
 //! Implements the imports of the package `oprc:odgm`, except for messages and nested calls. They parse the guest's strings into
 //! checked types. An invalid one ends the turn with a problem for the caller.
 
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::{OBJECT_ID_BYTES_MAX, PAGE_ITEMS_MAX};
@@ -15,6 +15,9 @@ use super::object_fields::{check_range, field_key, fields_bytes, misuse, strings
 use super::store_data::StoreData;
 use crate::fairness::HostWait;
 use crate::journal::Clock;
+
+/// The length of the message of `context.abort`. The rest is dropped.
+const ABORT_CHARS_MAX: usize = 1_000;
 
 fn page_limit(limit: u32, operation: &str) -> Result<usize, Problem> {
     let items = usize::try_from(limit).unwrap_or(usize::MAX);
@@ -101,6 +104,15 @@ impl context::Host for StoreData {
         Ok(self.call.method.to_string())
     }
 
+    fn signature(&mut self) -> wasmtime::Result<String> {
+        Ok(self.signature.as_deref().unwrap_or_default().to_owned())
+    }
+
+    fn abort(&mut self, message: String) -> wasmtime::Result<()> {
+        let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
+        Err(Problem::new(Code::Trap, format!("the function failed: {message}")).into())
+    }
+
     fn caller(&mut self) -> wasmtime::Result<Option<String>> {
         Ok(Some(self.call.caller.clone()).filter(|caller| !caller.is_empty()))
     }
@@ -153,6 +165,18 @@ fn found_object(found: QueryMatch) -> objects::FoundObject {
 }
 
 impl objects::Host for StoreData {
+    fn signature(
+        &mut self,
+        class_name: String,
+        method: String,
+    ) -> wasmtime::Result<Option<String>> {
+        let class = class(&class_name, "objects.signature")?;
+        Ok(self
+            .access
+            .remote_objects(&self.call)
+            .signature(&class, &method))
+    }
+
     async fn get(&mut self, object: ObjectRef, name: String) -> wasmtime::Result<Option<Vec<u8>>> {
         let operation = "objects.get";
         let class = class(&object.class, operation)?;

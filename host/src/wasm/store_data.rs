@@ -67,6 +67,8 @@ pub(super) struct StoreData {
     pub(super) memory: MemoryLimiter,
     pub(super) buffers: BufferMemory,
     pub(super) result: ResultMemory,
+    /// The signature of the called method in WIT. `None` in a handler.
+    pub(super) signature: Option<Arc<str>>,
     /// The nested call that the turn waits for.
     pub(super) pending_callee: Option<String>,
     pub(super) execution_time: Arc<ExecutionTime>,
@@ -254,6 +256,7 @@ impl StoreData {
             memory,
             buffers,
             result,
+            signature: None,
             pending_callee: None,
             execution_time: Arc::clone(execution_time),
             loop_budget: None,

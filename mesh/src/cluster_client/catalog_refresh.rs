@@ -33,7 +33,7 @@ impl CatalogRefresher {
         }
     }
 
-    /// Reads the catalog from any host. Returns false if none answered.
+    /// Reads the catalog from any host. Returns false if none answered with a current one.
     pub(super) async fn refresh(&self, deadline: Instant) -> bool {
         let called = Instant::now();
         let Ok(mut last_start) = timeout_at(deadline, self.last_start.lock()).await else {

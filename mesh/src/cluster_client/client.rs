@@ -167,10 +167,14 @@ impl<S: RequestSender> ClusterClient<S> {
         if let Some(found) = find() {
             return Ok(found);
         }
-        if !self.catalog.refresh(deadline).await {
-            return Err(no_host());
-        }
-        find().ok_or_else(|| unknown_class(name.as_str()))
+        let is_current = self.catalog.refresh(deadline).await;
+        find().ok_or_else(|| {
+            if is_current {
+                unknown_class(name.as_str())
+            } else {
+                no_host()
+            }
+        })
     }
 
     /// The newest known catalog. Asks a host if this process has none yet.
@@ -178,7 +182,8 @@ impl<S: RequestSender> ClusterClient<S> {
     /// # Errors
     /// `unavailable` if no host answered.
     pub async fn load_catalog(&self, deadline: Instant) -> Result<Arc<CatalogView>, Problem> {
-        if self.directory().catalog().revision == 0 && !self.catalog.refresh(deadline).await {
+        let is_empty = || self.directory().catalog().revision == 0;
+        if is_empty() && !self.catalog.refresh(deadline).await && is_empty() {
             return Err(no_host());
         }
         Ok(self.directory().catalog())

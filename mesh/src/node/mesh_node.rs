@@ -55,6 +55,8 @@ pub(crate) struct MeshNode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CatalogSource {
     OwnCluster,
+    /// A host of this cluster whose catalog may lack classes, because it has just started.
+    CatchingUp,
     OtherCluster,
     /// It did not answer.
     Silent,
@@ -175,7 +177,11 @@ impl MeshNode {
             {
                 return CatalogSource::OtherCluster;
             }
-            return CatalogSource::OwnCluster;
+            return if read.is_catching_up {
+                CatalogSource::CatchingUp
+            } else {
+                CatalogSource::OwnCluster
+            };
         }
         CatalogSource::Silent
     }

@@ -138,6 +138,7 @@ fn check(stable: &Class, record: &CanaryRecord) -> Result<(), Problem> {
             "use `oprc rollback` to end a canary, and `oprc promote` to use it for all objects",
         ));
     }
+    compatibility::check_canary(stable, &record.deploy)?;
     if is_same(stable, &record.deploy) {
         let detail = format!(
             "this component with this manifest is already version {} of class {}",

@@ -46,6 +46,14 @@ pub(super) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) ->
         if deploy.keep_methods {
             compatibility::check(class, deploy)?;
         }
+    } else if let Some(removed) = state
+        .classes
+        .get(&deploy.class)
+        .and_then(ClassEntry::newest)
+        && deploy.keep_methods
+    {
+        // It has no callers, but its objects have remained.
+        compatibility::check_state(removed, deploy)?;
     }
     deploy_version(state, deploy, index)
 }
@@ -137,6 +145,7 @@ pub(super) fn new_version(
         methods: deploy.methods.clone(),
         generic: deploy.generic,
         serves_http: deploy.serves_http,
+        state: deploy.state.clone(),
         deployed_at_ms: deploy.deployed_at_ms,
         canary: None,
         schedule_starts_ms: Vec::new(),

@@ -1,8 +1,8 @@
-//! Checks that a new version of a class does not break the callers of the previous one.
+//! Checks that a new version of a class does not break the callers or the stored state of the previous one.
 
 use std::fmt::Write as _;
 
-use oprc_types::catalog::{Class, Method};
+use oprc_types::catalog::{Class, Method, StateShape};
 use oprc_types::error::{Code, Problem};
 
 use crate::storage::records::DeployRecord;
@@ -10,7 +10,8 @@ use crate::storage::records::DeployRecord;
 /// Broken methods that an error message lists.
 const LISTED_MAX: usize = 100;
 
-/// Rejects a deployment that would break callers of `before`.
+/// Rejects a deployment that would break callers of `before`, or fails [`check_state`]. The error has both reasons, because
+/// `force` overrides both.
 ///
 /// A method is broken if
 /// - it no longer exists,
@@ -32,8 +33,9 @@ pub(super) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem
     if before.serves_http && !deploy.serves_http {
         broken.push("it no longer serves requests over HTTP".to_owned());
     }
+    let state = check_state(before, deploy);
     if broken.is_empty() {
-        return Ok(());
+        return state;
     }
     let detail = format!(
         "callers of version {} of class {} would break: {}",
@@ -41,9 +43,81 @@ pub(super) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem
         before.name,
         list(&broken)
     );
+    if let Err(mut problem) = state {
+        problem.detail = format!("{}. And {detail}", problem.detail);
+        return Err(problem);
+    }
     Err(Problem::new(Code::Conflict, detail).hint(
         "keep these methods and add new ones, or deploy with ?force=true (oprc deploy --force) if they are no longer called",
     ))
+}
+
+/// Rejects a deployment that would lose or misread what the objects of `before` store. A higher state version can change anything,
+/// because its code upgrades each object.
+pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+    let (stored, next) = (
+        version_of(before.state.as_ref()),
+        version_of(deploy.state.as_ref()),
+    );
+    let changes = match (&before.state, &deploy.state) {
+        _ if next < stored => vec![format!("the state version {stored} becomes {next}")],
+        (Some(before), Some(after)) if next == stored => before.breaking_changes(after),
+        _ => Vec::new(),
+    };
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "what version {} of class {} has stored would be lost or misread: {}",
+        before.version,
+        before.name,
+        list(&changes)
+    );
+    let hint = format!(
+        "declare the state version {} and convert the fields in its upgrade hook, or deploy with ?force=true \
+         (oprc deploy --force) if no object needs these values",
+        stored.saturating_add(1)
+    );
+    Err(Problem::new(Code::Conflict, detail).hint(hint))
+}
+
+/// Rejects a rollback to a lower state version. Its code could not run on the objects that were upgraded since.
+pub(super) fn check_rollback(current: &Class, target: &Class) -> Result<(), Problem> {
+    let (stored, next) = (
+        version_of(current.state.as_ref()),
+        version_of(target.state.as_ref()),
+    );
+    if next >= stored {
+        return Ok(());
+    }
+    let detail = format!(
+        "version {} of class {} has the state version {next}, and objects may have {stored} by now",
+        target.version, target.name
+    );
+    let hint = "deploy corrected code instead; to get the old state back, give it a higher state version that converts the fields";
+    Err(Problem::new(Code::Conflict, detail).hint(hint))
+}
+
+/// Rejects a canary with another state version. Objects move between it and `stable`, so both must read what the other stores.
+pub(super) fn check_canary(stable: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+    let (stored, next) = (
+        version_of(stable.state.as_ref()),
+        version_of(deploy.state.as_ref()),
+    );
+    if next == stored {
+        return Ok(());
+    }
+    let detail = format!(
+        "the canary has the state version {next}, and class {} has {stored}",
+        stable.name
+    );
+    Err(Problem::new(Code::Conflict, detail)
+        .hint("deploy a new state version for all objects, without a canary"))
+}
+
+/// The objects of a class that declares no state count as those of version 1.
+fn version_of(state: Option<&StateShape>) -> u32 {
+    state.map_or(1, |state| state.version)
 }
 
 /// Describes what breaks callers of a method, if anything does.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::access::ClassPatterns;
-use oprc_types::catalog::{ClassSettings, Method};
+use oprc_types::catalog::{ClassSettings, Method, StateShape};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::wire::DeploymentStart;
 
@@ -23,9 +23,11 @@ pub struct NewRevision {
     pub generic: bool,
     /// The component handles HTTP requests itself.
     pub serves_http: bool,
+    /// What the objects store, if the component declares it.
+    pub state: Option<StateShape>,
     /// The clock of the deploying host, in milliseconds since the Unix epoch.
     pub deployed_at_ms: u64,
-    /// Deploy it even if that breaks callers of the previous version.
+    /// Deploy it even if that breaks callers or the stored state of the previous version.
     pub force: bool,
     /// Deploy it as a canary that serves this percentage of the objects.
     pub canary: Option<u32>,
@@ -44,6 +46,7 @@ impl NewRevision {
             methods: self.methods,
             generic: self.generic,
             serves_http: self.serves_http,
+            state: self.state,
             deployed_at_ms: self.deployed_at_ms,
             keep_methods: !self.force,
             deployable: self.deployable,

@@ -8,7 +8,7 @@ use oprc_types::error::{Code, Problem};
 
 use super::change_set::CommandResult;
 use super::state::{CatalogState, ClassEntry};
-use super::{canary, classes};
+use super::{canary, classes, compatibility};
 use crate::storage::records::{DeployRecord, RollbackRecord};
 
 /// Rolls a class back.
@@ -25,6 +25,7 @@ pub(super) fn roll_back(
         methods: target.methods.clone(),
         generic: target.generic,
         serves_http: target.serves_http,
+        state: target.state.clone(),
         deployed_at_ms: rollback.at_ms,
         // A rollback may remove methods that were added since.
         keep_methods: false,
@@ -35,6 +36,9 @@ pub(super) fn roll_back(
         .classes
         .get(&rollback.class)
         .and_then(ClassEntry::current);
+    if let Some(current) = current {
+        compatibility::check_rollback(current, target)?;
+    }
     match current.filter(|current| current.canary.is_some()) {
         // Also if another version with the same content was requested.
         Some(current) if classes::is_same(current, &deploy) => {

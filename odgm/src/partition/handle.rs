@@ -224,7 +224,7 @@ impl Partition {
             .filter(|other| Arc::ptr_eq(&self.log, &other.log) && is_confirmed(other))
             .map(|other| &*other.state)
             .collect();
-        QueryReader::snapshot(&self.state, &states)
+        QueryReader::snapshot(&self.state, &states).at(self.now_ms())
     }
 
     /// Returns a reader that reads the same state of an object at all calls, like that of [`Self::snapshot`]. It is

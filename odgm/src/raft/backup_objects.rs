@@ -1,8 +1,10 @@
 //! Finds the objects of a class in the states of a backup.
 
+use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
+use oprc_types::catalog::{STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX};
 use oprc_types::wire::Field;
@@ -13,6 +15,7 @@ use super::rpc_messages::Pair;
 use super::snapshot::split_key;
 use crate::commit::Head;
 use crate::error::OdgmError;
+use crate::storage::field_times::parse_time_record;
 use crate::storage::records::{CatalogItem, CatalogRecord};
 use crate::storage::state_key::StateKey;
 
@@ -31,10 +34,14 @@ pub struct ObjectPart {
     pub object: ObjectId,
     /// Its number of commits.
     pub version: u64,
+    /// Its state version.
+    pub state_version: u32,
     /// Whether this is the first part of the object. The others follow it directly.
     pub is_first: bool,
     /// At most [`OBJECT_READ_FIELDS_MAX`] fields and [`OBJECT_READ_BYTES_MAX`] bytes, or a single field.
     pub fields: Vec<Field>,
+    /// When those of `fields` expire that have a time, in milliseconds since the Unix epoch.
+    pub expires_at_ms: BTreeMap<String, u64>,
 }
 
 /// The part whose fields are being read.
@@ -44,6 +51,8 @@ struct OpenPart {
     bytes: usize,
     /// The namespace of the object's fields. Fields of others wait for garbage collection.
     field_generation: u64,
+    /// The times of the fields that have not been read yet. They come before all fields.
+    times: BTreeMap<String, u64>,
 }
 
 impl BackupObjects {
@@ -131,13 +140,16 @@ impl BackupObjects {
             let part = ObjectPart {
                 object,
                 version: head.tag.version,
+                state_version: 1,
                 is_first: true,
                 fields: Vec::new(),
+                expires_at_ms: BTreeMap::new(),
             };
             self.current = Some(OpenPart {
                 part,
                 bytes: 0,
                 field_generation: head.field_generation,
+                times: BTreeMap::new(),
             });
         }
         Ok(before)
@@ -147,6 +159,13 @@ impl BackupObjects {
 impl OpenPart {
     /// Adds a field. If the part has no space for it, returns the part and begins another one.
     fn push(&mut self, field: Field) -> Option<ObjectPart> {
+        if let Some((key, at_ms)) = parse_time_record(&field) {
+            self.times.insert(key.to_owned(), at_ms);
+            return None;
+        }
+        if field.key == STATE_VERSION_FIELD {
+            self.part.state_version = stored_state_version(Some(&field.value)).unwrap_or(1);
+        }
         let bytes = field.key.len() + field.value.len();
         let count = self.part.fields.len();
         let is_full = count >= OBJECT_READ_FIELDS_MAX || self.bytes + bytes > OBJECT_READ_BYTES_MAX;
@@ -155,12 +174,17 @@ impl OpenPart {
             let next = ObjectPart {
                 object: self.part.object.clone(),
                 version: self.part.version,
+                state_version: self.part.state_version,
                 is_first: false,
                 fields: Vec::new(),
+                expires_at_ms: BTreeMap::new(),
             };
             mem::replace(&mut self.part, next)
         });
         self.bytes += bytes;
+        self.part
+            .expires_at_ms
+            .extend(self.times.remove_entry(&field.key));
         self.part.fields.push(field);
         full
     }

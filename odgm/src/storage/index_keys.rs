@@ -117,7 +117,7 @@ fn push_number(key: &mut Vec<u8>, text: &str) {
     key.extend([high ^ 0x80, low]);
 }
 
-/// The keys of the rows whose objects meet the conditions. `rows` is the prefix of all rows of the index.
+/// The keys of the rows whose objects meet the conditions other than `!=`. `rows` is the prefix of all rows of the index.
 ///
 /// The conditions must be for the first fields. All of these except the last one have a condition with `=`.
 pub(super) fn matching_rows(
@@ -139,12 +139,51 @@ pub(super) fn matching_rows(
             _ => {
                 let ranges = of_field
                     .iter()
+                    .filter(|condition| condition.operator() != ConditionOperator::NotEqual)
                     .map(|condition| range(&rows, field, condition));
                 return ranges.fold(all_with(rows.clone()), intersection);
             }
         }
     }
     all_with(rows)
+}
+
+/// The rows of [`matching_rows`] that remain without those which conditions with `!=` exclude, as ranges in key order.
+pub(super) fn matching_ranges(
+    rows: &[u8],
+    index: &Index,
+    conditions: &[Condition],
+) -> Vec<Range<Vec<u8>>> {
+    let is_equal = |condition: &&Condition| condition.operator() == ConditionOperator::Equal;
+    let mut ranges = vec![matching_rows(rows.to_vec(), index, conditions)];
+    for excluding in conditions
+        .iter()
+        .filter(|it| it.operator() == ConditionOperator::NotEqual)
+    {
+        let equal = Condition {
+            operator: ConditionOperator::Equal as i32,
+            ..excluding.clone()
+        };
+        let excluded: Vec<_> = conditions
+            .iter()
+            .filter(is_equal)
+            .cloned()
+            .chain([equal])
+            .collect();
+        let gap = matching_rows(rows.to_vec(), index, &excluded);
+        let around = |Range { start, end }: Range<Vec<u8>>| {
+            [
+                start.clone()..end.clone().min(gap.start.clone()),
+                start.max(gap.end.clone())..end,
+            ]
+        };
+        ranges = ranges
+            .into_iter()
+            .flat_map(around)
+            .filter(|range| !range.is_empty())
+            .collect();
+    }
+    ranges
 }
 
 /// Whether the value of a condition's field meets the condition, exactly as in an index.
@@ -157,7 +196,7 @@ pub(super) fn meets_condition(condition: &Condition, value: Option<&[u8]>) -> bo
     let mut row = vec![0]; // stands for the prefix of an index's rows
     let matching = range(&row, field, condition);
     push_field(&mut row, field, value);
-    matching.contains(&row)
+    matching.contains(&row) != (condition.operator() == ConditionOperator::NotEqual)
 }
 
 /// All keys that begin with `prefix`.
@@ -211,7 +250,7 @@ impl Bound {
     }
 }
 
-/// The keys that begin with `rows` and then have a value of `field` that meets the condition.
+/// The keys that begin with `rows` and then have a value of `field` that meets the condition. For `!=`, those that do not.
 fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec<u8>> {
     let mut value = Vec::new();
     if condition.operator() == ConditionOperator::Prefix {
@@ -227,7 +266,7 @@ fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec
     }
     let same_type = &value[..1];
     let (start, end) = match condition.operator() {
-        ConditionOperator::Equal | ConditionOperator::Prefix => {
+        ConditionOperator::Equal | ConditionOperator::NotEqual | ConditionOperator::Prefix => {
             (Bound::before(&value), Bound::after(&value))
         }
         ConditionOperator::Less => (Bound::before(same_type), Bound::before(&value)),

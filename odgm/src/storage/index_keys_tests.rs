@@ -47,7 +47,11 @@ fn meets(value: &str, condition: &Condition) -> bool {
         return matches!(value, Scalar::Text(text) if text.starts_with(&condition.value));
     }
     let order = compare(&value, &Scalar::of_field(condition.value.as_bytes(), ""));
+    if condition.operator() == ConditionOperator::NotEqual {
+        return order != Some(Ordering::Equal);
+    }
     order.is_some_and(|order| match condition.operator() {
+        ConditionOperator::NotEqual => order.is_ne(),
         ConditionOperator::Equal | ConditionOperator::Prefix => order.is_eq(),
         ConditionOperator::Less => order.is_lt(),
         ConditionOperator::AtMost => order.is_le(),
@@ -95,6 +99,7 @@ fn condition(field: &'static str) -> impl Strategy<Value = Condition> {
         ConditionOperator::AtLeast,
         ConditionOperator::Prefix,
         ConditionOperator::Equal,
+        ConditionOperator::NotEqual,
     ]);
     (operator, value()).prop_map(move |(operator, value)| Condition {
         field: field.into(),

@@ -33,6 +33,9 @@ const SKIPPED_BYTES_MAX: usize = 8 * MIB;
 /// An object is not cached whole if reading it costs more, because of its deleted fields.
 const LOAD_BYTES_MAX: u64 = 512 * KIB as u64;
 
+/// Sorts after the hidden records of an object, and before the keys of all fields: see `field_times.rs`.
+const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
+
 /// Reads one partition.
 ///
 /// A reader from [`crate::Partition::reader`] reads the newest state at each call. One from
@@ -264,6 +267,18 @@ impl Reader {
     /// # Errors
     /// The database cannot be read.
     pub fn fields(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        range: FieldRange<'_>,
+    ) -> Result<(Vec<Field>, bool), OdgmError> {
+        let after = range.after.max(AFTER_HIDDEN_RECORDS);
+        self.records(class, object, head, FieldRange { after, ..range })
+    }
+
+    /// Like [`Self::fields`], with the hidden records before the fields.
+    pub(super) fn records(
         &self,
         class: u64,
         object: &ObjectId,

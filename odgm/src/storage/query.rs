@@ -23,6 +23,8 @@ use crate::error::OdgmError;
 pub struct QueryReader {
     snapshot: Arc<DatabaseSnapshot>,
     partitions: Vec<Reader>,
+    /// Fields that have expired at this time are absent.
+    now_ms: u64,
 }
 
 impl QueryReader {
@@ -39,7 +41,13 @@ impl QueryReader {
         Self {
             snapshot,
             partitions,
+            now_ms: 0,
         }
+    }
+
+    /// Hides the fields that have expired at `now_ms`, in milliseconds since the Unix epoch.
+    pub(crate) fn at(self, now_ms: u64) -> Self {
+        Self { now_ms, ..self }
     }
 
     /// Whether it reads the partition with this number.
@@ -75,6 +83,18 @@ impl QueryReader {
             let id = std::str::from_utf8(&row.object)
                 .map_err(|error| OdgmError::corrupt("an index row", error))?;
             let head = reader.head_of_row(class, id)?;
+            let object =
+                ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
+            let is_expired = |key: &str| reader.is_expired(class, &object, &head, key, self.now_ms);
+            // The row has the old value of an expired field until the field is deleted.
+            let mut compared = query
+                .conditions
+                .iter()
+                .map(|condition| field_of(condition).key());
+            if compared.try_fold(false, |any, key| is_expired(key).map(|it| any || it))? {
+                rows.advance()?;
+                continue;
+            }
             let mut found = QueryMatch {
                 object: ObjectEntry {
                     id: id.to_owned(),
@@ -83,7 +103,8 @@ impl QueryReader {
                 position: Bytes::copy_from_slice(&row.position),
                 ..QueryMatch::default()
             };
-            value_bytes += reader.add_fields(&mut found, class, &head, &query.fields)?;
+            value_bytes +=
+                reader.add_fields(&mut found, class, &head, &query.fields, is_expired)?;
             page.push(found);
             rows.advance()?;
         }
@@ -137,6 +158,7 @@ impl Reader {
         class: u64,
         head: &Head,
         keys: &[String],
+        is_expired: impl Fn(&str) -> Result<bool, OdgmError>,
     ) -> Result<usize, OdgmError> {
         let mut read_bytes = 0;
         let mut left = QUERY_VALUES_BYTES_MAX;
@@ -148,6 +170,9 @@ impl Reader {
                 continue;
             };
             read_bytes += value.len();
+            if is_expired(key)? {
+                continue;
+            }
             if value.len() > left {
                 found.omitted.push(key.clone());
                 found.omitted_bytes += value.len() as u32;
@@ -176,16 +201,19 @@ impl Reader {
         conditions: &[Condition],
     ) -> Result<bool, OdgmError> {
         for condition in conditions {
-            let field = IndexField {
-                path: &condition.field,
-                is_descending: false,
-                is_time: condition.is_time,
-            };
-            let value = self.value(class, object, head, field.key())?;
+            let value = self.value(class, object, head, field_of(condition).key())?;
             if !meets_condition(condition, value.as_deref()) {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+}
+
+fn field_of(condition: &Condition) -> IndexField<'_> {
+    IndexField {
+        path: &condition.field,
+        is_descending: false,
+        is_time: condition.is_time,
     }
 }

@@ -12,7 +12,7 @@ use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::wire::{ObjectEntry, QueryObjects};
 
 use super::group_state::decode;
-use super::index_keys::{invert, matching_rows, push_field, row_key};
+use super::index_keys::{invert, matching_ranges, push_field, row_key};
 use super::indexes::CLASS_INDEXES;
 use super::object_reader::Reader;
 use super::read_meter;
@@ -34,12 +34,15 @@ pub(super) struct Row {
     pub(super) object: Vec<u8>,
     /// The place of the row's partition among the readers of the merge.
     pub(super) partition: usize,
+    /// The place of the row's range in the merge.
+    range: usize,
 }
 
 /// Merges the rows of several partitions.
 pub(super) struct RowMerge<'r> {
-    partitions: Vec<PartitionRows<'r>>,
-    /// The current row of each partition that has one.
+    /// One for each partition, and one more for each value that `!=` excludes from its index.
+    ranges: Vec<PartitionRows<'r>>,
+    /// The current row of each range that has one.
     current: BinaryHeap<Reverse<Row>>,
     is_reversed: bool,
     rows_read: u64,
@@ -65,26 +68,29 @@ impl<'r> RowMerge<'r> {
         class: u64,
         query: &QueryObjects,
     ) -> Result<Option<Self>, OdgmError> {
-        let mut partitions = Vec::with_capacity(readers.len());
+        let mut ranges = Vec::with_capacity(readers.len());
         let mut current = BinaryHeap::with_capacity(readers.len());
         for (partition, reader) in readers.iter().enumerate() {
             let rows = if query.is_scan {
-                reader.scan_rows(class, query)?
+                reader.scan_rows(class, query)?.map(|rows| vec![rows])
             } else {
                 reader.index_rows(class, query)?
             };
             let Some(rows) = rows else { return Ok(None) };
-            let mut row = Row {
-                partition,
-                ..Row::default()
-            };
-            if rows.copy_current(&mut row, query.is_reversed)? {
-                current.push(Reverse(row));
+            for rows in rows {
+                let mut row = Row {
+                    partition,
+                    range: ranges.len(),
+                    ..Row::default()
+                };
+                if rows.copy_current(&mut row, query.is_reversed)? {
+                    current.push(Reverse(row));
+                }
+                ranges.push(rows);
             }
-            partitions.push(rows);
         }
         Ok(Some(Self {
-            partitions,
+            ranges,
             rows_read: current.len() as u64,
             current,
             is_reversed: query.is_reversed,
@@ -101,7 +107,7 @@ impl<'r> RowMerge<'r> {
         let Some(mut first) = self.current.peek_mut() else {
             return Ok(());
         };
-        let rows = &mut self.partitions[first.0.partition];
+        let rows = &mut self.ranges[first.0.range];
         rows.advance();
         if rows.copy_current(&mut first.0, self.is_reversed)? {
             self.rows_read += 1;
@@ -166,7 +172,7 @@ impl Reader {
         &self,
         class: u64,
         query: &QueryObjects,
-    ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
+    ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
         let space = self.space();
         let Some(stored) = self.get(&space.class_indexes(class))? else {
             return Ok(None);
@@ -178,14 +184,16 @@ impl Reader {
             .find(|index| index.is_built && index.definition == query.index);
         let Some(index) = index else { return Ok(None) };
         let prefix = space.index_rows_prefix(class, index.number);
-        let range = remaining_rows(&prefix, query);
-        if range.is_empty() {
-            return Ok(Some(PartitionRows::Computed(VecDeque::new())));
-        }
-        Ok(Some(PartitionRows::Stored {
+        let stored = |range| PartitionRows::Stored {
             rows: self.rows(range, query.is_reversed),
             prefix_bytes: prefix.len(),
-        }))
+        };
+        Ok(Some(
+            remaining_rows(&prefix, query)
+                .into_iter()
+                .map(stored)
+                .collect(),
+        ))
     }
 
     /// Computes the rows that a query finds from all objects of the class, in the order of the query. `None` beyond
@@ -200,7 +208,7 @@ impl Reader {
         if more {
             return Ok(None);
         }
-        let range = remaining_rows(SCAN_PREFIX, query);
+        let ranges = remaining_rows(SCAN_PREFIX, query);
         let mut rows = Vec::new();
         let mut read_bytes = 0;
         for ObjectEntry { id: object, .. } in objects {
@@ -220,7 +228,7 @@ impl Reader {
                 push_field(&mut values, field, value.as_deref());
             }
             let key = row_key(SCAN_PREFIX.to_vec(), &values, &object);
-            if range.contains(&key) {
+            if ranges.iter().any(|range| range.contains(&key)) {
                 rows.push(ScannedRow { key, object });
             }
         }
@@ -240,17 +248,23 @@ impl Reader {
     }
 }
 
-/// The rows that the query finds after its position. `prefix` is that of all rows of the index.
-fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Range<Vec<u8>> {
-    let Range { start, end } = matching_rows(prefix.to_vec(), &query.index, &query.conditions);
-    if query.after.is_empty() {
-        return start..end;
-    }
-    let mut last = [prefix, &query.after].concat();
-    if query.is_reversed {
-        invert(&mut last[prefix.len()..]);
-        return start..end.min(last);
-    }
-    last.push(0); // the first key after it
-    start.max(last)..end
+/// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of all rows of the index.
+fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Vec<Range<Vec<u8>>> {
+    let remaining = |Range { start, end }: Range<Vec<u8>>| {
+        if query.after.is_empty() {
+            return start..end;
+        }
+        let mut last = [prefix, &query.after].concat();
+        if query.is_reversed {
+            invert(&mut last[prefix.len()..]);
+            return start..end.min(last);
+        }
+        last.push(0); // the first key after it
+        start.max(last)..end
+    };
+    let ranges = matching_ranges(prefix, &query.index, &query.conditions).into_iter();
+    ranges
+        .map(remaining)
+        .filter(|range| !range.is_empty())
+        .collect()
 }

@@ -1,14 +1,16 @@
 """The SDK for classes in Python.
 
 A class of oprc is a dataclass. Its attributes are the state of one object: each is stored in the field with its name,
-as JSON. A method reads and changes them like any other attributes. The changes are stored together when the method
-returns. If it raises an exception, nothing is stored.
+as JSON, and comes back with its declared type. A method reads and changes them like any other attributes. The changes
+are stored together when the method returns. If it raises an exception, nothing is stored.
+
+To change the stored shape, declare `STATE_VERSION = 2` and the static method `upgrade_state(from_version, state)`.
 
 A unit test creates the class and calls its methods. Messages, timers and events then have no effect. Calls of other
 objects and HTTP requests raise an exception. The module `testing` runs tests with a server.
 """
 
-from . import http
+from . import http, socket
 from .calls import cancel_timer, expire, functions, message, remote, timer
 from .context import Context, config, context, emit
 from .errors import CallError, MethodError
@@ -34,5 +36,6 @@ __all__ = [
     "http",
     "message",
     "remote",
+    "socket",
     "timer",
 ]

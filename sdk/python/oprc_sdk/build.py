@@ -14,9 +14,9 @@ from pathlib import Path
 
 _ENTRY = """\
 from app import {names}
-from oprc_sdk.component import world
+from oprc_sdk.component import exports
 
-WitWorld = world({names})
+WitWorld, StoredState = exports({names})
 """
 
 _WIT = """\
@@ -26,6 +26,7 @@ package oprc:sdk;
 world component {
     include local:guest/guest;
     include oprc:odgm/imports@0.1.0;
+    include oprc:odgm/declared-state@0.1.0;
     import wasi:config/store@0.2.0-rc.1;
     import wasi:http/outgoing-handler@0.2.1;
 }

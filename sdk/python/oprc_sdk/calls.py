@@ -1,14 +1,17 @@
 """Calls, messages and timers."""
 
-import typing
+import inspect
+import json
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Any, TypeVar, cast
 
-from .errors import CallError
+from . import json_text
+from .errors import CallError, ValueMismatch
 from .host import imports
-from .state import save_before_effect
-from .values import arguments_to_json, from_json, wit_name
+from .state import note_write, save_before_effect
+from .values import each, from_json, to_json
+from .wit_values import Signature, from_tree, hints_of, letters, to_tree
 
 T = TypeVar("T")
 
@@ -19,22 +22,13 @@ def remote(cls: type[T], id: str) -> T:
     `cls` is the class, or a class of the same name that declares the methods: `remote(Stock, "apple").reserve(3)`. The
     call is committed when its result arrives, also if this method fails later. So make calls last.
     """
-
-    def call(method: str, payload: bytes) -> bytes:
-        save_before_effect()
-        return imports().objects.invoke(imports().types.ObjectRef(cls.__name__, id), method, payload)
-
-    return cast(T, Methods(cls, f"{cls.__name__}/{id}", call))
+    object_ref = imports().types.ObjectRef(cls.__name__, id)
+    return cast(T, _waiting(cls, f"{cls.__name__}/{id}", lambda *call: imports().objects.invoke(object_ref, *call)))
 
 
 def functions(cls: type[T]) -> T:
     """Returns the functions of a class, which run without an object."""
-
-    def call(name: str, payload: bytes) -> bytes:
-        save_before_effect()
-        return imports().objects.call(cls.__name__, name, payload)
-
-    return cast(T, Methods(cls, cls.__name__, call))
+    return cast(T, _waiting(cls, cls.__name__, lambda *call: imports().objects.call(cls.__name__, *call)))
 
 
 def message(cls: type[T], id: str, *, delay: timedelta | None = None, at: datetime | None = None) -> T:
@@ -42,7 +36,7 @@ def message(cls: type[T], id: str, *, delay: timedelta | None = None, at: dateti
 
     For example `message(Stock, "apple", delay=timedelta(minutes=1)).release(3)`. The call returns None at once.
     """
-    return cast(T, Methods(cls, "", _sender(lambda: imports().types.ObjectRef(cls.__name__, id), delay, at)))
+    return cast(T, _sending(cls, cls.__name__, id, delay, at))
 
 
 def timer(instance: T, key: str, *, delay: timedelta | None = None, at: datetime | None = None) -> T:
@@ -50,7 +44,11 @@ def timer(instance: T, key: str, *, delay: timedelta | None = None, at: datetime
 
     It replaces the timer with the same key, if that is not due yet.
     """
-    return cast(T, Methods(type(instance), "", _sender(lambda: imports().context.self(), delay, at, key)))
+    this = imports().context.self()
+    if this is None:
+        raise RuntimeError("a function without an object has no timers")
+    note_write()
+    return cast(T, _sending(type(instance), this.class_, this.id, delay, at, key))
 
 
 def cancel_timer(key: str) -> bool:
@@ -64,61 +62,96 @@ def expire(field: str, after: timedelta | None) -> None:
     The field of an attribute has its name, and that of the entry `apple` of a `FieldMap` named `stock` is `stock/apple`.
     The attribute then has its default again. The time stays if the field is written, or deleted and created again.
     """
+    note_write()
     imports().fields.expire(field, None if after is None else _milliseconds(after))
 
 
 def _milliseconds(time: timedelta) -> int:
-    return round(time.total_seconds() * 1000)
+    return max(0, round(time.total_seconds() * 1000))
 
 
-def _sender(
-    receiver: Callable[[], Any], delay: timedelta | None, at: datetime | None, key: str | None = None
-) -> Callable[[str, bytes], bytes]:
-    def send(method: str, payload: bytes) -> bytes:
+class Call:
+    """Converts the arguments and the outcome of one call, by the signature of the method and its annotations.
+
+    Without `signature`, the values are plain JSON: the class has the generic handler, or is not deployed yet.
+    """
+
+    def __init__(self, method: Any, signature: str | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        self._signature = Signature(signature) if signature else None
+        self._returned = hints_of(method).get("return", Any)
+        #: the name in WIT
+        self.method: str = self._signature.name if self._signature else _wit_name(method.__name__)
+        try:
+            self.payload = self._payload(method, args, kwargs)
+        except ValueMismatch as error:
+            raise error.within(method.__name__) from None
+
+    def _payload(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        # the first parameter is `self`
+        bound = inspect.signature(method).bind_partial(None, *args, **kwargs)
+        bound.apply_defaults()
+        values = [*bound.args[1:]]
+        if self._signature is None:
+            return to_json({_wit_name(name): value for name, value in kwargs.items()} if kwargs and not args else values)
+        params = self._signature.params
+        if len(values) > len(params):
+            raise ValueMismatch(f"expected {len(params)} arguments, found {len(values)}")
+        given = {letters(name): value for name, value in [*zip((name for name, _ in params), values), *bound.kwargs.items()]}
+        return json_text.write(each(params, lambda name, wit: to_tree(wit, given.get(letters(name))), "({})"))
+
+    def result(self, body: bytes, is_json: bool) -> Any:
+        """`is_json` is false if a `list<u8>` arrives as the bytes themselves."""
+        if self._signature is None:
+            return from_json(body, self._returned) if body else None
+        wit = self._signature.ok
+        is_raw = wit and wit.kind == "list" and wit.parts[0].kind == "u8" and not is_json
+        return wit and from_tree(wit, body if is_raw else json_text.parse(body), self._returned)
+
+    def error(self, tree: Any) -> Any:
+        wit = self._signature and self._signature.err
+        return from_tree(wit, tree) if wit else tree
+
+
+def _wit_name(name: str) -> str:
+    """Returns `unit-price` for `unit_price`, and `class` for `class_`."""
+    return name.rstrip("_").replace("_", "-")
+
+
+class Methods:
+    """Passes each call of a method of `cls` to `send`. `signature` returns that of the method with a name."""
+
+    def __init__(self, cls: type, signature: Callable[[str], str | None], send: Callable[[Call], Any]) -> None:
+        self._cls, self._signature, self._send = cls, signature, send
+
+    def __getattr__(self, name: str) -> Callable[..., Any]:
+        method = getattr(self._cls, name)
+        return lambda *args, **kwargs: self._send(Call(method, self._signature(name), args, kwargs))
+
+
+def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes]) -> Methods:
+    def send(call: Call) -> Any:
+        save_before_effect()
+        try:
+            body = invoke(call.method, call.payload)
+        except imports().Err as error:
+            callee, reason = f"{target}.{call.method}", error.value.value
+            if isinstance(reason, str):
+                raise CallError(callee, "function-error", f"the method returned {reason}", call.error(json.loads(reason))) from None
+            raise CallError(callee, reason.code, reason.detail) from None
+        return call.result(body, is_json=False)
+
+    return Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send)
+
+
+def _sending(cls: type, class_name: str, id: str, delay: timedelta | None, at: datetime | None, key: str | None = None) -> Methods:
+    def send(call: Call) -> None:
         messages = imports().messages
         if at is not None:
-            due = messages.Due_At(round(at.timestamp() * 1000))
+            due = messages.Due_At(max(0, round(at.timestamp() * 1000)))
         elif delay is not None:
             due = messages.Due_Delay(_milliseconds(delay))
         else:
             due = messages.Due_Now()
-        messages.send(receiver(), method, payload, messages.Options(due, key))
-        return b""
+        messages.send(imports().types.ObjectRef(class_name, id), call.method, call.payload, messages.Options(due, key))
 
-    return send
-
-
-class Methods:
-    """Passes calls of the methods of `cls` on, with the arguments as JSON."""
-
-    def __init__(self, cls: type, target: str, call: Callable[[str, bytes], bytes]) -> None:
-        self._cls = cls
-        self._target = target
-        self._call = call
-
-    def __getattr__(self, name: str) -> Callable[..., Any]:
-        method = getattr(self._cls, name)
-
-        def call(*args: Any, **kwargs: Any) -> Any:
-            if args and kwargs:
-                raise TypeError(f"{name}: pass all arguments by position, or all by name")
-            payload = {wit_name(key): value for key, value in kwargs.items()} if kwargs else args
-            try:
-                result = self._call(wit_name(name), arguments_to_json(payload))
-            except Exception as error:
-                raise _call_error(f"{self._target}.{name}", error) from None
-            declared = typing.get_type_hints(method).get("return", Any)
-            return from_json(result, declared) if result else None
-
-        return call
-
-
-def _call_error(target: str, error: Exception) -> Exception:
-    """Returns the `CallError` for an error of the interface `objects`, and any other exception as it is."""
-    reason = getattr(error, "value", None)
-    problem = getattr(reason, "value", None)
-    if isinstance(problem, str):
-        return CallError(target, "function-error", f"the method returned {problem}", from_json(problem.encode()))
-    if hasattr(problem, "code"):
-        return CallError(target, problem.code, problem.detail)
-    return error
+    return Methods(cls, lambda name: imports().objects.signature(class_name, name), send)

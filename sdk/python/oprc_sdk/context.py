@@ -50,5 +50,10 @@ def config(name: str) -> str | None:
 
 
 def emit(topic: str, value: Any) -> None:
-    """Publishes an event with this method's changes. The value is sent as JSON."""
-    imports().events.emit(topic, to_json(value))
+    """Publishes an event with this method's changes. `bytes` are sent as they are, any other value as JSON."""
+    if not isinstance(value, bytes | bytearray):
+        imports().events.emit(topic, to_json(value))
+        return
+    # Bytes that happen to be UTF-8 would reach a WebSocket as a text.
+    is_for_socket = topic.partition("/")[0] == "socket"
+    imports().events.emit(topic.replace("socket", "socket-binary", 1) if is_for_socket else topic, bytes(value))

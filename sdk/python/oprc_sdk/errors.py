@@ -25,3 +25,27 @@ class CallError(Exception):
         super().__init__(f"{target}: {detail} ({code})")
         self.code = code
         self.payload = payload
+
+
+class ValueMismatch(TypeError):
+    """A value cannot be stored, read or passed as it is. The message begins with the path to it."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.reason = reason
+        self.path = ""
+
+    def within(self, step: str) -> "ValueMismatch":
+        """Puts a step before the path, such as `.name` or `[2]`."""
+        self.path = step + self.path
+        return self
+
+    def __str__(self) -> str:
+        return f"{self.path}: {self.reason}" if self.path else self.reason
+
+
+def shown(value: Any) -> str:
+    """Describes a value in an error."""
+    if value is None or type(value) in (bool, int, float, str):
+        return f"{value!r:.60}"
+    return f"a value of the type {type(value).__name__}"

@@ -1,6 +1,7 @@
 """Lists with one field for each element."""
 
-from collections.abc import Iterator, Sequence
+import copy
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar, overload
 
 from .field_map import FieldMap
@@ -15,18 +16,12 @@ class FieldList(Sequence[V], Generic[V]):
     """A list with one field for each element, for state that is too large to read in every call.
 
     It has the methods of a `deque`. Adding or removing an element at either end writes two fields, whatever the length.
-    Reading an element returns a copy. In a unit test, the elements are in memory.
+    A change inside an element is stored. In a unit test, the elements are in memory.
     """
 
     def __init__(self) -> None:
         # the key of an element is its position, which never changes and can be negative
-        self._elements: FieldMap[V] = FieldMap()
-        self._bounds: FieldMap[list[int]] = FieldMap()
-
-    def attach(self, name: str, declared: Any, fields: Any) -> None:
-        """Uses the fields of the current object whose keys begin with `name/`."""
-        self._elements.attach(name, declared, fields)
-        self._bounds.attach(name, Any, fields)
+        self._entries: FieldMap[V] = FieldMap()
 
     def __len__(self) -> int:
         return len(self._positions())
@@ -39,30 +34,37 @@ class FieldList(Sequence[V], Generic[V]):
 
     def __getitem__(self, index: int | slice) -> V | list[V]:
         if isinstance(index, slice):
-            return [self._elements[str(position)] for position in self._positions()[index]]
-        return self._elements[self._key(index)]
+            return [self._entries[str(position)] for position in self._positions()[index]]
+        return self._entries[self._key(index)]
 
     def __setitem__(self, index: int, value: V) -> None:
-        self._elements[self._key(index)] = value
+        self._entries[self._key(index)] = value
 
     def __iter__(self) -> Iterator[V]:
         for position in self._positions():
             try:
-                value = self._elements[str(position)]
+                value = self._entries[str(position)]
             except KeyError:
                 continue  # the loop of the caller has removed it
             yield value
 
+    def __copy__(self) -> "FieldList[V]":
+        """The copy is in memory, until it is assigned to an attribute."""
+        return _list_of(self)
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> "FieldList[V]":
+        return _list_of(copy.deepcopy(list(self), memo))
+
     def append(self, value: V) -> None:
         """Adds a last element."""
         positions = self._positions()
-        self._elements[str(positions.stop)] = value
+        self._entries[str(positions.stop)] = value
         self._set_bounds(positions.start, positions.stop + 1)
 
     def appendleft(self, value: V) -> None:
         """Adds a first element."""
         positions = self._positions()
-        self._elements[str(positions.start - 1)] = value
+        self._entries[str(positions.start - 1)] = value
         self._set_bounds(positions.start - 1, positions.stop)
 
     def pop(self) -> V:
@@ -71,7 +73,7 @@ class FieldList(Sequence[V], Generic[V]):
         if not positions:
             raise IndexError("pop from an empty list")
         self._set_bounds(positions.start, positions.stop - 1)
-        return self._elements.pop(str(positions.stop - 1))
+        return self._entries.pop(str(positions.stop - 1))
 
     def popleft(self) -> V:
         """Removes and returns the first element. Raises `IndexError` if the list is empty."""
@@ -79,19 +81,30 @@ class FieldList(Sequence[V], Generic[V]):
         if not positions:
             raise IndexError("pop from an empty list")
         self._set_bounds(positions.start + 1, positions.stop)
-        return self._elements.pop(str(positions.start))
+        return self._entries.pop(str(positions.start))
+
+    def clear(self) -> None:
+        """Removes all elements."""
+        self._entries.clear()
 
     def _positions(self) -> range:
-        return range(*self._bounds.get(_BOUNDS, [0, 0]))
+        return range(*self._entries._read_json(_BOUNDS) or [0, 0])
 
     def _set_bounds(self, start: int, end: int) -> None:
         if start == end:
-            del self._bounds[_BOUNDS]
+            del self._entries[_BOUNDS]
         else:
-            self._bounds[_BOUNDS] = [start, end]
+            self._entries._write_json(_BOUNDS, [start, end])
 
     def _key(self, index: int) -> str:
         positions = self._positions()
         if not -len(positions) <= index < len(positions):
             raise IndexError(f"a list with the length {len(positions)} has no element {index}")
         return str(positions[index])
+
+
+def _list_of(values: Iterable[V]) -> FieldList[V]:
+    elements: FieldList[V] = FieldList()
+    for value in values:
+        elements.append(value)
+    return elements

@@ -1,43 +1,93 @@
 """Maps with one field for each entry."""
 
+import copy
+import json
 from collections.abc import Iterator, MutableMapping
-from types import SimpleNamespace
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
-from .values import from_json, to_json
+from . import json_text
+from .errors import ValueMismatch
+from .values import ANY, Codec
 
 V = TypeVar("V")
 
 _PAGE = 100
+# The bytes of a stored value that an error shows.
+_SHOWN_MAX = 200
+# Values of these types cannot change without an assignment.
+_IMMUTABLE = (type(None), bool, int, float, str, bytes)
+
+
+def text_of(field: str, codec: Codec, value: Any) -> bytes:
+    """Returns the JSON text of a field's value."""
+    try:
+        return json_text.write(codec.encode(value))
+    except ValueMismatch as error:
+        raise error.within(f"cannot store the field {field}") from None
+
+
+def value_of(field: str, codec: Codec, text: bytes) -> Any:
+    """Returns the value of a field's JSON text."""
+    try:
+        return codec.decode(json_text.parse(text))
+    except (ValueMismatch, ValueError) as error:
+        mismatch = error if isinstance(error, ValueMismatch) else ValueMismatch("it is not JSON")
+        mismatch.reason += f"; it has {text[:_SHOWN_MAX].decode(errors='replace')}"
+        raise mismatch.within(f"cannot read the field {field}") from None
+
+
+class _Entry(NamedTuple):
+    #: `_UNREAD` if only the text is known
+    value: Any
+    #: the JSON that the field has for the value; empty if it was never stored
+    text: bytes
+
+
+_UNREAD = object()
 
 
 class FieldMap(MutableMapping[str, V], Generic[V]):
     """A map with one field for each entry, for state that is too large to read in every call.
 
-    Entries are ordered by key. In a unit test, they are in memory.
+    Keys are strings, and entries are ordered by key. A change inside a value is stored, as in `lines[key].count += 1`. In a unit
+    test, the entries are in memory.
     """
 
-    def __init__(self) -> None:
-        self._fields: Any = MemoryFields()
-        self._prefix = ""
-        self._declared: Any = Any
+    # A map begins in memory, and is attached to the fields of an object when it is the value of an attribute. It keeps each value
+    # that it has handed out and that can change, so that `_flush` can store the changes.
 
-    def attach(self, name: str, declared: Any, fields: Any) -> None:
-        """Uses the fields of the current object whose keys begin with `name/`."""
-        self._fields, self._prefix, self._declared = fields, f"{name}/", declared
+    def __init__(self) -> None:
+        self._known: dict[str, _Entry] = {}
+        self._fields: Any = None
+        self._prefix = ""
+        self._codec: Codec = ANY
 
     def __getitem__(self, key: str) -> V:
-        value = self._fields.get(self._prefix + key)
-        if value is None:
+        entry = self._known.get(key)
+        if entry and entry.value is not _UNREAD:
+            return entry.value  # type: ignore[no-any-return]
+        text = self._text(key)
+        if text is None:
             raise KeyError(key)
-        return from_json(value, self._declared)
+        value = value_of(self._field(key), self._codec, text)
+        # Compared with its own text, so that reading alone writes nothing, whatever the stored text looks like.
+        self._keep(key, value, text if isinstance(value, _IMMUTABLE) else text_of(self._field(key), self._codec, value))
+        return value  # type: ignore[no-any-return]
 
     def __setitem__(self, key: str, value: V) -> None:
-        self._fields.set(self._prefix + key, to_json(value))
+        field, text = self._field(key), b""
+        if self._fields:
+            text = text_of(field, self._codec, value)
+            self._fields.set(field, text)
+        self._keep(key, value, text)
 
     def __delitem__(self, key: str) -> None:
-        if not self._fields.delete(self._prefix + key):
+        was_known = self._known.pop(key, None) is not None
+        if not (self._fields.delete(self._field(key)) if self._fields else was_known):
             raise KeyError(key)
+
+    def __contains__(self, key: object) -> bool:
+        return isinstance(key, str) and self._text(key) is not None
 
     def __iter__(self) -> Iterator[str]:
         return self.starting_with("")
@@ -45,8 +95,27 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def __len__(self) -> int:
         return sum(1 for _ in self)
 
+    def __copy__(self) -> "FieldMap[V]":
+        """The copy is in memory, until it is assigned to an attribute."""
+        copied: FieldMap[V] = FieldMap()
+        copied.update(self)
+        return copied
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> "FieldMap[V]":
+        copied: FieldMap[V] = FieldMap()
+        copied.update(copy.deepcopy(dict(self), memo))
+        return copied
+
+    def clear(self) -> None:
+        """Deletes all entries."""
+        for key in self:
+            del self[key]
+
     def starting_with(self, prefix: str) -> Iterator[str]:
         """Returns the keys that begin with `prefix`."""
+        if not self._fields:
+            yield from sorted(key for key in self._known if key.startswith(prefix))
+            return
         after = ""
         while True:
             page = self._fields.list(self._prefix + prefix, after, _PAGE)
@@ -56,26 +125,50 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
                 return
             after = page.items[-1].key
 
+    def _attach(self, fields: Any, prefix: str, codec: Codec) -> None:
+        """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now on."""
+        entries, self._known = self._known, {}
+        self._fields, self._prefix, self._codec = fields, prefix, codec
+        for key, entry in entries.items():
+            if entry.value is _UNREAD:
+                fields.set(prefix + key, entry.text)
+            else:
+                self[key] = entry.value
 
-class MemoryFields:
-    """The interface `fields` in memory."""
+    def _detach(self) -> None:
+        """Moves the entries from their fields into memory."""
+        entries = {key: self._known.get(key) or _Entry(_UNREAD, self._text(key) or b"") for key in self}
+        self.clear()
+        self._known, self._fields = entries, None
 
-    def __init__(self) -> None:
-        self._stored: dict[str, bytes] = {}
+    def _flush(self) -> None:
+        """Stores the changes inside the values that were handed out."""
+        for key, entry in list(self._known.items()):
+            if text_of(self._field(key), self._codec, entry.value) != entry.text:
+                self[key] = entry.value
 
-    def get(self, key: str) -> bytes | None:
-        return self._stored.get(key)
+    def _read_json(self, key: str) -> Any:
+        """Reads an entry that does not have the type of the others."""
+        return json.loads(self._text(key) or b"null")
 
-    def get_many(self, keys: list[str]) -> list[bytes | None]:
-        return [self._stored.get(key) for key in keys]
+    def _write_json(self, key: str, tree: Any) -> None:
+        if self._fields:
+            self._fields.set(self._field(key), json_text.write(tree))
+        else:
+            self._known[key] = _Entry(_UNREAD, json_text.write(tree))
 
-    def set(self, key: str, value: bytes) -> None:
-        self._stored[key] = value
+    def _field(self, key: str) -> str:
+        if not isinstance(key, str):
+            raise ValueMismatch(f"the keys of a FieldMap are strings, not {key!r}").within(self._prefix or "FieldMap")
+        return self._prefix + key
 
-    def delete(self, key: str) -> bool:
-        return self._stored.pop(key, None) is not None
+    def _text(self, key: str) -> bytes | None:
+        if self._fields:
+            return self._fields.get(self._field(key))  # type: ignore[no-any-return]
+        return self._known[key].text if key in self._known else None
 
-    def list(self, prefix: str, after: str, limit: int) -> Any:
-        keys = sorted(key for key in self._stored if key.startswith(prefix) and key > after)
-        items = [SimpleNamespace(key=key, value=self._stored[key]) for key in keys[:limit]]
-        return SimpleNamespace(items=items, more=len(keys) > limit)
+    def _keep(self, key: str, value: Any, text: bytes) -> None:
+        if self._fields and isinstance(value, _IMMUTABLE):
+            self._known.pop(key, None)
+        else:
+            self._known[key] = _Entry(value, text)

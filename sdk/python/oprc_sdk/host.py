@@ -49,6 +49,6 @@ _imports: Any = SimpleNamespace(
     messages=SimpleNamespace(
         send=_none, cancel=lambda _: False, Options=_none, Due_Now=_none, Due_Delay=_none, Due_At=_none
     ),
-    objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, find=_unavailable, Query=_none),
+    objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, find=_unavailable, signature=_none, Query=_none),
     types=SimpleNamespace(ObjectRef=_none),
 )

@@ -4,8 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from .field_map import value_of
 from .host import imports
-from .values import from_json
+from .values import codec_of, from_json
+from .wit_values import hints_of
 
 
 @dataclass
@@ -14,7 +16,7 @@ class FoundObject:
 
     id: str
     version: int
-    #: the requested fields, without those that are missing or have more than 64 KiB
+    #: the requested fields with the types that the class declares, without those that are missing or have more than 64 KiB
     fields: dict[str, Any]
 
 
@@ -43,8 +45,15 @@ def find(
     """
     objects = imports().objects
     page = objects.find(cls.__name__, objects.Query(list(conditions), order, list(fields), after), limit)
-    return Page([_found(item) for item in page.items], page.next)
+    return Page([_found(cls, item) for item in page.items], page.next)
 
 
-def _found(item: Any) -> FoundObject:
-    return FoundObject(item.id, item.version, {key: from_json(value) for key, value in item.fields})
+def _found(cls: type, item: Any) -> FoundObject:
+    hints, declared = hints_of(cls), getattr(cls, "__dataclass_fields__", {})
+
+    def value(key: str, text: bytes) -> Any:
+        if key not in hints:
+            return from_json(text)
+        return value_of(f"{key} of {cls.__name__}/{item.id}", codec_of(hints[key], declared.get(key)), text)
+
+    return FoundObject(item.id, item.version, {key: value(key, text) for key, text in item.fields})

@@ -1,74 +1,233 @@
 """The attributes of a class as fields of its objects."""
 
+import collections
 import dataclasses
+import json
 import typing
 from collections.abc import Callable
 from typing import Any
 
+from .errors import ValueMismatch
 from .field_list import FieldList
-from .field_map import FieldMap
-from .values import from_json, to_json
+from .field_map import FieldMap, text_of, value_of
+from .values import ANY, Codec, codec_of, is_cache, plain
 
-# Stores the changed attributes of the running method.
-_save_running: Callable[[], None] | None = None
+# The host keeps the state version of an object in this field.
+_VERSION_FIELD = "$state-version"
+# The entries of each map and list that are read after an upgrade. All of them could exceed the limits of a turn.
+_CHECKED_ENTRIES = 100
+
+# The state of the running method.
+_running: "ObjectState | None" = None
 
 
-def saving(save: Callable[[], None], method: Callable[[], Any]) -> Any:
-    """Runs `method`, during which `save_before_effect` calls `save`."""
-    global _save_running
-    _save_running = save
+def running_on(state: "ObjectState | None", method: Callable[[], Any]) -> Any:
+    """Runs `method` on `state`, which is None in a function."""
+    global _running
+    _running = state
     try:
         return method()
     finally:
-        _save_running = None
+        _running = None
 
 
 def save_before_effect() -> None:
     """A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails."""
-    if _save_running:
-        _save_running()
+    if _running:
+        _running.save()
 
 
-def load(instance: Any, fields: Any) -> Callable[[], None]:
-    """Sets the attributes of `instance` to the stored values, and returns a function that stores what has changed.
+def note_write() -> None:
+    """The method does something that makes its object exist, such as setting a timer."""
+    if _running:
+        _running.is_written = True
 
-    An attribute without a stored value keeps its default.
-    """
-    hints = typing.get_type_hints(type(instance))
-    names = []
-    for field in dataclasses.fields(instance):
-        value = getattr(instance, field.name)
-        if isinstance(value, FieldList | FieldMap):
-            declared = typing.get_args(hints[field.name])
-            value.attach(field.name, declared[0] if declared else Any, fields)
+
+class StateModel:
+    """A class with the types of its state. Creating it raises `TypeError` if an attribute cannot be stored."""
+
+    def __init__(self, cls: Any) -> None:
+        if not dataclasses.is_dataclass(cls):
+            raise TypeError(f"{cls.__name__} must be a dataclass: write @dataclass above it")
+        self.cls: Any = cls
+        self.version: int = getattr(cls, "STATE_VERSION", 1)
+        self.values: dict[str, Codec] = {}
+        #: `FieldMap` or `FieldList`, and the codec of its values
+        self.collections: dict[str, tuple[type, Codec]] = {}
+        hints = typing.get_type_hints(cls)
+        for field in dataclasses.fields(cls):
+            try:
+                self._add(field, hints[field.name])
+            except ValueMismatch as error:
+                raise error.within(f"{self.cls.__name__}.{field.name}") from None
+        self._check_class(hints)
+        self._notice_assignments()
+
+    def _add(self, field: dataclasses.Field[Any], hint: Any) -> None:
+        kind = typing.get_origin(hint) or hint
+        if field.name == "STATE_VERSION":
+            raise ValueMismatch("it is no state of an object: write it without an annotation, or as a ClassVar")
+        if field.init and field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING:
+            raise ValueMismatch("it needs a default, which a new object begins with")
+        if kind in (FieldMap, FieldList):
+            self.collections[field.name] = (kind, codec_of(typing.get_args(hint)[0]) if typing.get_args(hint) else ANY)
         else:
-            names.append(field.name)
-    for name, stored in zip(names, fields.get_many(names) if names else [], strict=True):
-        if stored is not None:
-            setattr(instance, name, from_json(stored, hints[name]))
-    before = {name: _text(instance, name) for name in names}
+            self.values[field.name] = codec_of(hint, field)
 
-    def save() -> None:
-        _reject_undeclared(instance)
-        for name in names:
-            text = _text(instance, name)
-            if text != before[name]:
-                fields.set(name, text)
-                before[name] = text
+    def _check_class(self, hints: dict[str, Any]) -> None:
+        name = self.cls.__name__
+        if type(self.version) is not int or self.version < 1:
+            raise TypeError(f"{name}.STATE_VERSION must be a whole number from 1")
+        if self.version > 1 and not callable(getattr(self.cls, "upgrade_state", None)):
+            raise TypeError(f"{name} has the state version {self.version}, so it needs the static method upgrade_state")
+        for base in self.cls.__mro__:
+            for attribute, value in vars(base).items():
+                is_mutable = isinstance(value, list | dict | set | bytearray | collections.deque | FieldMap | FieldList)
+                is_instance = dataclasses.is_dataclass(type(value)) and not value.__dataclass_params__.frozen
+                is_constant = attribute.isupper() or attribute.startswith("__") or attribute in hints
+                if (is_mutable or is_instance) and not is_constant:
+                    raise TypeError(f"{name}.{attribute} has no annotation, so it would not be stored; if it is a constant, declare a ClassVar")
 
-    return save
+    def _notice_assignments(self) -> None:
+        """An assignment is a write, also one of the default."""
+        assign = self.cls.__setattr__
+
+        def noticing(instance: Any, name: str, value: Any) -> None:
+            if _running and instance is _running.instance and name in self.values and name not in _running.stored:
+                note_write()
+            assign(instance, name, value)
+
+        self.cls.__setattr__ = noticing
+
+    def schema(self) -> str:
+        """Returns the JSON Schema for `oprc:odgm/stored-state.describe`."""
+        definitions: dict[str, Any] = {}
+        properties = {name: codec.schema(definitions) for name, codec in self.values.items()}
+        for name, (kind, codec) in self.collections.items():
+            properties[f"{name}/*" if kind is FieldMap else f"{name}/#"] = codec.schema(definitions)
+        return json.dumps({"type": "object", "properties": properties, "$defs": definitions})
+
+    def upgrade(self, from_version: int, fields: Any) -> None:
+        """Runs the upgrade hook if it is due, checks that the class can read the result, and stores the defaults of new attributes."""
+        if from_version < self.version:
+            stored: FieldMap[Any] = FieldMap()
+            stored._attach(fields, "", _PlainJson())
+            if self.cls.upgrade_state(from_version, stored) is not None:
+                raise TypeError("upgrade_state changes the state that it gets; it cannot return a value, or be async")
+            stored._flush()
+            self._check_upgraded(fields)
+        state = ObjectState(self, fields)
+        state.is_written = True
+        state.save()
+
+    def _check_upgraded(self, fields: Any) -> None:
+        """The hook runs only once, so what it has forgotten must fail now: a field that nothing reads, or entries of the old type."""
+        after = ""
+        while items := fields.list("", after, 1).items:
+            after = items[0].key
+            if after in self.values or after == _VERSION_FIELD:
+                continue
+            name, slash, _ = after.partition("/")
+            if not slash or name not in self.collections:
+                raise ValueMismatch(f"the class does not declare the field {after}; convert or delete it in upgrade_state")
+            kind, codec = self.collections[name]
+            for item in fields.list(f"{name}/", "", _CHECKED_ENTRIES).items:
+                if kind is FieldMap or item.key != f"{name}/bounds":
+                    value_of(item.key, codec, item.value)
+            after = max(after, f"{name}/\U0010ffff")
 
 
-def _text(instance: Any, name: str) -> bytes:
-    try:
-        return to_json(getattr(instance, name))
-    except (TypeError, ValueError) as error:
-        raise TypeError(f"{type(instance).__name__}.{name} cannot be stored: {error}") from error
+class _PlainJson(Codec):
+    """The values of the upgrade hook. A number with a fraction is a `Decimal`, which keeps its digits."""
+
+    def encode(self, value: Any, depth: int = 0) -> Any:
+        return plain(value)
+
+    def decode(self, tree: Any) -> Any:
+        return tree
 
 
-def _reject_undeclared(instance: Any) -> None:
-    """Fails if a method has set an attribute that would not be stored, such as a misspelled one."""
-    declared = {field.name for field in dataclasses.fields(instance)}
-    for name in getattr(instance, "__dict__", {}):
-        if name not in declared and not name.startswith("_") and not hasattr(type(instance), name):
-            raise AttributeError(f"{type(instance).__name__} declares no attribute {name}")
+class _NotingFields:
+    """The interface `fields`, which tells a state about writes."""
+
+    def __init__(self, fields: Any, state: "ObjectState") -> None:
+        self._fields, self._state = fields, state
+        self.get, self.list = fields.get, fields.list
+
+    def set(self, key: str, value: bytes) -> None:
+        self._fields.set(key, value)
+        self._state.is_written = True
+
+    def delete(self, key: str) -> bool:
+        existed: bool = self._fields.delete(key)
+        self._state.is_written |= existed
+        return existed
+
+
+def _entries_of(collection: Any) -> FieldMap[Any]:
+    return collection._entries if isinstance(collection, FieldList) else collection  # type: ignore[no-any-return]
+
+
+class ObjectState:
+    """An instance of a class with the stored values of an object. An attribute without a stored value keeps its default."""
+
+    def __init__(self, model: StateModel, fields: Any) -> None:
+        self._model = model
+        self._fields = _NotingFields(fields, self)
+        self.instance = model.cls()
+        self.is_written = False
+        #: the attributes whose fields have their whole value
+        self.stored: set[str] = set()
+        #: the JSON of each attribute when it was loaded or saved last
+        self._texts: dict[str, bytes] = {}
+        self._attached = {name: getattr(self.instance, name) for name in model.collections}
+        for name, (kind, codec) in model.collections.items():
+            if not isinstance(self._attached[name], kind) or self._attached[name]:
+                raise ValueMismatch(f"it must begin as an empty {kind.__name__}; add its entries in a method").within(name)
+            _entries_of(self._attached[name])._attach(self._fields, f"{name}/", codec)
+        names = list(model.values)
+        for name, text in zip(names, fields.get_many(names) if names else [], strict=True):
+            if text is not None:
+                object.__setattr__(self.instance, name, value_of(name, model.values[name], text))
+            self._texts[name] = self._text(name)
+            # A longer text has the defaults of new members.
+            if text is not None and len(self._texts[name]) <= len(text):
+                self.stored.add(name)
+
+    def save(self) -> None:
+        """Stores what has changed. Once the method has written anything, it also stores the defaults, so that queries find them."""
+        self._reject_undeclared()
+        self._save_collections()
+        texts = {name: self._text(name) for name in self._texts}
+        if not self.is_written and texts == self._texts:
+            return
+        for name, text in texts.items():
+            if name not in self.stored or text != self._texts[name]:
+                self._fields.set(name, text)
+        self._texts, self.stored = texts, set(texts)
+
+    def _text(self, name: str) -> bytes:
+        return text_of(name, self._model.values[name], getattr(self.instance, name))
+
+    def _reject_undeclared(self) -> None:
+        model = self._model
+        for name in getattr(self.instance, "__dict__", ()):
+            if name not in model.values and name not in model.collections and not is_cache(model.cls, name):
+                reason = f"{model.cls.__name__} does not declare it with an annotation, such as `{name}: int = 0`"
+                raise ValueMismatch(reason).within(f"cannot store the attribute {name}")
+
+    def _save_collections(self) -> None:
+        current = {name: getattr(self.instance, name) for name in self._attached}
+        replaced = [name for name in current if current[name] is not self._attached[name]]
+        for name in replaced:
+            kind = self._model.collections[name][0]
+            if not isinstance(current[name], kind) or sum(other is current[name] for other in current.values()) > 1:
+                raise ValueMismatch(f"it must be a {kind.__name__} that no other attribute has").within(f"cannot store {name}")
+        # All leave their fields first, because one may move to those of another: `self.archive = self.basket`.
+        for name in replaced:
+            _entries_of(self._attached[name])._detach()
+        for name in replaced:
+            _entries_of(current[name])._attach(self._fields, f"{name}/", self._model.collections[name][1])
+        self._attached = current
+        for collection in current.values():
+            _entries_of(collection)._flush()

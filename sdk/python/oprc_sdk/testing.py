@@ -15,8 +15,9 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Self, TypeVar, cast
 
-from .calls import Methods
+from .calls import Call, Methods
 from .errors import CallError
+from .wit_values import letters
 
 T = TypeVar("T")
 
@@ -48,6 +49,7 @@ class TestServer:
             self.close()
             raise RuntimeError("oprc test-server did not start; its messages say why")
         ready = json.loads(line)
+        self._signatures: dict[str, dict[str, str]] = {}
         self.url: str = ready["url"]
         self._control_url: str = ready["control"]
 
@@ -98,41 +100,48 @@ class TestServer:
         self._process.wait()
 
     def _control(self, path: str, body: dict[str, Any]) -> None:
-        status, result = _post(f"{self._control_url}/{path}", json.dumps(body).encode(), {})
+        status, result = _request(f"{self._control_url}/{path}", json.dumps(body).encode(), {})
         if status != 200:
             raise RuntimeError(f"{path}: {result.decode()}")
 
     def _methods(self, cls: type[T], target: str, path: str) -> T:
-        def call(method: str, payload: bytes) -> bytes:
-            return self._call(target + method, f"{self.url}/api/v1/classes/{path}/{method}", payload)
+        def send(call: Call) -> Any:
+            status, body = self._send(target + call.method, f"{path}/{call.method}", call.payload)
+            if status < 300:
+                return call.result(body, is_json=True)
+            problem = json.loads(body)
+            error = problem.get("error")
+            raise CallError(target + call.method, problem["code"], problem["detail"], None if error is None else call.error(error))
 
-        return cast(T, Methods(cls, target, call))
+        return cast(T, Methods(cls, lambda name: self._signature(cls.__name__, name), send))
 
-    def _call(self, target: str, url: str, payload: bytes) -> bytes:
-        """Sends a call until the server can run it. The idempotency key makes it take effect once."""
+    def _signature(self, class_name: str, name: str) -> str | None:
+        if class_name not in self._signatures:
+            methods = json.loads(self._send(class_name, class_name, None)[1]).get("methods", [])
+            self._signatures[class_name] = {letters(method["name"]): method["signature"] for method in methods}
+        return self._signatures[class_name].get(letters(name))
+
+    def _send(self, target: str, path: str, payload: bytes | None) -> tuple[int, bytes]:
+        """Sends a call, or without `payload` a GET, until the server can answer it. The idempotency key makes a call take effect once."""
         headers = {"Accept": "application/json", "Idempotency-Key": str(uuid.uuid4())}
         end = time.monotonic() + _RETRY_TIME
         while True:
             try:
-                status, body = _post(url, payload, headers)
+                status, body = _request(f"{self.url}/api/v1/classes/{path}", payload, headers)
                 if status != _UNAVAILABLE or time.monotonic() >= end:
-                    break
+                    return status, body
             except (OSError, http.client.HTTPException) as error:
                 if time.monotonic() >= end:
                     raise RuntimeError(f"{target}: the test server does not respond") from error
             time.sleep(_RETRY_PAUSE)
-        if status < 300:
-            return body
-        problem = json.loads(body)
-        raise CallError(target, problem["code"], problem["detail"], problem.get("error"))
 
 
-def _post(url: str, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
+def _request(url: str, body: bytes | None, headers: dict[str, str]) -> tuple[int, bytes]:
     """Sends JSON, never through a proxy. Returns the status and the body of the response."""
     parts = urllib.parse.urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc)
     try:
-        connection.request("POST", parts.path, body, {"Content-Type": "application/json", **headers})
+        connection.request("GET" if body is None else "POST", parts.path, body, {"Content-Type": "application/json", **headers})
         response = connection.getresponse()
         return response.status, response.read()
     finally:

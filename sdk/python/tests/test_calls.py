@@ -38,6 +38,9 @@ class HostError(Exception):
         self.value = value
 
 
+SIGNATURES = {"take_all": "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"}
+
+
 def tagged(name: str) -> Any:
     return lambda *values: (name, *values)
 
@@ -68,7 +71,10 @@ class CallsTest(unittest.TestCase):
                     Due_At=tagged("at"),
                     Due_Delay=tagged("delay"),
                 ),
-                objects=SimpleNamespace(invoke=record, call=record, find=record, Query=tagged("query")),
+                objects=SimpleNamespace(
+                    invoke=record, call=record, find=record, Query=tagged("query"), signature=lambda _, name: SIGNATURES.get(name)
+                ),
+                Err=HostError,
                 types=SimpleNamespace(ObjectRef=lambda name, id: f"{name}/{id}"),
             )
         )
@@ -80,10 +86,16 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(
             self.calls,
             [
-                ("Stock/apple", "take-all", b'[{"unit-price": 4}, 2]'),
-                ("Stock", "take-all", b'{"line": {"unit-price": 4}, "count": 2}'),
+                ("Stock/apple", "take-all", b'[{"unit-price":4},2]'),
+                ("Stock", "take-all", b'[{"unit-price":4},2]'),
             ],
         )
+
+    def test_argument_out_of_range_is_rejected(self) -> None:
+        for price in (-1, 2**64, 0.5, True):
+            with self.assertRaisesRegex(TypeError, r"take_all\(line\).unit-price: expected u64"):
+                remote(Stock, "apple").take_all(Line(price), 2)  # type: ignore[arg-type]
+        self.assertEqual(self.calls, [])
 
     def test_found_objects_have_their_fields(self) -> None:
         found = SimpleNamespace(id="o", version=3, fields=[("due", b"5")], omitted=[])

@@ -2,8 +2,9 @@ import unittest
 from dataclasses import dataclass, field
 
 from oprc_sdk import FieldList
-from oprc_sdk.field_map import MemoryFields
-from oprc_sdk.state import load
+from oprc_sdk.state import ObjectState, StateModel
+
+from .memory_fields import MemoryFields
 
 
 @dataclass
@@ -20,11 +21,10 @@ class Worker:
 class FieldListTest(unittest.TestCase):
     def setUp(self) -> None:
         self.fields = MemoryFields()
-        self.worker = Worker()
-        load(self.worker, self.fields)
+        self.worker = ObjectState(StateModel(Worker), self.fields).instance
 
     def stored(self) -> list[str]:
-        return [f"{item.key}={item.value.decode()}" for item in self.fields.list("", "", 100).items]
+        return [f"{key}={text}" for key, text in self.fields.texts().items()]
 
     # The SDKs for Rust and TypeScript have the same test.
     def test_list_has_the_layout_of_all_languages(self) -> None:

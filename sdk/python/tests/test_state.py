@@ -1,11 +1,16 @@
+import copy
 import unittest
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
+from decimal import Decimal
+from typing import Any
 from unittest.mock import patch
 
-from oprc_sdk import FieldMap, remote
-from oprc_sdk.field_map import MemoryFields
-from oprc_sdk.state import load, saving
+from oprc_sdk import FieldList, FieldMap, remote
+from oprc_sdk.state import ObjectState, StateModel, running_on
+
+from .memory_fields import MemoryFields
 
 
 @dataclass
@@ -17,108 +22,143 @@ class Line:
 @dataclass
 class Cart:
     owner: str = ""
-    total: int = 0
     lines: list[Line] = field(default_factory=list)
-    sizes: dict[int, tuple[int, ...]] = field(default_factory=dict)
     stock: FieldMap[Line] = field(default_factory=FieldMap)
+    basket: FieldList[str] = field(default_factory=FieldList)
+    archive: FieldList[str] = field(default_factory=FieldList)
 
 
 class Wallet:
-    def deposit(self) -> None: ...
+    def deposit(self) -> str: ...
 
 
-class RecordingFields(MemoryFields):
-    def __init__(self) -> None:
-        super().__init__()
-        self.written: list[str] = []
-
-    def set(self, key: str, value: bytes) -> None:
-        self.written.append(key)
-        super().set(key, value)
+MODEL = StateModel(Cart)
+INITIAL = {"lines": "[]", "owner": '""'}
 
 
 class StateTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.fields = RecordingFields()
+        self.fields = MemoryFields()
+
+    def call(self, method: Callable[[Cart], Any]) -> Any:
+        state = ObjectState(MODEL, self.fields)
+        result = running_on(state, lambda: method(state.instance))
+        state.save()
+        return result
 
     def change(self, **values: object) -> None:
-        cart = Cart()
-        save = load(cart, self.fields)
-        for name, value in values.items():
-            setattr(cart, name, value)
-        save()
+        self.call(lambda cart: [setattr(cart, name, value) for name, value in values.items()])
 
-    def loaded(self) -> Cart:
-        cart = Cart()
-        load(cart, self.fields)
-        return cart
+    def test_first_write_stores_the_defaults_and_reading_stores_nothing(self) -> None:
+        self.assertEqual(self.call(lambda cart: cart.owner), "")
+        self.assertEqual(self.fields.texts(), {})
+        self.change(owner="")
+        self.assertEqual(self.fields.texts(), INITIAL)
+
+    def test_later_only_changes_are_written(self) -> None:
+        self.change(owner="ann")
+        self.fields.written.clear()
+        self.change(owner="ann")
+        self.call(lambda cart: cart.lines.append(Line(6, "ä")))
+        self.assertEqual(self.fields.written, ["lines"])
+        self.assertEqual(self.fields.texts()["lines"], '[{"unit_price":6,"note":"ä"}]')
 
     def test_changes_are_stored_before_a_call_and_again_after_it(self) -> None:
-        cart = Cart()
-        save = load(cart, self.fields)
-        cart.owner = "bob"
-        with patch("oprc_sdk.calls.imports", side_effect=ConnectionError), self.assertRaises(ConnectionError):
-            saving(save, remote(Wallet, "bob").deposit)
-        self.assertEqual(self.loaded().owner, "bob")
-        cart.owner = ""
-        save()
-        self.assertEqual(self.loaded().owner, "")
+        def lend(cart: Cart) -> None:
+            cart.owner = "bob"
+            with patch("oprc_sdk.calls.imports") as imports:
+                imports().objects.signature.return_value = None
+                imports().objects.invoke.side_effect = lambda *_: self.fields.get("owner")
+                self.assertEqual(remote(Wallet, "bob").deposit(), "bob")
+            cart.owner = ""
 
-    def test_values_come_back_with_their_types(self) -> None:
-        self.change(total=2**70, lines=[Line(5), Line(6, "ä")], sizes={3: (1, 2)})
-        cart = self.loaded()
-        self.assertEqual(cart.total, 2**70)
-        self.assertEqual(cart.lines, [Line(5), Line(6, "ä")])
-        self.assertEqual(cart.sizes, {3: (1, 2)})
-        self.assertEqual(self.fields.get("total"), str(2**70).encode())
-        self.assertEqual(self.fields.get("lines"), '[{"unit_price":5,"note":null},{"unit_price":6,"note":"ä"}]'.encode())
+        self.call(lend)
+        self.assertEqual(self.fields.texts(), INITIAL)
 
-    def test_only_changes_are_written(self) -> None:
-        self.change(owner="ann")
-        self.assertEqual(self.fields.written, ["owner"])
-        self.change(owner="ann")
-        self.assertEqual(self.fields.written, ["owner"])
+    def test_new_members_get_their_defaults(self) -> None:
+        self.fields.set("lines", b'[{"unit_price":5}]')
+        self.assertEqual(self.call(lambda cart: cart.lines), [Line(5)])
 
-    def test_changes_inside_a_list_are_written(self) -> None:
-        cart = self.loaded()
-        save = load(cart, self.fields)
-        cart.lines.append(Line(1))
-        save()
-        self.assertEqual(self.loaded().lines, [Line(1)])
-
-    def test_new_and_removed_attributes_of_stored_values(self) -> None:
-        self.fields.set("lines", b'[{"unit_price":5,"removed":1}]')
-        self.assertEqual(self.loaded().lines, [Line(5)])
-
-    def test_values_without_json_form_are_rejected(self) -> None:
-        for value in [datetime.now(), b"bytes", {1, 2}, float("nan")]:
-            with self.assertRaisesRegex(TypeError, "Cart.owner cannot be stored"):
-                self.change(owner=value)
+    def test_value_of_another_type_is_rejected_with_its_path(self) -> None:
+        for value in [datetime.now(), b"bytes", {1, 2}, float("nan"), True, "1"]:
+            with self.assertRaisesRegex(TypeError, r"cannot store the field lines\[0\].unit_price: expected integer"):
+                self.change(lines=[Line(value)])  # type: ignore[arg-type]
         self.assertEqual(self.fields.written, [])
+        self.fields.set("lines", b'[{"price":5}]')
+        with self.assertRaisesRegex(TypeError, r'cannot read the field lines\[0\].unit_price: .*it has \[{"price":5}\]'):
+            self.call(lambda cart: None)
 
     def test_undeclared_attribute_is_rejected(self) -> None:
-        with self.assertRaisesRegex(AttributeError, "ownr"):
-            self.change(ownr="ann")
-        self.change(_cache=1)
+        for name in ("ownr", "_cache"):
+            with self.assertRaisesRegex(TypeError, f"cannot store the attribute {name}"):
+                self.change(**{name: "ann"})
         self.assertEqual(self.fields.written, [])
 
+    def test_class_that_cannot_be_stored_is_rejected(self) -> None:
+        with self.assertRaisesRegex(TypeError, "Room.wallet: values of the type Wallet cannot be stored"):
+            StateModel(make_dataclass("Room", [("wallet", Wallet | None, None)]))
+        with self.assertRaisesRegex(TypeError, "Room.names has no annotation"):
+            StateModel(make_dataclass("Room", [], namespace={"names": []}))
+
     def test_map_has_one_field_for_each_entry(self) -> None:
-        cart = self.loaded()
-        cart.stock["apple"] = Line(5)
         self.fields.set("stock2", b"1")
-        self.assertEqual(self.fields.get("stock/apple"), b'{"unit_price":5,"note":null}')
-        self.assertEqual(dict(self.loaded().stock), {"apple": Line(5)})
-        del cart.stock["apple"]
-        self.assertNotIn("apple", cart.stock)
-        with self.assertRaises(KeyError):
-            del cart.stock["apple"]
+        self.call(lambda cart: cart.stock.update(apple=Line(5)))
+        self.assertEqual(self.fields.texts(), {**INITIAL, "stock/apple": '{"unit_price":5,"note":null}', "stock2": "1"})
+        self.assertEqual(self.call(lambda cart: dict(cart.stock)), {"apple": Line(5)})
+        self.call(lambda cart: cart.stock.pop("apple"))
+        self.assertRaises(KeyError, self.call, lambda cart: cart.stock.__delitem__("apple"))
+
+    def test_change_inside_an_entry_is_stored_unless_the_entry_is_deleted(self) -> None:
+        def raise_prices(cart: Cart) -> None:
+            cart.stock["apple"].unit_price += 1
+            for line in cart.stock.values():
+                line.unit_price *= 10
+            del cart.stock["pear"]
+
+        self.call(lambda cart: cart.stock.update(apple=Line(1), pear=Line(1)))
+        self.call(raise_prices)
+        self.assertEqual(self.call(lambda cart: dict(cart.stock)), {"apple": Line(20)})
+
+    def test_assigned_collection_replaces_the_stored_one(self) -> None:
+        def check_out(cart: Cart) -> None:
+            cart.archive, cart.basket = cart.basket, FieldList()
+
+        self.call(lambda cart: [cart.basket.append("tea"), cart.archive.append("old"), cart.archive.append("older")])
+        self.call(check_out)
+        self.assertEqual(self.fields.texts(), {**INITIAL, "archive/0": '"tea"', "archive/bounds": "[0,1]"})
+
+    def test_copy_of_a_collection_is_stored(self) -> None:
+        self.call(lambda cart: [cart.basket.append("tea"), cart.stock.update(apple=Line(1))])
+        for duplicate in (copy.copy, copy.deepcopy):
+            self.call(lambda cart: setattr(cart, "archive", duplicate(cart.basket)))
+            self.call(lambda cart: setattr(cart, "stock", duplicate(cart.stock)))
+            self.assertEqual(self.call(lambda cart: [*cart.basket, *cart.archive, *cart.stock]), ["tea", "tea", "apple"])
+
+    def test_upgrade_hook_gets_exact_numbers(self) -> None:
+        def upgrade_state(_: int, state: FieldMap[Any]) -> None:
+            self.assertEqual(state["price"], Decimal("19.99"))
+            state["cents"] = int(state.pop("price") * 100)
+
+        namespace = {"STATE_VERSION": 2, "upgrade_state": staticmethod(upgrade_state)}
+        self.fields.set("price", b"19.99")
+        StateModel(make_dataclass("Item", [("cents", int, 0)], namespace=namespace)).upgrade(1, self.fields)
+        self.assertEqual(self.fields.texts(), {"cents": "1999"})
+
+    def test_upgrade_fails_if_its_hook_has_forgotten_something(self) -> None:
+        namespace = {"STATE_VERSION": 2, "upgrade_state": staticmethod(lambda *_: None)}
+        model = StateModel(make_dataclass("Cart2", [], bases=(Cart,), namespace=namespace))
+        self.call(lambda cart: [cart.basket.append("tea"), cart.stock.update(apple=Line(1))])
+        model.upgrade(1, self.fields)
+        for key, error in [("total", "does not declare the field total"), ("stock/pear", "cannot read the field stock/pear")]:
+            self.fields.set(key, b"9")
+            self.assertRaisesRegex(TypeError, error, model.upgrade, 1, self.fields)
+            self.fields.delete(key)
 
     def test_map_lists_several_pages(self) -> None:
-        entries: FieldMap[int] = FieldMap()
-        for index in range(250):
-            entries[f"k{index:03}"] = index
-        self.assertEqual(len(entries), 250)
-        self.assertEqual(list(entries.starting_with("k24")), [f"k24{digit}" for digit in range(10)])
+        stock = self.call(lambda cart: cart.stock)
+        stock.update({f"k{index:03}": Line(index) for index in range(250)})
+        self.assertEqual(len(stock), 250)
+        self.assertEqual(list(stock.starting_with("k24")), [f"k24{digit}" for digit in range(10)])
 
 
 if __name__ == "__main__":

@@ -24,6 +24,10 @@ class Handler(BaseHTTPRequestHandler):
     requests: list[tuple[str, str | None, str]] = []
     responses: list[tuple[int, str] | None] = []
 
+    def do_GET(self) -> None:
+        method = {"name": "take-all", "signature": "take-all: func(count: u32, note: string) -> u32"}
+        self.respond(200, json.dumps({"methods": [method]}))
+
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"])).decode()
         self.requests.append((self.path, self.headers["Idempotency-Key"], body))
@@ -31,7 +35,9 @@ class Handler(BaseHTTPRequestHandler):
         if response is None:
             self.close_connection = True
             return
-        status, text = response
+        self.respond(*response)
+
+    def respond(self, status: int, text: str) -> None:
         self.send_response(status)
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()
@@ -65,7 +71,7 @@ class TestingTest(unittest.TestCase):
         first, *others = Handler.requests
         self.assertEqual(others, [first, first])
         path, key, body = first
-        self.assertEqual((path, body), ("/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all", '[5, "x"]'))
+        self.assertEqual((path, body), ("/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all", '[5,"x"]'))
         self.assertTrue(key)
 
     def test_objects_are_new_by_default(self) -> None:

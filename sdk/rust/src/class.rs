@@ -23,7 +23,8 @@ use crate::object::{self, CallError, Due, Object};
 /// ```
 ///
 /// The signatures are those of the class's trait `Guest`. Declare only the methods that you call. Arguments and results
-/// travel as JSON, so a record needs `#[serde(rename_all = "kebab-case")]`. A `list<u8>` is not supported.
+/// travel as JSON, so a record, variant or enum needs `#[serde(rename_all = "kebab-case")]`, and a `list<u8>` is
+/// [`Bytes`](crate::Bytes).
 ///
 /// In a test with a server, `Stock(server.object("Stock"))` has the same methods.
 #[macro_export]
@@ -253,10 +254,14 @@ mod tests {
     #[test]
     fn error_of_another_type_is_a_problem() {
         let failed = Err::<(), _>(CallError::Method("3".to_owned()));
-        let Err(CallError::<bool>::Problem { code, detail }) = with_typed_error("pay", failed) else {
+        let Err(CallError::<bool>::Problem { code, detail }) = with_typed_error("pay", failed)
+        else {
             panic!("3 is no bool");
         };
         assert_eq!(code, "function-error");
-        assert!(detail.starts_with("the error of pay is no bool"), "{detail}");
+        assert!(
+            detail.starts_with("the error of pay is no bool"),
+            "{detail}"
+        );
     }
 }

@@ -12,7 +12,7 @@ use crate::storage;
 ///
 /// A stored value that is not a `T` ends the call with an error that names the field.
 pub struct Field<T> {
-    key: &'static str,
+    pub(crate) key: &'static str,
     value: PhantomData<fn() -> T>,
 }
 
@@ -38,9 +38,9 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
         storage::get(self.key).map(|json| storage::from_json(self.key, &json))
     }
 
-    /// Sets the value.
+    /// Sets the value. One that would not come back as it is, such as NaN, ends the call with an error that names the field.
     pub fn set(&self, value: &T) {
-        storage::set(self.key, &storage::to_json(self.key, value));
+        storage::store(self.key, value);
     }
 
     /// Deletes the field. Returns whether it existed.

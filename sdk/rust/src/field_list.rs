@@ -14,7 +14,7 @@ const BOUNDS: &str = "bounds";
 /// writes two fields, whatever the length.
 pub struct FieldList<T> {
     /// The key of an element is its position, which never changes and can be negative.
-    elements: FieldMap<T>,
+    pub(crate) elements: FieldMap<T>,
     bounds: FieldMap<[i64; 2]>,
 }
 
@@ -76,6 +76,11 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
     /// Removes and returns the first element; none if the list is empty.
     pub fn pop_front(&self) -> Option<T> {
         self.pop(Range::next)
+    }
+
+    /// Removes all elements.
+    pub fn clear(&self) {
+        self.elements.clear();
     }
 
     /// Returns the elements from the first to the last. It reads each one when it gets there, and skips removed ones.

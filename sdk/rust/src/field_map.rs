@@ -12,7 +12,7 @@ const PAGE: u32 = 100;
 
 /// A map with one field for each entry: the entry `apple` of the map `stock` is the field `stock/apple`.
 pub struct FieldMap<T> {
-    name: &'static str,
+    pub(crate) name: &'static str,
     value: PhantomData<fn() -> T>,
 }
 
@@ -33,13 +33,28 @@ impl<T: Serialize + DeserializeOwned> FieldMap<T> {
 
     /// Sets the value of an entry.
     pub fn insert(&self, key: &str, value: &T) {
-        let field = self.field(key);
-        storage::set(&field, &storage::to_json(&field, value));
+        storage::store(&self.field(key), value);
     }
 
     /// Deletes an entry. Returns whether it existed.
     pub fn remove(&self, key: &str) -> bool {
         storage::delete(&self.field(key))
+    }
+
+    /// Deletes all entries.
+    pub fn clear(&self) {
+        let prefix = self.field("");
+        let mut after = String::new();
+        loop {
+            let page = storage::list(&prefix, &after, PAGE);
+            for entry in page.items {
+                storage::delete(&entry.key);
+                after = entry.key;
+            }
+            if !page.more {
+                return;
+            }
+        }
     }
 
     /// Sets the time after which an entry is deleted, like [`Field::expire`](crate::Field::expire).

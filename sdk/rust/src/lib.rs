@@ -15,7 +15,8 @@
 //! }
 //! ```
 //!
-//! Values are stored as JSON.
+//! Values are stored as JSON. One that would not come back as it is, such as NaN, ends the call. With [`state!`], deployments
+//! check that new code can read what is stored.
 //!
 //! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test has an empty object
 //! of its own. Messages, timers and events have no effect. Calls of other objects panic, and so do HTTP requests and
@@ -27,19 +28,25 @@ mod bindings {
     wit_bindgen::generate!({ path: "wit", world: "imports", generate_all });
 }
 
+mod bytes;
 mod class;
 mod config;
 mod field;
 mod field_list;
 mod field_map;
 pub mod http;
+mod json;
 mod object;
 mod query;
+pub mod socket;
+#[doc(hidden)]
+pub mod state;
 mod storage;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
 
 pub use bindings::oprc::odgm::context;
+pub use bytes::Bytes;
 pub use class::{
     Class, Functions, Message, Target, Timer, functions, message, remote, timer, wit_name,
 };
@@ -62,8 +69,19 @@ const IS_COMPONENT: bool = cfg!(target_family = "wasm");
 /// # Panics
 /// If the value has no JSON form. This ends the call.
 pub fn emit(topic: &str, value: &impl Serialize) {
-    let payload = storage::to_json(topic, value);
+    emit_bytes(topic, &storage::to_json(topic, value));
+}
+
+fn emit_bytes(topic: &str, payload: &[u8]) {
     if IS_COMPONENT {
-        bindings::oprc::odgm::events::emit(topic, &payload);
+        bindings::oprc::odgm::events::emit(topic, payload);
     }
+}
+
+/// Ends the call. Unlike that of a panic, the message reaches the caller.
+fn abort(message: &str) -> ! {
+    if IS_COMPONENT {
+        context::abort(message);
+    }
+    panic!("{message}")
 }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::bindings::oprc::odgm::messages::{self, Options};
 use crate::bindings::oprc::odgm::objects;
 use crate::bindings::oprc::odgm::types::ObjectRef;
-use crate::{IS_COMPONENT, context, storage};
+use crate::{Bytes, IS_COMPONENT, context, storage};
 
 /// An object, by its class and id.
 #[derive(Debug, Clone)]
@@ -86,7 +86,7 @@ impl Object {
         method: &str,
         arguments: impl Serialize,
     ) -> Result<R, CallError> {
-        call(method, &arguments, |payload| {
+        call(&self.0.class, method, &arguments, |payload| {
             objects::invoke(&self.0, method, payload)
         })
     }
@@ -133,12 +133,13 @@ pub(crate) fn call_function<R: DeserializeOwned>(
     function: &str,
     arguments: &impl Serialize,
 ) -> Result<R, CallError> {
-    call(function, arguments, |payload| {
+    call(class, function, arguments, |payload| {
         objects::call(class, function, payload)
     })
 }
 
 fn call<R: DeserializeOwned>(
+    class: &str,
     method: &str,
     arguments: &impl Serialize,
     invoke: impl FnOnce(&[u8]) -> Result<Vec<u8>, objects::Error>,
@@ -154,7 +155,19 @@ fn call<R: DeserializeOwned>(
             detail: problem.detail,
         },
     })?;
+    if objects::signature(class, method).is_some_and(|signature| returns_bytes(&signature)) {
+        return parse_result(method, &storage::to_json(method, &Bytes(json)));
+    }
     parse_result(method, &json)
+}
+
+/// Whether the result of a method with this signature arrives as bytes, and not as JSON.
+fn returns_bytes(signature: &str) -> bool {
+    let (_, result) = signature.split_once(" -> ").unwrap_or_default();
+    result
+        .strip_prefix("result<")
+        .unwrap_or(result)
+        .starts_with("list<u8>")
 }
 
 /// Parses the result of a call. It does not panic: the called class chooses the result, and a panic would drop the writes of a
@@ -166,7 +179,11 @@ pub(crate) fn parse_result<R: DeserializeOwned>(method: &str, json: &[u8]) -> Re
 }
 
 /// Parses the `part` of a method's answer, its result or its error. The error describes the difference.
-pub(crate) fn parse<T: DeserializeOwned>(part: &str, method: &str, json: &[u8]) -> Result<T, String> {
+pub(crate) fn parse<T: DeserializeOwned>(
+    part: &str,
+    method: &str,
+    json: &[u8],
+) -> Result<T, String> {
     serde_json::from_slice(json).map_err(|error| {
         let (expected, error) = (std::any::type_name::<T>(), error.to_string());
         format!("the {part} of {method} is no {expected}: {error:.PARSE_ERROR_CHARS_MAX$}")
@@ -214,7 +231,13 @@ mod tests {
         assert_eq!(parse_result("reset", b""), Ok(()));
         let long_text = format!("{:?}", "x".repeat(100_000));
         let deep = "[".repeat(100_000);
-        for json in [&b""[..], b"256", b"\xff", long_text.as_bytes(), deep.as_bytes()] {
+        for json in [
+            &b""[..],
+            b"256",
+            b"\xff",
+            long_text.as_bytes(),
+            deep.as_bytes(),
+        ] {
             let Err(CallError::UnexpectedResult(detail)) = parse_result::<u8>("count", json) else {
                 panic!("{json:?} is no u8");
             };

@@ -107,7 +107,8 @@ impl FoundObject {
     /// # Panics
     /// If the value is not a `T`. This ends the call. For a class of another team, use [`Self::field_bytes`].
     pub fn field<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
-        self.field_bytes(key).map(|json| storage::from_json(key, json))
+        self.field_bytes(key)
+            .map(|json| storage::from_json(key, json))
     }
 
     /// Like [`Self::field`], but returns the stored bytes. They need not be JSON.

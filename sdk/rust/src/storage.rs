@@ -1,27 +1,45 @@
 //! Fields as JSON: those of the current object in a component, and a map for each thread in unit tests.
 
+use std::any::type_name;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::{abort, json};
 
 #[cfg(target_family = "wasm")]
 pub(crate) use crate::bindings::oprc::odgm::fields::{delete, expire, get, list, set};
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use memory::{delete, expire, get, list, set};
 
-/// A panic ends the call: the caller gets an error, and nothing is stored.
+/// The bytes of a stored value that an error shows.
+const SHOWN_BYTES_MAX: usize = 200;
+
+/// Reads the value of a field. One of another type ends the call.
 pub(crate) fn from_json<T: DeserializeOwned>(key: &str, json: &[u8]) -> T {
     serde_json::from_slice(json).unwrap_or_else(|error| {
-        panic!(
-            "the field {key} is no {}: {error}",
-            std::any::type_name::<T>()
-        )
+        let shown = String::from_utf8_lossy(&json[..json.len().min(SHOWN_BYTES_MAX)]);
+        abort(&format!(
+            "the field {key} is no {}: {error}; it has {shown}",
+            type_name::<T>()
+        ))
     })
 }
 
-pub(crate) fn to_json(key: &str, value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).unwrap_or_else(|error| panic!("{key} has no JSON form: {error}"))
+/// Writes arguments or an event. A value that JSON would change ends the call.
+pub(crate) fn to_json(name: &str, value: &impl Serialize) -> Vec<u8> {
+    json::exact(value).unwrap_or_else(|error| abort(&format!("{name} has no JSON form: {error}")))
+}
+
+/// Sets a field. A value that could not be read again ends the call: it is nested too deeply, or its `Serialize` and `Deserialize`
+/// do not agree.
+pub(crate) fn store<T: Serialize + DeserializeOwned>(key: &str, value: &T) {
+    let readable = |json: Vec<u8>| serde_json::from_slice::<T>(&json).map(|_| json);
+    match json::exact(value).and_then(readable) {
+        Ok(json) => set(key, &json),
+        Err(error) => abort(&format!("the field {key} cannot be stored: {error}")),
+    }
 }
 
 pub(crate) fn milliseconds(time: Duration) -> u64 {

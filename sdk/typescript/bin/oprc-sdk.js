@@ -12,6 +12,9 @@ import { componentize } from "componentize-qjs";
 import { rolldown } from "rolldown";
 import { transformSync } from "rolldown/utils";
 
+import { stateSchema } from "./state_schema.js";
+import { withTypesInInterface } from "./world_types.js";
+
 const SDK_WIT = fileURLToPath(new URL("../wit", import.meta.url));
 
 /** Writes the declarations, and returns that of the world. */
@@ -26,9 +29,16 @@ async function writeTypes() {
   for (const [name, text] of Object.entries(files)) {
     const path = join("types", name);
     mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, text);
+    writeFileSync(path, withPlainArrays(Buffer.from(text).toString()));
   }
   return Buffer.from(files["world.d.ts"]).toString();
+}
+
+/** The generated types have a typed array for each list of numbers, but a method gets one only for a `list<u8>`. */
+function withPlainArrays(declaration) {
+  return declaration
+    .replace(/\bBig(Int|Uint)64Array\b/g, "Array<bigint>")
+    .replace(/\b(Int8|(Int|Uint)(16|32)|Float(32|64))Array\b/g, "Array<number>");
 }
 
 /** Names of the functions that the world exports, in camel case. */
@@ -39,15 +49,27 @@ function exportedFunctions(declaration) {
 }
 
 /** The module that the component consists of: it connects the methods of the class to the exports of the world. */
-function entry(source, names) {
+function entry(source, names, schema) {
   return [
-    'import { exported } from "oprc-sdk/component";',
+    'import { connect } from "oprc-sdk/component";',
     `import Class from ${JSON.stringify(resolve(source))};`,
+    `const { method, state } = connect(Class, JSON.parse(${JSON.stringify(JSON.stringify(schema))}));`,
     // reserved words such as `delete` can be names of exports, but not of variables
-    ...names.map((name, index) => `const export${index} = exported(Class, "${name}");`),
-    `export { ${names.map((name, index) => `export${index} as ${name}`).join(", ")} };`,
+    ...names.map((name, index) => `const export${index} = method("${name}");`),
+    `export { state as storedState, ${names.map((name, index) => `export${index} as ${name}`).join(", ")} };`,
   ].join("\n");
 }
+
+/** Makes the classes of stored values known to the SDK. Their modules need not export them. */
+const registering = (classes) => ({
+  name: "register-classes",
+  transform(code, id) {
+    const declared = classes.filter(({ file }) => resolve(file) === id);
+    if (declared.length === 0) return null;
+    const assignments = declared.map(({ name, variable }) => `oprcClasses$[${JSON.stringify(name)}] = ${variable};`);
+    return [code, ';import { classes as oprcClasses$ } from "oprc-sdk/component";', ...assignments].join("\n");
+  },
+});
 
 /** Turns the `async` functions of a module into generators, which use the promises of the SDK: see src/promise.js. */
 const withoutAsync = {
@@ -62,7 +84,7 @@ const withoutAsync = {
   },
 };
 
-async function bundle(code) {
+async function bundle(code, classes) {
   const name = resolve("component.js");
   const build = await rolldown({
     input: name,
@@ -71,6 +93,7 @@ async function bundle(code) {
     resolve: { mainFields: ["module", "main"] },
     plugins: [
       { name: "entry", resolveId: (id) => (id === name ? id : null), load: (id) => (id === name ? code : null) },
+      registering(classes),
       withoutAsync,
     ],
   });
@@ -93,13 +116,18 @@ function assembleWit(folder) {
     const file = join(SDK_WIT, `${name}.wit`);
     if (!hasPackage(file)) cpSync(file, join(packages, `oprc-sdk-${name}.wit`));
   }
-  cpSync("wit", join(packages, "guest"), { recursive: true, filter: (path) => path !== join("wit", "deps") });
+  mkdirSync(join(packages, "guest"), { recursive: true });
+  for (const name of readdirSync("wit").filter((name) => name.endsWith(".wit"))) {
+    writeFileSync(join(packages, "guest", name), withTypesInInterface(readFileSync(join("wit", name), "utf8")));
+  }
   cpSync(join("wit", "deps"), packages, { recursive: true });
   cpSync(join(SDK_WIT, "component.wit"), join(folder, "component.wit"));
 }
 
 async function build(source, component) {
-  const jsSource = await bundle(entry(source, exportedFunctions(await writeTypes())));
+  const names = exportedFunctions(await writeTypes());
+  const { schema, classes } = stateSchema(source);
+  const jsSource = await bundle(entry(source, names, schema), classes);
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(witPath);

@@ -9,14 +9,24 @@ import * as httpTypes from "wasi:http/types@0.2.12";
 
 import "./globals.js";
 import { setHost } from "./host.js";
-import { run } from "./run.js";
+import { run, upgrade } from "./run.js";
+import { StateModel } from "./state.js";
 
 setHost({ config, context, events, fields, httpHandler, httpTypes, messages, objects });
 
-/** Returns the function that the component exports for a method of `Class`. */
-export function exported(Class, name) {
-  if (typeof Class?.prototype?.[name] !== "function") {
-    throw new TypeError(`the world exports ${name}, but the class has no such method`);
-  }
-  return (...args) => run(Class, name, args);
+/** The classes of stored values, by their names in the schema. The build adds each one where it is declared. */
+export const classes = {};
+
+/** Returns the exports of the component for a class: `method` makes that of a method, and `state` is `oprc:odgm/stored-state`. */
+export function connect(Class, schema) {
+  const model = new StateModel(Class, schema, classes);
+  return {
+    method(name) {
+      if (typeof Class.prototype[name] !== "function") {
+        throw new TypeError(`the world exports ${name}, but the class has no such method`);
+      }
+      return (...args) => run(model, name, args);
+    },
+    state: { describe: () => model.describe(), upgrade: (from) => upgrade(model, from) },
+  };
 }

@@ -1,5 +1,6 @@
+import { named } from "./errors.js";
 import { host } from "./host.js";
-import { toBytes } from "./json.js";
+import { plain, stringify, toBytes } from "./json.js";
 
 export const context = {
   get self() {
@@ -27,5 +28,21 @@ export function config(name) {
 }
 
 export function emit(topic, value) {
-  host("events").emit(topic, toBytes(JSON.stringify(value)));
+  if (!(value instanceof Uint8Array)) {
+    return host("events").emit(topic, toBytes(stringify(named(`the event ${topic}`, () => plain(value)))));
+  }
+  // Bytes that happen to be UTF-8 would reach a WebSocket as a text.
+  host("events").emit(topic.replace(/^socket(?=\/|$)/, "socket-binary"), value);
 }
+
+function sendMessage(topic, data) {
+  if (typeof data === "string") host("events").emit(topic, toBytes(data));
+  else if (data instanceof Uint8Array) emit(topic, data);
+  else throw new TypeError("a message to a WebSocket is a string or a Uint8Array; `emit` sends other values as JSON");
+}
+
+export const socket = {
+  send: (connection, data) => sendMessage(`socket/${connection}`, data),
+  broadcast: (data) => sendMessage("socket", data),
+  close: (connection, reason = "") => emit(`socket-close/${connection}`, reason),
+};

@@ -7,9 +7,9 @@ const BOUNDS = "bounds";
 export class FieldList {
   #entries = new FieldMap();
 
-  /** Uses the fields of the current object whose keys begin with `name/`. */
-  static attach(list, name, fields) {
-    FieldMap.attach(list.#entries, name, fields);
+  /** The map with the fields of a list. */
+  static entriesOf(list) {
+    return list.#entries;
   }
 
   get length() {
@@ -55,23 +55,27 @@ export class FieldList {
     return this.#take(start);
   }
 
+  clear() {
+    this.#entries.clear();
+  }
+
   *[Symbol.iterator]() {
     const [start, end] = this.#bounds();
     for (let position = start; position < end; position++) {
       const value = this.#entries.get(position);
       // the loop of the caller may have removed it
-      if (value !== undefined) yield value;
+      if (value !== undefined || this.#entries.has(position)) yield value;
     }
   }
 
   #bounds() {
-    return this.#entries.get(BOUNDS) ?? [0, 0];
+    return FieldMap.readJson(this.#entries, BOUNDS) ?? [0, 0];
   }
 
   /** Returns the new length. */
   #setBounds(start, end) {
     if (start === end) this.#entries.delete(BOUNDS);
-    else this.#entries.set(BOUNDS, [start, end]);
+    else FieldMap.writeJson(this.#entries, BOUNDS, [start, end]);
     return end - start;
   }
 

@@ -15,7 +15,7 @@ let imports = {
   events: { emit() {} },
   fields: { expire() {} },
   messages: { send() {}, cancel: () => false },
-  objects: { invoke: unavailable, call: unavailable, find: unavailable },
+  objects: { invoke: unavailable, call: unavailable, find: unavailable, signature: () => undefined },
 };
 
 function unavailable() {

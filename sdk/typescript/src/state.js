@@ -1,58 +1,227 @@
+// The properties of a class as the fields of its objects.
+import { ValueError } from "./errors.js";
 import { FieldList } from "./field_list.js";
-import { FieldMap } from "./field_map.js";
-import { storedText, toBytes, toText } from "./json.js";
+import { FieldMap, textOf, valueOf } from "./field_map.js";
+import { plain, stringify, toBytes, toText } from "./json.js";
+import { ANY, Codec } from "./values.js";
 
-/** Stores the changed properties of the running method. */
-let saveRunning;
+/** The host keeps the state version of an object in this field. */
+const VERSION_FIELD = "$state-version";
+/** The entries of each map and list that are read after an upgrade. All of them could exceed the limits of a turn. */
+const CHECKED_ENTRIES = 100;
+const LAST_CHARACTER = "\u{10ffff}";
 
-/** Runs `method`, during which {@link saveBeforeEffect} calls `save`. */
-export function saving(save, method) {
-  saveRunning = save;
+/** The state of the running method. */
+let running;
+
+/** Runs `method` on `state`, which is undefined in a function. */
+export function runningOn(state, method) {
+  running = state;
   try {
     return method();
   } finally {
-    saveRunning = undefined;
+    running = undefined;
   }
 }
 
 /** A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails. */
-export const saveBeforeEffect = () => saveRunning?.();
+export const saveBeforeEffect = () => running?.save();
 
-/**
- * Sets the properties of `instance` to the stored values. Its own values are the defaults, and their types decide how a
- * field is read. Returns a function that stores what has changed.
- */
-export function load(instance, fields) {
-  const names = [];
-  for (const [name, value] of Object.entries(instance)) {
-    if (value instanceof FieldMap) FieldMap.attach(value, name, fields);
-    else if (value instanceof FieldList) FieldList.attach(value, name, fields);
-    else names.push(name);
-  }
-  const defaults = new Map(names.map((name) => [name, instance[name]]));
-  const stored = names.length > 0 ? fields.getMany(names) : [];
-  names.forEach((name, index) => {
-    if (stored[index]) instance[name] = parse(toText(stored[index]), defaults.get(name));
-  });
-  const before = new Map(names.map((name) => [name, text(name, instance[name], defaults.get(name))]));
-  // a misspelled property would not be stored
-  Object.preventExtensions(instance);
+/** The method does something that makes its object exist, such as setting a timer. */
+export const noteWrite = () => running?.noteWrite();
 
-  return function save() {
-    for (const name of names) {
-      const now = text(name, instance[name], defaults.get(name));
-      if (now === before.get(name)) continue;
-      if (now === undefined) fields.delete(name);
-      else fields.set(name, toBytes(now));
-      before.set(name, now);
+/** A class with the schema of its state. */
+export class StateModel {
+  constructor(Class, schema, classes) {
+    this.Class = Class;
+    this.schema = schema;
+    this.version = Class.stateVersion ?? 1;
+    this.codec = new Codec(schema.$defs, classes);
+    if (!Number.isInteger(this.version) || this.version < 1) throw new TypeError("static stateVersion must be a whole number from 1");
+    if (this.version > 1 && typeof Class.upgradeState !== "function") {
+      throw new TypeError(`the class has the state version ${this.version}, so it needs static upgradeState(from, state)`);
     }
-  };
+  }
+
+  /** Converts the values of the entry of the schema with this name. */
+  typeOf(name) {
+    const schema = Object.hasOwn(this.schema.properties, name) ? this.schema.properties[name] : ANY;
+    return { encode: (value) => this.codec.encode(schema, value), decode: (json, initial) => this.codec.decode(schema, json, initial) };
+  }
+
+  /** The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees which new members have one. */
+  describe() {
+    const instance = orUndefined(() => new this.Class());
+    const tagged = this.codec.withTags(this.schema);
+    const properties = Object.entries(tagged.properties).map(([name, schema]) => {
+      const initial = orUndefined(() => this.typeOf(name).encode(instance[name]));
+      return [name, typeof initial === "object" && initial !== null ? { ...schema, default: initial } : schema];
+    });
+    return { version: this.version, schema: stringify({ ...tagged, properties: Object.fromEntries(properties) }) };
+  }
+
+  /** Runs the upgrade hook if it is due, checks that the class can read the result, and stores the initial values of new properties. */
+  upgrade(from, fields) {
+    if (from < this.version) {
+      const stored = new StoredState();
+      FieldMap.attach(stored, counting(fields), "", { encode: plain, decode: (json) => json });
+      if (typeof this.Class.upgradeState(from, stored)?.then === "function") throw new ValueError("upgradeState cannot be async");
+      FieldMap.flush(stored);
+      this.#checkUpgraded(fields);
+    }
+    const state = new ObjectState(this, fields);
+    state.noteWrite();
+    state.save();
+  }
+
+  /** The hook runs only once, so what it has forgotten must fail now: a field that nothing reads, or entries of the old type. */
+  #checkUpgraded(fields) {
+    const declares = (name) => Object.hasOwn(this.schema.properties, name);
+    let after = "";
+    for (let first; (first = fields.list("", after, 1).items[0]); ) {
+      after = first.key;
+      if (declares(after) || after === VERSION_FIELD) continue;
+      const prefix = after.slice(0, after.indexOf("/") + 1);
+      const name = [`${prefix}*`, `${prefix}#`].find(declares);
+      if (!name) throw new ValueError(`the class does not declare the field ${after}; convert or delete it in upgradeState`);
+      for (const { key, value } of fields.list(prefix, "", CHECKED_ENTRIES).items) {
+        if (name.endsWith("*") || key !== `${prefix}bounds`) valueOf(key, this.typeOf(name), toText(value));
+      }
+      if (!after.startsWith(prefix + LAST_CHARACTER)) after = prefix + LAST_CHARACTER;
+    }
+  }
 }
 
-const parse = (stored, initial) => (typeof initial === "bigint" ? BigInt(stored) : JSON.parse(stored));
+/** The fields in the upgrade hook. A field that was missing remains so if the hook copies it. */
+class StoredState extends FieldMap {
+  set(key, value) {
+    if (value !== undefined) return super.set(key, value);
+    this.delete(key);
+    return this;
+  }
+}
 
-function text(name, value, initial) {
-  if (typeof value !== "bigint") return storedText(name, value);
-  if (typeof initial === "bigint") return value.toString();
-  throw new TypeError(`${name}: a property for a bigint needs an initial value such as 0n`);
+/** An initial value can need an object, as `context.self` does. A deployment has none. */
+function orUndefined(compute) {
+  try {
+    return compute();
+  } catch {
+    return undefined;
+  }
+}
+
+/** The interface `fields`, with the number of its `writes`. */
+function counting(fields) {
+  const counted = {
+    writes: 0,
+    get: fields.get,
+    list: fields.list,
+    set(key, value) {
+      fields.set(key, value);
+      counted.writes++;
+    },
+    delete(key) {
+      const existed = fields.delete(key);
+      if (existed) counted.writes++;
+      return existed;
+    },
+  };
+  return counted;
+}
+
+const entriesOf = (collection) => (collection instanceof FieldList ? FieldList.entriesOf(collection) : collection);
+
+/** An instance of a class with the stored values of an object. */
+export class ObjectState {
+  #fields;
+  /** `{ name, type, text, isStored }`: `text` is the JSON of the value when it was loaded or saved last. */
+  #values = [];
+  /** `{ name, type, attached }` for each `FieldMap` and `FieldList`. */
+  #collections = [];
+  #isWritten = false;
+
+  constructor(model, fields) {
+    const instance = new model.Class();
+    this.instance = instance;
+    this.#fields = counting(fields);
+    const declared = Object.keys(model.schema.properties).filter((name) => !name.includes("/"));
+    for (const name of new Set([...declared, ...Object.keys(instance)])) {
+      const value = instance[name];
+      if (value instanceof FieldMap) this.#addCollection(name, model.typeOf(`${name}/*`));
+      else if (value instanceof FieldList) this.#addCollection(name, model.typeOf(`${name}/#`));
+      // A method that is written as an arrow function. Another one would not be stored.
+      else if (typeof value === "function") Object.defineProperty(instance, name, { writable: false });
+      else this.#values.push({ name, type: model.typeOf(name) });
+    }
+    const stored = this.#values.length > 0 ? fields.getMany(this.#values.map(({ name }) => name)) : [];
+    this.#values.forEach((slot, index) => (stored[index] ? this.#load(slot, toText(stored[index])) : this.#watch(slot)));
+    // a misspelled property would not be stored
+    Object.preventExtensions(instance);
+  }
+
+  noteWrite() {
+    this.#isWritten = true;
+  }
+
+  /** Stores what has changed. Once the method has written anything, it also stores the initial values, so that queries find them. */
+  save() {
+    this.#saveCollections();
+    const texts = this.#values.map((slot) => this.#text(slot));
+    this.#isWritten ||= this.#fields.writes > 0 || this.#values.some((slot, index) => texts[index] !== slot.text);
+    if (!this.#isWritten) return;
+    this.#values.forEach((slot, index) => {
+      if (texts[index] === undefined || (slot.isStored && texts[index] === slot.text)) return;
+      this.#fields.set(slot.name, toBytes(texts[index]));
+      Object.assign(slot, { text: texts[index], isStored: true });
+    });
+  }
+
+  #load(slot, text) {
+    const value = valueOf(slot.name, slot.type, text, this.instance[slot.name]);
+    this.instance[slot.name] = value;
+    slot.text = textOf(slot.name, slot.type, value);
+    // A longer text has the initial values of new members.
+    slot.isStored = slot.text.length <= text.length;
+  }
+
+  /** Notices an assignment to a property without a field, also one of its initial value. */
+  #watch(slot) {
+    let value = this.instance[slot.name];
+    const set = (assigned) => {
+      value = assigned;
+      this.noteWrite();
+    };
+    Object.defineProperty(this.instance, slot.name, { get: () => value, set, enumerable: true, configurable: true });
+    slot.text = this.#text(slot);
+  }
+
+  /** Undefined for a property that has never had a value. */
+  #text({ name, type, text }) {
+    const value = this.instance[name];
+    return value === undefined && text === undefined ? undefined : textOf(name, type, value);
+  }
+
+  #addCollection(name, type) {
+    const attached = this.instance[name];
+    if (!entriesOf(attached).keys().next().done) throw new ValueError(`${name} must begin empty; add its entries in a method`);
+    FieldMap.attach(entriesOf(attached), this.#fields, `${name}/`, type);
+    this.#collections.push({ name, type, attached });
+  }
+
+  #saveCollections() {
+    const replaced = this.#collections.filter(({ name, attached }) => this.instance[name] !== attached);
+    for (const { name, attached } of replaced) {
+      const assigned = this.instance[name];
+      if (assigned?.constructor !== attached.constructor) throw new ValueError(`cannot store ${name}: it must remain a map or list of fields`);
+      const twin = this.#collections.find((other) => other.name !== name && this.instance[other.name] === assigned);
+      if (twin) throw new ValueError(`cannot store ${name}: it is the same collection as ${twin.name}; copy the entries`);
+    }
+    // All leave their fields first, because one may move to those of another: `this.archive = this.basket`.
+    for (const { attached } of replaced) FieldMap.detach(entriesOf(attached));
+    for (const slot of replaced) {
+      slot.attached = this.instance[slot.name];
+      FieldMap.attach(entriesOf(slot.attached), this.#fields, `${slot.name}/`, slot.type);
+    }
+    for (const { attached } of this.#collections) FieldMap.flush(entriesOf(attached));
+  }
 }

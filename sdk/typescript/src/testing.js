@@ -3,9 +3,9 @@ import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { methods } from "./calls.js";
+import { Call, methods } from "./calls.js";
 import { CallError } from "./errors.js";
-import { parseResult } from "./json.js";
+import { parse } from "./json.js";
 
 /** Time for which a call is repeated while the server starts again. */
 const RETRY_MS = 30_000;
@@ -18,6 +18,7 @@ let shared;
 export class TestServer {
   #process;
   #control;
+  #described = new Map();
 
   static shared() {
     shared ??= TestServer.start(".");
@@ -45,12 +46,11 @@ export class TestServer {
   }
 
   object(className, id = randomUUID()) {
-    const path = `${className}/objects/${encodeURIComponent(id)}/invoke`;
-    return methods((method, payload) => this.#call(`${className}/${id}.${method}`, `${path}/${method}`, payload));
+    return this.#methods(className, `${className}/${id}`, `${className}/objects/${encodeURIComponent(id)}/invoke`);
   }
 
   functions(className) {
-    return methods((name, payload) => this.#call(`${className}.${name}`, `${className}/functions/${name}`, payload));
+    return this.#methods(className, className, `${className}/functions`);
   }
 
   advance(ms) {
@@ -84,26 +84,38 @@ export class TestServer {
     await response.arrayBuffer();
   }
 
-  /** Sends a call until the server can run it. The idempotency key makes it take effect once. */
-  async #call(target, path, body) {
+  #methods(className, target, path) {
+    return methods(async (name, args) => {
+      const call = new Call(name, await this.#signature(className, name), args);
+      const callee = `${target}.${call.method}`;
+      const { isOk, text } = await this.#send(callee, `${path}/${call.method}`, call.payload);
+      if (isOk) return call.result(text);
+      const { code, detail, error } = parse(text);
+      throw new CallError(callee, code, detail, error === undefined ? undefined : call.error(error));
+    });
+  }
+
+  /** The signature of a method in WIT; undefined if the class has none of this name. */
+  async #signature(className, name) {
+    // one request for each class, so that calls leave in the order in which they were made
+    if (!this.#described.has(className)) this.#described.set(className, this.#send(className, className));
+    const { methods = [] } = JSON.parse((await this.#described.get(className)).text);
+    return methods.find((method) => method.name.replaceAll("-", "").toLowerCase() === name.toLowerCase())?.signature;
+  }
+
+  /** Sends a call, or without `body` a GET, until the server can answer it. The idempotency key makes a call take effect once. */
+  async #send(target, path, body) {
     const headers = { Accept: "application/json", "Content-Type": "application/json", "Idempotency-Key": randomUUID() };
     const end = Date.now() + RETRY_MS;
     for (;;) {
       try {
-        const response = await fetch(`${this.url}/api/v1/classes/${path}`, { method: "POST", headers, body });
+        const response = await fetch(`${this.url}/api/v1/classes/${path}`, body ? { method: "POST", headers, body } : {});
         const text = await response.text();
-        if (response.status !== UNAVAILABLE || Date.now() >= end) return resultOf(target, response.ok, text);
+        if (response.status !== UNAVAILABLE || Date.now() >= end) return { isOk: response.ok, text };
       } catch (error) {
-        if (error instanceof CallError) throw error;
         if (Date.now() >= end) throw new Error(`${target}: the test server does not respond`, { cause: error });
       }
       await sleep(RETRY_PAUSE_MS);
     }
   }
-}
-
-function resultOf(target, isOk, text) {
-  const result = text === "" ? undefined : parseResult(text);
-  if (isOk) return result;
-  throw new CallError(target, result.code, result.detail, result.error);
 }

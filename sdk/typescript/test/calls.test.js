@@ -7,6 +7,7 @@ import { toBytes, toText } from "../src/json.js";
 
 let calls;
 let answer;
+let signature;
 
 beforeEach(() => {
   calls = [];
@@ -15,20 +16,44 @@ beforeEach(() => {
     return answer();
   };
   answer = () => toBytes("");
+  signature = undefined;
   setHost({
     context: { self: () => ({ class: "Order", id: "7" }) },
     events: { emit: record("emit") },
     fields: { expire: record("expire") },
     messages: { send: record("send"), cancel: record("cancel") },
-    objects: { invoke: record("invoke"), call: record("call"), find: record("find") },
+    objects: { invoke: record("invoke"), call: record("call"), find: record("find"), signature: () => signature },
   });
 });
 
-test("names and 64-bit integers are converted", () => {
-  answer = () => toBytes('{"unit-price":12345678901234567890,"left":3,"name":"1234567890123456789","ratio":0.12345678901234567}');
-  const result = remote("Stock", "apple").takeAll({ unitPrice: 5n, note: undefined }, [1]);
-  assert.deepEqual(result, { unitPrice: 12345678901234567890n, left: 3, name: "1234567890123456789", ratio: 0.12345678901234567 });
-  assert.deepEqual(calls, [["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unit-price":"5"},[1]]']]);
+test("arguments and results are converted by the signature", () => {
+  signature = "take-all: func(line: record { unit-price: u64, note: option<string> }, data: list<u8>) -> tuple<u64, variant { gone, left(u64) }>";
+  answer = () => toBytes('[12345678901234567890,{"left":3}]');
+  const result = remote("Stock", "apple").takeAll({ unitPrice: 5n, note: undefined }, new Uint8Array([1]));
+  assert.deepEqual(result, [12345678901234567890n, { tag: "left", val: 3n }]);
+  assert.deepEqual(calls, [["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unit-price":5,"note":null},"AQ=="]']]);
+});
+
+test("each integer type ends at its range", () => {
+  for (const bits of [8n, 16n, 32n, 64n]) {
+    for (const [kind, min] of [["u", 0n], ["s", -(2n ** (bits - 1n))]]) {
+      signature = `put: func(count: ${kind}${bits})`;
+      const max = min + 2n ** bits - 1n;
+      for (const count of [min, max]) {
+        remote("Stock", "apple").put(count);
+        assert.equal(calls.pop()[3], `[${count}]`);
+      }
+      for (const count of [min - 1n, max + 1n, 0.5, "1"]) assert.throws(() => remote("Stock", "apple").put(count), /put\(count\): expected/);
+    }
+  }
+  assert.deepEqual(calls, []);
+});
+
+test("without a signature, values are plain JSON", () => {
+  answer = () => toBytes('{"unit-price":12345678901234567890,"name":"1234567890123456789","ratio":0.12345678901234567}');
+  const result = remote("Stock", "apple").takeAll({ unitPrice: 5n, note: undefined });
+  assert.deepEqual(result, { "unit-price": 12345678901234567890n, name: "1234567890123456789", ratio: 0.12345678901234567 });
+  assert.deepEqual(calls, [["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unitPrice":5}]']]);
 });
 
 test("strings in results are unchanged", () => {
@@ -55,12 +80,14 @@ test("errors of a call have a code", () => {
   const thrown = (payload) => () => {
     throw Object.assign(new Error("host"), { payload });
   };
+  signature = "take: func(count: u32) -> result<_, record { too-many: u32 }>";
   answer = thrown({ tag: "failed", val: '{"too-many":3}' });
   assert.throws(
     () => remote("Stock", "apple").take(3),
     (error) => error instanceof CallError && error.code === "function-error" && error.payload.tooMany === 3,
   );
   answer = thrown({ tag: "problem", val: { code: "not-found", detail: "no such class" } });
+  signature = undefined;
   assert.throws(() => functions("Prices").get(), /Prices.get: no such class \(not-found\)/);
 });
 

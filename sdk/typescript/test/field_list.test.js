@@ -1,17 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { memoryFields } from "../src/field_map.js";
 import { FieldList } from "../src/index.js";
-import { toText } from "../src/json.js";
-import { load } from "../src/state.js";
+import { ObjectState, StateModel } from "../src/state.js";
+import { memoryFields } from "./memory_fields.js";
+
+class Worker {
+  queue = new FieldList();
+}
+
+const storedList = (fields) => new ObjectState(new StateModel(Worker, { properties: { "queue/#": { type: "string" } } }), fields).instance.queue;
 
 // The SDKs for Rust and Python have the same test.
 test("a list has the layout of all languages", () => {
   const fields = memoryFields();
-  const stored = () => fields.list("", "", 100).items.map(({ key, value }) => `${key}=${toText(value)}`);
-  const queue = new FieldList();
-  load({ queue }, fields);
+  const stored = () => Object.entries(fields.texts()).map((entry) => entry.join("="));
+  const queue = storedList(fields);
   assert.deepEqual([queue.push("b"), queue.unshift("a")], [1, 2]);
   assert.deepEqual(stored(), ['queue/-1="a"', 'queue/0="b"', "queue/bounds=[-1,1]"]);
   assert.deepEqual([queue.pop(), queue.shift(), queue.pop(), queue.shift()], ["b", "a", undefined, undefined]);
@@ -28,7 +32,7 @@ test("indexes begin at the first element, and negative ones at the end", () => {
 });
 
 test("a value that cannot be stored leaves the list unchanged", () => {
-  const list = new FieldList();
+  const list = storedList(memoryFields());
   assert.throws(() => list.push(new Date()), TypeError);
   assert.throws(() => list.unshift(undefined), TypeError);
   assert.equal(list.length, 0);

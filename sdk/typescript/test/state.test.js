@@ -1,141 +1,203 @@
 import assert from "node:assert/strict";
-import { beforeEach, test } from "node:test";
+import { beforeEach, mock, test } from "node:test";
 
-import { FieldMap, MethodError, remote } from "../src/index.js";
-import { memoryFields } from "../src/field_map.js";
 import { setHost } from "../src/host.js";
-import { toBytes, toText } from "../src/json.js";
+import { FieldList, FieldMap, MethodError, remote } from "../src/index.js";
+import { toBytes } from "../src/json.js";
 import { QueuedPromise } from "../src/promise.js";
 import { run } from "../src/run.js";
+import { StateModel } from "../src/state.js";
+import { memoryFields } from "./memory_fields.js";
 
 class Cart {
   owner = "";
-  total = 0n;
-  lines = [];
-  note;
+  voucher = "WELCOME";
+  options = { volume: 5 };
   stock = new FieldMap();
+  basket = new FieldList();
+  archive = new FieldList();
 
-  add(sku, price) {
-    this.lines.push({ sku });
-    this.total += price;
-    this.stock.set(sku, 1);
-    return this.total;
-  }
-  lend() {
-    this.owner = "bob";
-    remote("Wallet", "bob").deposit();
-    this.owner = "";
-  }
-  fail() {
-    this.owner = "bob";
-    throw new MethodError({ tag: "closed" });
-  }
-  set(name, value) {
-    this[name] = value;
-  }
-  read(name) {
-    return this[name];
-  }
-  later(owner) {
-    return QueuedPromise.resolve().then(() => {
-      this.owner = owner;
-      if (owner === "") throw new MethodError({ tag: "empty" });
-      return 1;
-    });
+  /** Runs the code of a test as a method. */
+  method() {
+    return body(this);
   }
 }
 
+const TEXT = { type: "string" };
+const NUMBER = { type: "number" };
+const record = (properties) => ({ type: "object", properties, required: Object.keys(properties) });
+const SCHEMA = {
+  properties: {
+    owner: TEXT,
+    voucher: { anyOf: [TEXT, { type: "null", format: "undefined" }] },
+    options: record({ volume: NUMBER }),
+    "stock/*": record({ count: NUMBER }),
+    "basket/#": TEXT,
+    "archive/#": TEXT,
+  },
+};
+const INITIAL = { options: '{"volume":5}', owner: '""', voucher: '"WELCOME"' };
+
 let fields;
-let writes;
 let self;
-const call = (method, ...args) => run(Cart, method, args);
-const stored = (key) => fields.get(key) && toText(fields.get(key));
+let body;
+
+function call(code, result = "") {
+  const abort = (message) => assert.fail(message);
+  const invoke = () => (fields.written.push("call"), new Uint8Array());
+  setHost({ fields, context: { self: () => self, signature: () => `method: func()${result}`, abort }, objects: { invoke, signature() {} } });
+  let returned;
+  body = (cart) => (returned = code(cart));
+  const checked = run(new StateModel(Cart, SCHEMA), "method", []);
+  return result ? checked : returned;
+}
+
+mock.method(console, "error", () => {});
 
 beforeEach(() => {
-  const memory = memoryFields();
-  writes = [];
-  fields = { ...memory, set: (key, value) => (writes.push(key), memory.set(key, value)) };
+  fields = memoryFields();
   self = { class: "Cart", id: "a" };
-  setHost({ fields, context: { self: () => self } });
 });
 
-test("changed properties are stored as JSON", () => {
-  assert.equal(call("add", "apple", 2n ** 60n), 2n ** 60n);
-  assert.equal(call("add", "pear", 1n), 2n ** 60n + 1n);
-  assert.equal(stored("total"), "1152921504606846977");
-  assert.equal(stored("lines"), '[{"sku":"apple"},{"sku":"pear"}]');
-  assert.equal(stored("stock/apple"), "1");
-  assert.equal(stored("owner"), undefined);
+test("the first write stores the initial values, and reading stores nothing", () => {
+  assert.equal(call((cart) => cart.voucher), "WELCOME");
+  assert.deepEqual(fields.texts(), {});
+  call((cart) => (cart.owner = ""));
+  assert.deepEqual(fields.texts(), INITIAL);
+  fields = memoryFields();
+  call((cart) => cart.stock.set("apple", { count: 1 }));
+  assert.deepEqual(fields.texts(), { ...INITIAL, "stock/apple": '{"count":1}' });
+});
+
+test("later only changed properties are written", () => {
+  call((cart) => (cart.owner = "ann"));
+  fields.written.length = 0;
+  call((cart) => (cart.owner = "ann"));
+  call((cart) => cart.options.volume++);
+  assert.deepEqual([fields.written, fields.texts().options], [["options"], '{"volume":6}']);
 });
 
 test("changed properties are stored before a call, and again after it", () => {
-  const invoke = () => (writes.push("call"), new Uint8Array());
-  setHost({ fields, context: { self: () => self }, objects: { invoke } });
-  call("lend");
-  assert.deepEqual(writes, ["owner", "call", "owner"]);
-  assert.equal(stored("owner"), '""');
+  call((cart) => (cart.owner = ""));
+  fields.written.length = 0;
+  call((cart) => {
+    cart.owner = "bob";
+    remote("Wallet", "bob").deposit();
+    cart.owner = "";
+  });
+  assert.deepEqual([fields.written, fields.texts().owner], [["owner", "call", "owner"], '""']);
 });
 
-test("unchanged properties are not written", () => {
-  call("set", "owner", "ann");
-  assert.deepEqual(writes, ["owner"]);
-  assert.equal(call("read", "owner"), "ann");
-  call("set", "owner", "ann");
-  assert.deepEqual(writes, ["owner"]);
+test("undefined does not bring the initial value back", () => {
+  call((cart) => (cart.voucher = undefined));
+  assert.equal(call((cart) => cart.voucher), undefined);
 });
 
-test("an undefined property has no field", () => {
-  call("set", "note", "hello");
-  assert.equal(stored("note"), '"hello"');
-  call("set", "note", undefined);
-  assert.equal(stored("note"), undefined);
+test("a member that a stored value lacks has its initial value", () => {
+  fields.set("options", toBytes("{}"));
+  assert.equal(call((cart) => cart.options.volume), 5);
 });
 
 test("a method that throws stores nothing", () => {
-  assert.throws(() => call("fail"), (thrown) => thrown.tag === "closed");
-  assert.deepEqual(writes, []);
+  const fail = (cart) => {
+    cart.owner = "bob";
+    throw new MethodError("closed");
+  };
+  assert.throws(() => call(fail, " -> result<_, string>"), (thrown) => thrown === "closed");
+  assert.deepEqual(fields.written, []);
 });
 
-test("values that JSON changes are rejected", () => {
-  for (const value of [new Map(), new Date(), NaN, 1n, [() => 1], { a: new Set() }]) {
-    assert.throws(() => call("set", "owner", value), /^TypeError: owner: /);
+test("a value of another type is rejected with its path", () => {
+  for (const value of [new Map(), new Date(), NaN, 1n, "1", undefined]) {
+    assert.throws(() => call((cart) => (cart.options.volume = value)), /cannot store the field options.volume: expected number/);
   }
-  assert.throws(() => call("set", "ownr", "ann"), /ownr/);
-  assert.deepEqual(writes, []);
+  assert.throws(() => call((cart) => (cart.ownr = "ann")), /ownr/);
+  assert.deepEqual(fields.written, []);
+  fields.set("options", toBytes('{"volume":"loud"}'));
+  assert.throws(() => call(() => {}), /cannot read the field options.volume: .*it has {"volume":"loud"}/);
+});
+
+test("a result out of range is rejected before anything is stored", () => {
+  assert.throws(() => call((cart) => ((cart.owner = "ann"), 2 ** 32), " -> u32"), /the result of method: expected u32, found 4294967296/);
+  assert.deepEqual(fields.written, []);
 });
 
 test("an async method stores its changes when its promise is fulfilled", () => {
-  assert.equal(call("later", "ann"), 1);
-  assert.throws(() => call("later", ""), (thrown) => thrown.tag === "empty");
-  assert.equal(stored("owner"), '"ann"');
-});
-
-test("an absent option is undefined", () => {
-  call("set", "lines", [{ sku: null }]);
-  assert.equal(stored("lines"), "[{}]");
+  const later = (owner) => (cart) =>
+    QueuedPromise.resolve().then(() => {
+      cart.owner = owner;
+      if (owner === "") throw new MethodError("empty");
+      return 1;
+    });
+  assert.equal(call(later("ann"), " -> result<u32, string>"), 1);
+  assert.throws(() => call(later(""), " -> result<u32, string>"), (thrown) => thrown === "empty");
+  assert.equal(fields.texts().owner, '"ann"');
 });
 
 test("a function runs without fields", () => {
   self = undefined;
   fields.getMany = () => assert.fail("a function has no fields");
-  assert.equal(call("read", "owner"), "");
+  assert.equal(call((cart) => cart.owner), "");
+});
+
+test("a change inside an entry is stored, unless the entry is deleted", () => {
+  call((cart) => cart.stock.set("apple", { count: 1 }).set("pear", { count: 1 }));
+  call((cart) => {
+    cart.stock.get("apple").count++;
+    for (const line of cart.stock.values()) line.count *= 10;
+    cart.stock.delete("pear");
+  });
+  assert.deepEqual(call((cart) => [...cart.stock]), [["apple", { count: 20 }]]);
+});
+
+test("an assigned collection replaces the stored one", () => {
+  call((cart) => (cart.basket.push("tea"), cart.archive.push("old"), cart.archive.push("older")));
+  call((cart) => {
+    cart.archive = cart.basket;
+    cart.basket = new FieldList();
+  });
+  assert.deepEqual(fields.texts(), { ...INITIAL, "archive/0": '"tea"', "archive/bounds": "[0,1]" });
+  assert.throws(() => call((cart) => (cart.basket = cart.archive)), /cannot store basket: it is the same collection as archive/);
 });
 
 test("a map lists its entries over several pages", () => {
-  const map = new FieldMap();
-  for (let index = 0; index < 250; index++) map.set(`k${String(index).padStart(3, "0")}`, { index });
-  assert.equal([...map].length, 250);
-  assert.deepEqual([...map.keys("k24")].length, 10);
-  assert.deepEqual([...map.values("k249")], [{ index: 249 }]);
-  assert.equal(map.delete("k000"), true);
-  assert.equal(map.delete("k000"), false);
-  assert.equal(map.has("k000"), false);
-  assert.equal(map.get("k000"), undefined);
+  call(({ stock }) => {
+    for (let count = 0; count < 250; count++) stock.set(`k${String(count).padStart(3, "0")}`, { count });
+    assert.equal([...stock].length, 250);
+    assert.deepEqual([...stock.keys("k24")].length, 10);
+    assert.deepEqual([...stock.values("k249")], [{ count: 249 }]);
+    assert.deepEqual([stock.delete("k000"), stock.delete("k000"), stock.has("k000"), stock.get("k000")], [true, false, false, undefined]);
+    stock.clear();
+  });
+  assert.deepEqual(fields.texts(), INITIAL);
 });
 
 test("a map has only the fields with its name", () => {
   fields.set("stock2", toBytes("1"));
   fields.set("stocks/apple", toBytes("1"));
-  call("add", "pear", 1n);
-  assert.deepEqual([...call("read", "stock").keys()], ["pear"]);
+  call((cart) => cart.stock.set("pear", { count: 1 }));
+  assert.deepEqual(call((cart) => [...cart.stock.keys()]), ["pear"]);
+});
+
+test("an upgrade fails if its hook has forgotten something", () => {
+  class Cart2 extends Cart {
+    static stateVersion = 2;
+    static upgradeState = (_from, state) => state.set("owner", state.get("neverStored"));
+  }
+  const upgrade = () => new StateModel(Cart2, SCHEMA).upgrade(1, fields);
+  call((cart) => (cart.basket.push("tea"), cart.stock.set("apple", { count: 1 })));
+  upgrade();
+  assert.equal(fields.texts().owner, '""');
+  for (const [key, error] of [["total", /does not declare the field total/], ["stock/pear", /cannot read the field stock.pear/]]) {
+    fields.set(key, toBytes("9"));
+    assert.throws(upgrade, error);
+    fields.delete(key);
+  }
+});
+
+test("an error of a method that cannot fail is explained", () => {
+  const fail = () => {
+    throw new MethodError("closed");
+  };
+  assert.throws(() => call(fail), /method threw the error "closed", but it has no `result` type in WIT/);
 });

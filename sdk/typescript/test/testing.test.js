@@ -11,9 +11,15 @@ import { TestServer } from "../src/testing.js";
 const folder = mkdtempSync(join(tmpdir(), "oprc-sdk-test-"));
 const program = join(folder, "oprc");
 
+const METHODS = [
+  { name: "take-all", signature: "take-all: func(count: u64, note: string) -> record { unit-price: u32 }" },
+  { name: "count", signature: "count: func() -> result<u32, record { left: u32 }>" },
+];
+
 let requests;
 let responses;
 const http = createServer(async (request, response) => {
+  if (request.method === "GET") return response.end(JSON.stringify({ methods: METHODS }));
   let body = "";
   for await (const part of request) body += part;
   requests.push({ url: request.url, key: request.headers["idempotency-key"], body });
@@ -49,7 +55,7 @@ test("a call is repeated under its key until the server responds", async () => {
   const [first, ...others] = requests;
   assert.deepEqual(others, [first, first]);
   assert.equal(first.url, "/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all");
-  assert.equal(first.body, '["5","x"]');
+  assert.equal(first.body, '[5,"x"]');
 });
 
 test("objects are new by default", async () => {

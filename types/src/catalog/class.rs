@@ -1,6 +1,7 @@
 //! A deployed class and its methods.
 
 use super::settings::{ClassSettings, Colocation};
+use super::state_shape::StateShape;
 use crate::id::{ClassName, ObjectId, prefix_slot, slot};
 
 /// One revision of a deployed class.
@@ -43,6 +44,9 @@ pub struct Class {
     /// the Unix epoch. Earlier times do not count as missed.
     #[prost(uint64, repeated, tag = "12")]
     pub schedule_starts_ms: Vec<u64>,
+    /// What its objects store. `None` unless the component exports `oprc:odgm/stored-state`.
+    #[prost(message, optional, tag = "13")]
+    pub state: Option<StateShape>,
     /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests itself.
     #[prost(bool, tag = "79")]
     pub serves_http: bool,
@@ -89,7 +93,7 @@ pub struct Param {
 }
 
 impl Class {
-    /// Copies all but the methods and the canary, for a request that keeps the class while it waits.
+    /// Copies all but the methods, the schema of the state and the canary, for a request that keeps the class while it waits.
     ///
     /// The methods can take a megabyte, and each waiting request could keep those of another revision.
     #[must_use]
@@ -102,8 +106,29 @@ impl Class {
             schedule_starts_ms: self.schedule_starts_ms.clone(),
             methods: Vec::new(),
             canary: None,
+            state: self.state.as_ref().map(|state| StateShape {
+                version: state.version,
+                schema: String::new(),
+            }),
             ..*self
         }
+    }
+
+    /// The state version. 0 if the class does not declare its state.
+    pub fn state_version(&self) -> u32 {
+        self.state.as_ref().map_or(0, |state| state.version)
+    }
+
+    /// The method that code in any language means by `name`: the one with this name, or else one whose name differs only in case,
+    /// hyphens and underscores.
+    pub fn method_like(&self, name: &str) -> Option<&Method> {
+        fn letters(name: &str) -> impl Iterator<Item = u8> {
+            let kept = name.bytes().filter(|byte| !b"-_".contains(byte));
+            kept.map(|byte| byte.to_ascii_lowercase())
+        }
+        let mut methods = self.methods.iter();
+        let exact = methods.clone().find(|method| method.name == name);
+        exact.or_else(|| methods.find(|method| letters(&method.name).eq(letters(name))))
     }
 
     /// The slot of one of the class's objects. `name` is the parsed name of the class.

@@ -14,6 +14,8 @@ mod partition_logs;
 mod public_methods;
 mod redundancy;
 mod settings;
+mod state_schema;
+mod state_shape;
 mod supported_settings;
 mod suspension;
 mod view;
@@ -32,6 +34,7 @@ pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, MethodNames, MissedRuns,
     OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
 };
+pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
 pub use supported_settings::{
     ATOMIC_CALLERS_VERSION, CLASS_ACCESS_VERSION, CLASS_CONFIG_VERSION, DETERMINISTIC_VERSION,
     INDEXES_VERSION, LINKED_COMMITS_VERSION, OBJECT_EXPIRY_VERSION, SCHEDULES_VERSION,

@@ -1,6 +1,7 @@
 //! A query for objects as clients and components write it, and its limits.
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::query::{IndexChoice, choose_index, parse_condition, parse_order, with_declared_type};
 use crate::catalog::{Class, Index};
@@ -10,7 +11,7 @@ use crate::limits::{
     FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, QUERY_CONDITIONS_MAX, QUERY_FIELDS_MAX,
     QUERY_POSITION_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
 };
-use crate::wire::QueryObjects;
+use crate::wire::{QueryMatch, QueryObjects};
 
 /// Length of an order: the fields of an index, each with a sign and a comma.
 const ORDER_BYTES_MAX: usize = INDEX_FIELDS_MAX * (FIELD_KEY_BYTES_MAX + 2);
@@ -24,7 +25,7 @@ pub struct ObjectQuery {
     pub order: String,
     /// Keys of the fields to return with each object.
     pub fields: Vec<String>,
-    /// Only objects after this [`crate::wire::QueryMatch::position`]; empty for all.
+    /// Only objects after this cursor, from [`QueryObjects::end_page`]; empty for all.
     pub after: Bytes,
 }
 
@@ -48,16 +49,23 @@ impl ObjectQuery {
             is_reversed,
             is_scan,
         } = choose_index(indexes, &conditions, &order)?;
-        Ok(QueryObjects {
+        let mut plan = QueryObjects {
             class: class.name.clone(),
             index,
             conditions,
             is_reversed,
             is_scan,
             fields: self.fields,
-            after: self.after,
             ..QueryObjects::default()
-        })
+        };
+        if !self.after.is_empty() {
+            let position = self.after.strip_suffix(&plan.order_checksum()).ok_or_else(|| {
+                invalid("the cursor is from another order, or from before a change of the class's indexes".to_owned())
+                    .hint("begin the query again, without the cursor")
+            })?;
+            plan.after = self.after.slice(..position.len());
+        }
+        Ok(plan)
     }
 
     /// Checks the limits that need no class.
@@ -92,6 +100,21 @@ impl ObjectQuery {
 }
 
 impl QueryObjects {
+    /// Turns the position of the last object of a page into the cursor of the next page.
+    ///
+    /// A position has a meaning only in the index and the direction that it is from, and a deployment can change both. So the cursor
+    /// also identifies them.
+    pub fn end_page(&self, page: &mut [QueryMatch]) {
+        if let Some(last) = page.last_mut() {
+            last.position = [&last.position[..], &self.order_checksum()].concat().into();
+        }
+    }
+
+    fn order_checksum(&self) -> [u8; 8] {
+        let order = (&self.index.fields, &self.index.times, self.is_reversed);
+        xxh3_64(serde_json::json!(order).to_string().as_bytes()).to_be_bytes()
+    }
+
     /// The error of a scan that exceeds its limits in a partition.
     pub fn scan_too_large(&self) -> Problem {
         self.missing_index(&format!(
@@ -155,8 +178,22 @@ mod tests {
             conditions: vec!["due>5".into()],
             order: "-due".into(),
             fields: vec!["status".into()],
-            after: Bytes::from_static(b"p"),
+            after: Bytes::new(),
         };
+        let mut page = [QueryMatch {
+            position: Bytes::from_static(b"p"),
+            ..QueryMatch::default()
+        }];
+        plan(query.clone()).unwrap().end_page(&mut page);
+        let query = ObjectQuery {
+            after: page[0].position.clone(),
+            ..query
+        };
+        let ascending = ObjectQuery {
+            order: "due".into(),
+            ..query.clone()
+        };
+        assert!(plan(ascending).unwrap_err().contains("another order"));
         let plan = plan(query).unwrap();
         assert_eq!(
             (plan.class.as_str(), plan.index.name.as_str()),
@@ -247,7 +284,7 @@ mod tests {
                 after(QUERY_POSITION_BYTES_MAX + 1),
             ),
         ] {
-            assert!(plan(query).is_ok());
+            assert_eq!(query.check_limits(), Ok(()));
             assert!(plan(one_more).unwrap_err().ends_with("are allowed"));
         }
         let twice = ObjectQuery {

@@ -12,7 +12,8 @@ use crate::scalar::Scalar;
 use crate::wire::{Condition, ConditionOperator};
 
 /// The operators of conditions. One that begins with another one comes first.
-const OPERATORS: [(&str, ConditionOperator); 6] = [
+const OPERATORS: [(&str, ConditionOperator); 7] = [
+    ("!=", ConditionOperator::NotEqual),
     ("<=", ConditionOperator::AtMost),
     (">=", ConditionOperator::AtLeast),
     ("^=", ConditionOperator::Prefix),
@@ -37,19 +38,25 @@ pub(super) struct IndexChoice {
 /// # Errors
 /// `invalid` without an operator, or for a value that is longer than indexes compare.
 pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
+    // `!` is only an operator before `=`, so the key of a field can have it.
     let found = text.find(['=', '<', '>', '^']).and_then(|at| {
-        let (field, rest) = text.split_at(at);
+        let is_negated = text[at..].starts_with('=') && text[..at].ends_with('!');
+        let (field, rest) = text.split_at(at - usize::from(is_negated));
         OPERATORS
             .into_iter()
             .find_map(|(symbol, operator)| Some((field, operator, rest.strip_prefix(symbol)?)))
     });
-    let Some((field, operator, value)) = found else {
+    let Some((field, operator, value)) =
+        found.filter(|(field, _, value)| is_unambiguous(field, value))
+    else {
         let symbols = OPERATORS.map(|(symbol, _)| symbol).join(" ");
         let shown: String = text.chars().take(64).collect();
+        let hint = format!(
+            "write a field, one of {symbols}, and one value without spaces around it, as in status=open; \
+             any text can be written as a JSON string, as in name=\" <a>\""
+        );
         return Err(
-            Problem::new(Code::Invalid, format!("{shown:?} is not a condition")).hint(format!(
-                "write a field, one of {symbols}, and a value, as in status=open"
-            )),
+            Problem::new(Code::Invalid, format!("{shown:?} is not a condition")).hint(hint),
         );
     };
     if field.len() > FIELD_KEY_BYTES_MAX {
@@ -66,12 +73,37 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
         );
         return Err(Problem::new(Code::Invalid, detail));
     }
+    // A prefix is always a text, so the condition has it without quotes.
+    let value = match Scalar::of_field(value.as_bytes(), "") {
+        Scalar::Text(text) if operator == ConditionOperator::Prefix => text.into_owned(),
+        _ => value.to_owned(),
+    };
     Ok(Condition {
         field: field.to_owned(),
         operator: operator as i32,
-        value: value.to_owned(),
+        value,
         is_time: false,
     })
+}
+
+/// Whether a condition can only mean what it is read as. Otherwise it may be in the syntax of another query language, such as
+/// `a <> 'b'`, `a~=b`, `a=[1,2]` or `a=1 and b=2`, and would find other objects than its author meant.
+fn is_unambiguous(field: &str, value: &str) -> bool {
+    const SYMBOLS: [char; 3] = ['=', '<', '>'];
+    let is_plain_field = field == field.trim() && !field.ends_with(['!', '~', '*', '$', '|', ':']);
+    let is_plain_value = match Scalar::of_field(value.as_bytes(), "") {
+        Scalar::Null => value == "null",
+        Scalar::Text(text) if text == value => {
+            let has_second_condition = value
+                .split_once([' ', '&', '|', ','])
+                .is_some_and(|(_, rest)| rest.contains(SYMBOLS));
+            !value.starts_with(SYMBOLS)
+                && !value.starts_with(['"', '\'', '~'])
+                && !has_second_condition
+        }
+        _ => true,
+    };
+    is_plain_field && is_plain_value && value == value.trim()
 }
 
 /// Makes a condition compare times, if the `indexes` of the class declare times for its field.
@@ -256,7 +288,10 @@ mod tests {
             ("a#/b<=1", "a#/b", ConditionOperator::AtMost, "1"),
             ("due>=", "due", ConditionOperator::AtLeast, ""),
             ("name^=a=b", "name", ConditionOperator::Prefix, "a=b"),
-            ("due<>1", "due", ConditionOperator::Less, ">1"),
+            ("due!=1", "due", ConditionOperator::NotEqual, "1"),
+            ("a!b=\"<\"", "a!b", ConditionOperator::Equal, "\"<\""),
+            ("name^=\"A \"", "name", ConditionOperator::Prefix, "A "),
+            ("name=Ann Lee", "name", ConditionOperator::Equal, "Ann Lee"),
             ("due>1", "due", ConditionOperator::Greater, "1"),
         ] {
             let expected = Condition {
@@ -267,7 +302,26 @@ mod tests {
             };
             assert_eq!(parse_condition(text), Ok(expected));
         }
-        for text in ["", "status", "status^open", "a^<b"] {
+        for text in [
+            "",
+            "status",
+            "status^open",
+            "a^<b",
+            "a<>b",
+            "a==b",
+            "a=>1",
+            "a!==b",
+            "a = b",
+            "a= 1",
+            "a~=b",
+            "a=~b",
+            "a='b'",
+            "a=[1]",
+            "a={}",
+            "a=1 and b=2",
+            "a=1&b=2",
+            "a=\"b",
+        ] {
             assert!(parse_condition(text).is_err(), "{text}");
         }
     }

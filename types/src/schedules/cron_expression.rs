@@ -190,7 +190,11 @@ impl Field {
                 Ok((value, value))
             };
         };
-        let range = (self.parse_value(first)?, self.parse_value(last)?);
+        let mut range = (self.parse_value(first)?, self.parse_value(last)?);
+        // Sunday is 0 and 7: at the end of a range that begins later, it is 7.
+        if range.0 > 0 && range.1 == 0 && self.names.first() == Some(&"sun") {
+            range.1 = self.last;
+        }
         if range.0 <= range.1 {
             Ok(range)
         } else {
@@ -327,6 +331,21 @@ mod tests {
             times("0 0 */2 * fri", 2),
             ["2026-01-09T00:00:00", "2026-01-23T00:00:00"]
         );
+    }
+
+    #[test]
+    fn range_of_days_can_end_with_sunday() {
+        for (range, days) in [
+            ("sat-sun", "0,6"),
+            ("5-0", "0,5,6"),
+            ("sun-sun", "0"),
+            ("mon-sun", "0-6"),
+        ] {
+            assert_eq!(
+                times(&format!("0 9 * * {range}"), 8),
+                times(&format!("0 9 * * {days}"), 8)
+            );
+        }
     }
 
     #[test]

@@ -55,6 +55,9 @@ pub struct CatalogRead {
     /// Older hosts send none, and older readers ignore them.
     #[prost(uint64, repeated, tag = "4")]
     pub class_ids: Vec<u64>,
+    /// The host has not caught up with the catalog since its start, so a class that the answer lacks may be deployed.
+    #[prost(bool, tag = "5")]
+    pub is_catching_up: bool,
 }
 
 impl CatalogRead {

@@ -1,5 +1,7 @@
 //! Reading, writing and listing objects and fields.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::Consistency;
@@ -79,6 +81,9 @@ pub struct WriteObject {
     /// See [`super::Invoke::class_id`].
     #[prost(uint64, tag = "10")]
     pub class_id: u64,
+    /// When some of `fields` expire, in milliseconds since the Unix epoch.
+    #[prost(btree_map = "string, uint64", tag = "11")]
+    pub expires_at_ms: BTreeMap<String, u64>,
 }
 
 /// How a write treats the fields that it does not list.

@@ -80,6 +80,8 @@ pub enum ConditionOperator {
     AtLeast = 4,
     /// The field is a text that begins with the value.
     Prefix = 5,
+    /// The field has another value, of any type, or none.
+    NotEqual = 6,
 }
 
 /// A page of objects that a query has found.

@@ -6,7 +6,7 @@
 //! base64 = "0.22"
 //! reqwest = "0.13"
 //! serde = { version = "1", features = ["derive"] }
-//! serde_json = "1"
+//! serde_json = { version = "1", features = ["float_roundtrip"] }
 //! tokio = { version = "1", features = ["time"] }
 //! ```
 //!

@@ -4,7 +4,10 @@ use oprc_sdk::Field;
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
 
-const COUNT: Field<u64> = Field::new("count");
+// A deployment checks that new code can read what these fields have stored.
+oprc_sdk::state! {
+    const COUNT: Field<u64> = Field::new("count");
+}
 
 struct Component;
 

@@ -26,13 +26,15 @@ const OPEN: &str = "open";
 const RESERVED: &str = "reserved";
 const PAID: &str = "paid";
 
-const STATUS: Field<String> = Field::new("status");
-/// The number of pieces of each item.
-const ITEMS: FieldMap<u32> = FieldMap::new("items");
-/// The price of all items, in cents.
-const TOTAL: Field<u64> = Field::new("total");
-/// When the reservation expires, as Unix time in seconds.
-const DUE: Field<u64> = Field::new("due");
+oprc_sdk::state! {
+    const STATUS: Field<String> = Field::new("status");
+    /// The number of pieces of each item.
+    const ITEMS: FieldMap<u32> = FieldMap::new("items");
+    /// The price of all items, in cents.
+    const TOTAL: Field<u64> = Field::new("total");
+    /// When the reservation expires, as Unix time in seconds.
+    const DUE: Field<u64> = Field::new("due");
+}
 /// Name of the timer that ends the reservation.
 const RELEASE: &str = "release";
 

@@ -4,9 +4,11 @@ use oprc_sdk::Field;
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
 
-const LEFT: Field<u64> = Field::new("left");
-/// The price of a piece, in cents.
-const PRICE: Field<u32> = Field::new("price");
+oprc_sdk::state! {
+    const LEFT: Field<u64> = Field::new("left");
+    /// The price of a piece, in cents.
+    const PRICE: Field<u32> = Field::new("price");
+}
 
 struct Component;
 

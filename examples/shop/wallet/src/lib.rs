@@ -4,7 +4,9 @@ use oprc_sdk::Field;
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
 
-const BALANCE: Field<u64> = Field::new("balance");
+oprc_sdk::state! {
+    const BALANCE: Field<u64> = Field::new("balance");
+}
 
 struct Component;
 

@@ -89,6 +89,9 @@ pub(crate) struct ClassDocument<'a> {
     generic: bool,
     /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
     serves_http: bool,
+    /// The version of the state that the objects store; absent if the component does not declare its state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state_version: Option<u32>,
     /// Origins to which the class may send HTTP requests.
     http_origins: &'a [String],
     /// Private networks to which the class may send HTTP requests. The public Internet is always allowed.
@@ -158,6 +161,7 @@ impl<'a> ClassDocument<'a> {
             grid: &class.grid,
             generic: class.generic,
             serves_http: class.serves_http,
+            state_version: class.state.as_ref().map(|state| state.version),
             http_origins: &settings.http_origins,
             http_networks: &settings.http_networks,
             allowed_classes: patterns(access.and_then(|own| own.classes.as_ref())),

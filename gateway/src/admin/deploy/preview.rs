@@ -30,7 +30,7 @@ pub(crate) struct DeploymentPreview {
 /// A difference between two versions of a class.
 #[derive(Debug, PartialEq, Serialize, ToSchema)]
 struct SettingChange {
-    /// `component`, `method NAME`, a key of the manifest, or a limit from the deploying key, such as `key calls`.
+    /// `component`, `method NAME`, `field NAME`, `state version`, a key of the manifest, or a limit from the deploying key, such as `key calls`.
     name: String,
     /// Null if only the new version has it.
     before: Option<String>,
@@ -67,6 +67,11 @@ fn settings(class: &Class) -> Settings {
         text.extend(method.readonly.then_some(", read-only"));
         text.extend(settings.is_atomic(&method.name).then_some(", atomic"));
         texts.insert(format!("method {}", method.name), text);
+    }
+    if let Some(state) = &class.state {
+        texts.insert("state version".to_owned(), state.version.to_string());
+        let fields = state.fields().into_iter();
+        texts.extend(fields.map(|(name, text)| (format!("field {name}"), text)));
     }
     for (setting, value) in LIMIT_SETTINGS.iter().zip(settings.limits.values()) {
         texts.insert(format!("limits.{}", setting.key), value.to_string());

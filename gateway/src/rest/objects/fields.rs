@@ -1,5 +1,7 @@
 //! Reads and writes single fields as raw bytes, and lists the fields of an object.
 
+use std::collections::BTreeMap;
+
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -113,6 +115,7 @@ async fn change(
         .map_or(WriteMode::DeleteField, |_| WriteMode::Merge);
     let key = key.to_string();
     let write = ObjectWrite {
+        expires_at_ms: BTreeMap::new(),
         mode,
         fields: vec![FieldWrite { key, value }],
         precondition,

@@ -11,7 +11,7 @@
 //! document that was read can be written back without changes; only white space around a JSON text is lost.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -103,6 +103,16 @@ pub(super) struct WriteRequest<'a> {
     #[serde(borrow)]
     #[schema(value_type = HashMap<String, FieldValue>)]
     fields: JsonMembers<'a>,
+    /// When some of `fields` expire, in milliseconds since the Unix epoch.
+    #[serde(default)]
+    expires_at_ms: BTreeMap<String, u64>,
+}
+
+/// A checked [`WriteRequest`].
+#[derive(Debug)]
+pub(crate) struct WriteDocument {
+    pub(crate) fields: Vec<FieldWrite>,
+    pub(crate) expires_at_ms: BTreeMap<String, u64>,
 }
 
 /// The kind of a write request.
@@ -124,7 +134,7 @@ pub(crate) fn read_object(
     class: &ClassName,
     object: &ObjectId,
     kind: WriteKind,
-) -> Result<Vec<FieldWrite>> {
+) -> Result<WriteDocument> {
     let document: WriteRequest<'_> = json::parse_document(body, "fields").map_err(|error| {
         ApiError::invalid(format!("the body is not an object document: {error}"))
             .hint("send {\"fields\": {\"key\": value, ...}}; class, id and version are optional")
@@ -144,7 +154,21 @@ pub(crate) fn read_object(
         let value = read_value(body, key, json, kind)?;
         writes.add(key.to_string(), value)?;
     }
-    Ok(writes.finish())
+    if let Some(key) = document
+        .expires_at_ms
+        .keys()
+        .find(|key| !writes.keys.contains(*key))
+    {
+        let detail = format!(
+            "expires_at_ms names {:?}, which is not in fields",
+            excerpt(key)
+        );
+        return Err(ApiError::invalid(detail));
+    }
+    Ok(WriteDocument {
+        fields: writes.finish(),
+        expires_at_ms: document.expires_at_ms,
+    })
 }
 
 /// Collects the fields that a request writes, and checks that each key is valid and unique.
@@ -291,12 +315,8 @@ mod tests {
 
     fn read(body: &str, kind: WriteKind) -> Result<Vec<FieldWrite>, ApiError> {
         let (class, object) = names();
-        read_object(
-            &Bytes::copy_from_slice(body.as_bytes()),
-            &class,
-            &object,
-            kind,
-        )
+        let body = Bytes::copy_from_slice(body.as_bytes());
+        Ok(read_object(&body, &class, &object, kind)?.fields)
     }
 
     fn from_json(value: &str) -> Option<Vec<u8>> {
@@ -461,7 +481,7 @@ mod tests {
             let fields: Vec<_> =
                 fields.into_iter().map(|(key, value)| Field { key, value: value.into() }).collect();
             let document = serde_json::to_vec(&ObjectDocument::new(&class, &object, version, &fields).unwrap()).unwrap();
-            let writes = read_object(&document.into(), &class, &object, WriteKind::Replace).unwrap();
+            let writes = read_object(&document.into(), &class, &object, WriteKind::Replace).unwrap().fields;
             prop_assert_eq!(writes.len(), fields.len());
             for (write, field) in writes.iter().zip(&fields) {
                 prop_assert_eq!(&write.key, &field.key);

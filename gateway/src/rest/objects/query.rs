@@ -27,7 +27,7 @@ const BUILD_RETRY_MS: u64 = 1_000;
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct WhereParam {
-    /// Only objects that meet all these conditions: a field, one of `=`, `<`, `<=`, `>`, `>=` and `^=` (begins with), and a value. A class
+    /// Only objects that meet all these conditions: a field, one of `=`, `!=`, `<`, `<=`, `>`, `>=` and `^=` (begins with), and a value. A class
     /// with many objects needs an index for them.
     #[serde(default, rename = "where")]
     #[param(example = json!(["status=open"]))]
@@ -127,7 +127,9 @@ pub(crate) async fn find(
         context.state.consistency(consistency),
     )
     .await?;
-    query.read_page(context, &query.plan.after, limit).await
+    let mut page = query.read_page(context, &query.plan.after, limit).await?;
+    query.plan.end_page(&mut page.items);
+    Ok(page)
 }
 
 /// A planned query, and the partitions to read.

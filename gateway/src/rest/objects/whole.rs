@@ -1,5 +1,7 @@
 //! Reads and writes whole objects as JSON documents. Each write is a turn on the object's leader, which also checks the preconditions.
 
+use std::collections::BTreeMap;
+
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -101,10 +103,11 @@ pub(crate) async fn replace(
     id: IdempotencyKey,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let fields = read_object(&text, &class, &object, WriteKind::Replace)?;
+    let document = read_object(&text, &class, &object, WriteKind::Replace)?;
     let write = ObjectWrite {
         mode: WriteMode::Replace,
-        fields,
+        fields: document.fields,
+        expires_at_ms: document.expires_at_ms,
         precondition,
     };
     let written = apply_write(&context, &class, &object, write, &id).await?;
@@ -126,10 +129,11 @@ pub(crate) async fn change(
     id: IdempotencyKey,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let fields = read_object(&text, &class, &object, WriteKind::Merge)?;
+    let document = read_object(&text, &class, &object, WriteKind::Merge)?;
     let write = ObjectWrite {
         mode: WriteMode::Merge,
-        fields,
+        fields: document.fields,
+        expires_at_ms: document.expires_at_ms,
         precondition,
     };
     let written = apply_write(&context, &class, &object, write, &id).await?;
@@ -179,6 +183,7 @@ pub(crate) async fn delete(
     let write = ObjectWrite {
         mode: WriteMode::Delete,
         fields: Vec::new(),
+        expires_at_ms: BTreeMap::new(),
         precondition,
     };
     let written = apply_write(&context, &class, &object, write, &id).await?;
@@ -189,6 +194,8 @@ pub(crate) async fn delete(
 pub(crate) struct ObjectWrite {
     pub(crate) mode: WriteMode,
     pub(crate) fields: Vec<FieldWrite>,
+    /// When some of `fields` expire, in milliseconds since the Unix epoch.
+    pub(crate) expires_at_ms: BTreeMap<String, u64>,
     pub(crate) precondition: Option<Precondition>,
 }
 
@@ -223,6 +230,7 @@ pub(crate) async fn apply_write(
             precondition: write.precondition.clone(),
             mode: write.mode as i32,
             fields: fields.clone(),
+            expires_at_ms: write.expires_at_ms.clone(),
             revision,
             invocation: id.invocation.clone(),
             keyed: id.from_client,

@@ -176,6 +176,7 @@ impl FakeHost {
             ],
             generic: false,
             serves_http: false,
+            state: None,
             deployed_at_ms: 1_700_000_000_000,
             canary: None,
             schedule_starts_ms: Vec::new(),

@@ -308,8 +308,8 @@ async fn run(
         ..
     } = transaction.end();
     events.extend(event_of(&class.class, &call, &result).filter(|_| !reads_only));
-    let changes = if result.is_ok() { changes } else { before };
     let has_written = result.is_ok() && !reads_only;
+    let changes = if has_written { changes } else { before };
     let memory = new_memory.filter(|_| result.is_ok()).unwrap_or(memory);
     let result = result.map(|output| reply(&class, output));
     let locked = LockedObject {

@@ -81,6 +81,7 @@ pub(super) async fn write(
         invocation: Uuid::now_v7().to_string(),
         keyed: false,
         consistency: Consistency::Lease as i32,
+        expires_at_ms: std::collections::BTreeMap::new(),
     });
     let memory = client.answer_memory(&share);
     let send = async move {

@@ -28,11 +28,16 @@ impl FieldExpirations {
         self.due_ms.len()
     }
 
+    /// Whether a field gets a time. Its record creates the object.
+    pub(super) fn has_time(&self) -> bool {
+        self.due_ms.values().any(Option::is_some)
+    }
+
     /// Sets when a field is deleted.
     ///
     /// # Errors
     /// `write-limit` above the class's `write_keys`.
-    pub(super) fn set(
+    pub(crate) fn set(
         &mut self,
         key: FieldKey,
         due_ms: Option<u64>,

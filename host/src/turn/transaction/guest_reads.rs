@@ -185,6 +185,19 @@ impl GuestReads {
 }
 
 impl RemoteObjects for GuestReads {
+    fn signature(&self, class: &ClassName, method: &str) -> Option<String> {
+        let catalog = self.client.catalog();
+        catalog
+            .check_use(&self.class, &self.access, class, ClassUse::Call)
+            .ok()?;
+        Some(
+            catalog
+                .class(class.as_str())?
+                .method_like(method)?
+                .signature(),
+        )
+    }
+
     fn read<'a>(
         &'a self,
         class: &'a ClassName,

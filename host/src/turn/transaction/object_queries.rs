@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use oprc_mesh::listings::{find_page, partition_sets};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -53,7 +54,8 @@ impl ObjectClient {
         };
         let sets = partition_sets(grid, plan);
         drop(catalog);
-        let page = find_page(plan, sets, &plan.after, limit, send).await?;
+        let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
+        plan.end_page(&mut page.items);
         Ok(QueryPage {
             items: page.items,
             more: page.more,
@@ -72,7 +74,14 @@ pub(super) fn check_query(class: &ClassName, query: &ObjectQuery) -> Result<(), 
         name: class.as_str().to_owned(),
         ..Class::default()
     };
-    let plan = query.clone().plan(&without_indexes);
+    // Whether a cursor fits depends on the indexes.
+    let first_page = ObjectQuery {
+        after: Bytes::new(),
+        ..query.clone()
+    };
+    let plan = query
+        .check_limits()
+        .and_then(|()| first_page.plan(&without_indexes));
     plan.map(drop)
         .map_err(|problem| cannot_find(class, problem))
 }

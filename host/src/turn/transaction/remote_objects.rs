@@ -253,9 +253,17 @@ impl ObjectClient {
         let group = group.ok_or_else(|| no_partition(class))?;
         drop(catalog);
         let local = self.local_reader(group, Some((class, class_id, object)), until);
-        if let Some(reader) = local.await? {
+        if let Some(reader) = local.await?
+            && let Some(partition) = self.odgm.partition(group)
+        {
             return match reader.head(class_id, object)? {
-                Some(head) => Ok(reader.field(class_id, object, &head, key)?),
+                Some(head) => Ok(reader.live_field(
+                    class_id,
+                    object,
+                    &head,
+                    key.as_str(),
+                    partition.now_ms(),
+                )?),
                 None => Ok(None),
             };
         }

@@ -34,6 +34,8 @@ use crate::wasm::{
 pub(crate) struct TurnTransaction {
     snapshot: TurnSnapshot,
     mode: RunMode,
+    /// The run upgrades the state of its object, before its method.
+    is_upgrading: bool,
     changes: BufferedChanges,
     external: ExternalAccess,
     /// Set at the end of the run.
@@ -76,9 +78,13 @@ impl TurnTransaction {
     /// A method that writes. `durability` finishes its turn whatever happens.
     pub(crate) fn new(
         client: Arc<ObjectClient>,
-        snapshot: TurnSnapshot,
+        mut snapshot: TurnSnapshot,
         durability: TurnDurability,
     ) -> Self {
+        if durability.is_resumed() {
+            // A replay must see the fields that the first run saw, also if they have expired since.
+            snapshot.start_ms = durability.journal().start_ms(snapshot.start_ms);
+        }
         let external = ExternalAccess::new(client, EffectPermission::All);
         let mode = RunMode::Durable(durability);
         Self {
@@ -86,6 +92,7 @@ impl TurnTransaction {
             mode,
             changes: BufferedChanges::default(),
             external,
+            is_upgrading: false,
             memory: None,
             lease: None,
         }
@@ -111,6 +118,7 @@ impl TurnTransaction {
             mode: RunMode::Atomic { scope, reads_only },
             changes,
             external,
+            is_upgrading: false,
             memory: None,
             lease: None,
         }
@@ -125,6 +133,7 @@ impl TurnTransaction {
             mode: RunMode::ReadOnly,
             changes,
             external,
+            is_upgrading: false,
             memory: None,
             lease: None,
         }
@@ -148,6 +157,7 @@ impl TurnTransaction {
             external,
             memory,
             lease,
+            ..
         } = self;
         let effects = external.effects();
         let ended = EndedTransaction {
@@ -185,19 +195,22 @@ impl TurnTransaction {
     /// How the run of `call` holds its object before it does something outside. `None` for a read-only method, which
     /// sees only committed state.
     fn hold(&self, call: &CallContext) -> Option<Arc<TurnHold>> {
-        self.durability()
-            .map(|durability| durability.hold(&self.snapshot, call))
+        let durability = self.durability()?;
+        durability.journal().start_ms(self.snapshot.start_ms);
+        Some(durability.hold(&self.snapshot, call))
     }
 
     fn check_writable(&self, operation: &str) -> Result<(), Problem> {
-        if !matches!(
-            self.mode,
-            RunMode::ReadOnly
-                | RunMode::Atomic {
-                    reads_only: true,
-                    ..
-                }
-        ) {
+        if self.is_upgrading
+            || !matches!(
+                self.mode,
+                RunMode::ReadOnly
+                    | RunMode::Atomic {
+                        reads_only: true,
+                        ..
+                    }
+            )
+        {
             return Ok(());
         }
         Err(
@@ -224,7 +237,7 @@ impl TurnTransaction {
             let missing = limit + 1 - found.len();
             let page = if self.changes.fields.shows_committed() {
                 let snapshot = &self.snapshot;
-                let read = || snapshot.fields(prefix, &after, missing);
+                let read = || snapshot.live_fields(prefix, &after, missing);
                 slice
                     .read(&self.external.client.reads, &snapshot.class, read)
                     .await?
@@ -268,10 +281,21 @@ impl ObjectAccess for TurnTransaction {
         self.snapshot.base().version
     }
 
+    fn exists(&self) -> bool {
+        let fields = &self.changes.fields;
+        (self.snapshot.head.is_some() && fields.shows_committed())
+            || fields.items() > 0
+            || self.changes.expirations.has_time()
+    }
+
+    fn set_upgrading(&mut self, is_upgrading: bool) {
+        self.is_upgrading = is_upgrading;
+    }
+
     fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         match self.changes.fields.get(key) {
             Lookup::Buffered(value) => Ok(value),
-            Lookup::NotBuffered => self.snapshot.field(key),
+            Lookup::NotBuffered => self.snapshot.live_field(key),
         }
     }
 
@@ -401,6 +425,7 @@ impl ObjectAccess for TurnTransaction {
 
     fn restart(&mut self) {
         self.changes = BufferedChanges::default();
+        self.is_upgrading = false;
         self.memory = None;
         if let RunMode::Durable(durability) = &mut self.mode {
             durability.restart();

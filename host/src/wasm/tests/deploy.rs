@@ -83,6 +83,7 @@ async fn unsupported_imports_are_listed() {
         r#"(component
             (import "wasi:http/incoming-handler@0.2.3" (instance))
             (import "other:thing/api" (instance (export "go" (func))))
+            (import "own:thing/types" (instance (type $id u32) (export "id" (type (eq $id)))))
             (import "wasi:cli/stdout@0.2.3" (instance)))"#,
     )
     .await;

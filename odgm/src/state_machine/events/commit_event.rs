@@ -61,8 +61,12 @@ pub(crate) fn commit_event(
         _ => &commit.writes,
     };
     let mut changes = Vec::with_capacity(writes.len().min(EVENT_CHANGES_MAX));
-    let mut unlisted = writes.len() as u64;
-    for write in writes.iter().take(EVENT_CHANGES_MAX) {
+    // Hidden records have keys that begin with a control character. They are no changes of fields.
+    let writes = writes
+        .iter()
+        .filter(|write| !write.key.starts_with(char::is_control));
+    let mut unlisted = writes.clone().count() as u64;
+    for write in writes.take(EVENT_CHANGES_MAX) {
         let old = match compared {
             Some(_) if *bytes_left == 0 => break,
             Some(head) => old_bytes(head.field_generation, &write.key)?,

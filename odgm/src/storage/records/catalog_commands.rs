@@ -1,7 +1,9 @@
 //! The commands in the catalog's log. `crate::catalog` decides what each of them does.
 
 use oprc_types::access::{ChangeKey, ClassPatterns};
-use oprc_types::catalog::{ClassSettings, Founding, Method, Node, NodeState, PartitionInfo};
+use oprc_types::catalog::{
+    ClassSettings, Founding, Method, Node, NodeState, PartitionInfo, StateShape,
+};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
     AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty, MergeLogs,
@@ -253,6 +255,9 @@ pub(crate) struct DeployRecord {
     /// When the deployment began; absent if it may overwrite any change.
     #[prost(message, optional, tag = "9")]
     pub(crate) start: Option<DeploymentStart>,
+    /// What the objects store; absent if the component does not declare it.
+    #[prost(message, optional, tag = "10")]
+    pub(crate) state: Option<StateShape>,
     /// The component handles HTTP requests itself.
     #[prost(bool, tag = "79")]
     pub(crate) serves_http: bool,

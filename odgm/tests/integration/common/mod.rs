@@ -44,6 +44,7 @@ pub(crate) fn revision(name: &str, component: &str) -> NewRevision {
         methods: Vec::new(),
         generic: true,
         serves_http: false,
+        state: None,
         deployed_at_ms: 1,
         force: false,
         canary: None,

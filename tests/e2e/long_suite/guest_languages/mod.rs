@@ -1,5 +1,9 @@
 //! TypeScript and Python: the guide pages and the examples work as printed, and the unit tests of the SDKs pass. A guest in C runs.
 
+mod evolution;
+mod projects;
+mod values;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -7,11 +11,8 @@ use std::process::Command;
 use oprc_tests::{Class, Kind, require_program, root, run_on};
 use serde_json::json;
 
+use self::projects::{NODE_VERSION_CHECK, PYTHON_VERSION_CHECK};
 use super::documented_commands::{Network, check_page};
-
-const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
-                                  process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
-const PYTHON_VERSION_CHECK: &str = "import ensurepip, tomllib";
 
 #[test]
 fn typescript_page_works_as_printed() {

@@ -1,0 +1,28 @@
+from types import SimpleNamespace
+from typing import Any
+
+
+class MemoryFields:
+    """The interface `fields` in memory. `written` has the key of each write."""
+
+    def __init__(self) -> None:
+        self._stored: dict[str, bytes] = {}
+        self.written: list[str] = []
+        self.get = self._stored.get
+
+    def texts(self) -> dict[str, str]:
+        return {key: value.decode() for key, value in sorted(self._stored.items())}
+
+    def get_many(self, keys: list[str]) -> list[bytes | None]:
+        return [self.get(key) for key in keys]
+
+    def set(self, key: str, value: bytes) -> None:
+        self.written.append(key)
+        self._stored[key] = value
+
+    def delete(self, key: str) -> bool:
+        return self._stored.pop(key, None) is not None
+
+    def list(self, prefix: str, after: str, limit: int) -> Any:
+        keys = sorted(key for key in self._stored if key.startswith(prefix) and key > after)
+        return SimpleNamespace(items=[SimpleNamespace(key=key, value=self.get(key)) for key in keys[:limit]], more=len(keys) > limit)

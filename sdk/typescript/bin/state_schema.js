@@ -1,0 +1,230 @@
+// Derives the JSON Schema of a class's state from the types of its properties. The SDK stores values by it (src/values.js), and a
+// deployment compares it with that of the deployed class. A type that cannot be stored fails the build here.
+//
+// TypeScript 7 has no stable interface for tools yet, so this uses that of TypeScript 6.
+import { resolve } from "node:path";
+
+import ts from "typescript6";
+
+const { TypeFlags, SymbolFlags, ElementFlags } = ts;
+/** A generic type can expand without end. */
+const DEPTH_MAX = 50;
+
+const PRIMITIVES = [
+  [TypeFlags.Any | TypeFlags.Unknown | TypeFlags.Never | TypeFlags.NonPrimitive, {}],
+  [TypeFlags.Null, { type: "null" }],
+  [TypeFlags.Undefined | TypeFlags.Void, { type: "null", format: "undefined" }],
+  [TypeFlags.Boolean, { type: "boolean" }],
+  [TypeFlags.Number, { type: "number" }],
+  [TypeFlags.BigIntLike, { type: "integer", format: "bigint" }],
+  [TypeFlags.String | TypeFlags.TemplateLiteral | TypeFlags.StringMapping, { type: "string" }],
+];
+
+/**
+ * Returns the `schema` of the class that the module `source` exports by default, and the `classes` of stored values: each has its `name`
+ * in the schema, its `file`, and its `variable` there.
+ */
+export function stateSchema(source) {
+  const program = createProgram(source);
+  const checker = program.getTypeChecker();
+  const module = checker.getSymbolAtLocation(program.getSourceFile(resolve(source)));
+  const exported = module && checker.tryGetMemberInModuleExports("default", module);
+  const [constructor] = exported ? checker.getTypeOfSymbol(exported).getConstructSignatures() : [];
+  if (!constructor) throw new Error(`${source} must export a class as its default`);
+  return new Deriver(checker).state(constructor.getReturnType());
+}
+
+function createProgram(source) {
+  const { config = {} } = ts.sys.fileExists("tsconfig.json") ? ts.readConfigFile("tsconfig.json", ts.sys.readFile) : {};
+  const { options, fileNames } = ts.parseJsonConfigFileContent(config, ts.sys, resolve("."));
+  const declarations = fileNames.filter((file) => file.endsWith(".d.ts"));
+  // Without `strict`, the types would not show where a value can be null.
+  return ts.createProgram([resolve(source), ...declarations], { ...options, strict: true, strictNullChecks: true, allowJs: true });
+}
+
+class Deriver {
+  #checker;
+  #definitions = {};
+  /** The name of the definition of each type that has one. */
+  #names = new Map();
+  /** The arrays and unions that are being derived. One that contains itself gets a definition. */
+  #open = new Set();
+  /** By the declaration of the class. */
+  #classes = new Map();
+
+  constructor(checker) {
+    this.#checker = checker;
+  }
+
+  state(type) {
+    const properties = [];
+    for (const property of this.#dataMembers(type, "")) {
+      const { name } = property;
+      const declared = this.#checker.getTypeOfSymbol(property);
+      const suffix = { FieldMap: "/*", FieldList: "/#" }[isFromPackage(declared) && declared.symbol.name];
+      if (suffix) properties.push([name + suffix, this.#derive(this.#checker.getTypeArguments(declared)[0], `${name}[]`, 0)]);
+      // a method that is written as an arrow function
+      else if (declared.getCallSignatures().length === 0) properties.push([name, this.#derive(declared, name, 0)]);
+    }
+    const schema = { type: "object", properties: Object.fromEntries(properties), $defs: this.#definitions };
+    return { schema, classes: [...this.#classes.values()] };
+  }
+
+  #derive(type, path, depth) {
+    if (depth > DEPTH_MAX) throw unstorable(path, "its type is nested without end");
+    const primitive = PRIMITIVES.find(([flags]) => type.flags & flags);
+    if (primitive) return primitive[1];
+    if (type.flags & TypeFlags.BooleanLiteral) return { type: "boolean", const: type.intrinsicName === "true" };
+    if (type.isStringLiteral()) return { type: "string", const: type.value };
+    if (type.isNumberLiteral()) return { type: "number", const: type.value, title: type.symbol?.name };
+    if (type.flags & TypeFlags.Enum && !type.isUnion()) return { type: "number" };
+    // a branded type, such as `string & { __brand: "Id" }`
+    const branded = type.isIntersection() && type.types.find((part) => !(part.flags & TypeFlags.Object));
+    if (branded) return this.#derive(branded, path, depth);
+
+    if (this.#open.has(type) && !this.#names.has(type)) this.#name(type);
+    if (this.#names.has(type)) return this.#reference(type);
+    this.#open.add(type);
+    const schema = this.#composite(type, path, (part, step = "") => this.#derive(part, path + step, depth + 1));
+    this.#open.delete(type);
+    if (!this.#names.has(type) && !schema.properties) return schema;
+    this.#definitions[this.#names.get(type) ?? this.#name(type)] = schema;
+    return this.#reference(type);
+  }
+
+  #composite(type, path, inner) {
+    const checker = this.#checker;
+    if (type.isUnion()) return union(type.types.map((part) => inner(part)));
+    const parts = type.objectFlags & ts.ObjectFlags.Reference ? checker.getTypeArguments(type) : [];
+    if (checker.isArrayType(type)) return { type: "array", items: inner(parts[0], "[]") };
+    if (checker.isTupleType(type)) return this.#tuple(type, path, parts.map((part, index) => inner(part, `[${index}]`)));
+    switch (isFromPackage(type) && type.symbol.name) {
+      case "Date":
+        return { type: "string", format: "date-time" };
+      case "Uint8Array":
+        return { type: "string", format: "bytes" };
+      case "Set":
+      case "ReadonlySet":
+        return { type: "array", format: "set", items: inner(parts[0], "[]") };
+      case "Map":
+      case "ReadonlyMap":
+        return { type: "object", format: "map", propertyNames: inner(parts[0], "[key]"), additionalProperties: inner(parts[1], "[]") };
+      case "FieldMap":
+      case "FieldList":
+        throw unstorable(path, `a ${type.symbol.name} can only be a property of the class itself, and cannot be optional`);
+      default:
+        return this.#object(type, path, inner);
+    }
+  }
+
+  #tuple(type, path, items) {
+    const { elementFlags, minLength, fixedLength } = type.target;
+    const hasRest = elementFlags.some((flags) => flags & ElementFlags.Variable);
+    if (hasRest && fixedLength < items.length - 1) throw unstorable(path, "the rest of a tuple must be at its end");
+    const rest = hasRest ? { items: items.at(-1) } : { maxItems: fixedLength };
+    return { type: "array", prefixItems: items.slice(0, fixedLength), minItems: minLength, ...rest };
+  }
+
+  #object(type, path, inner) {
+    const checker = this.#checker;
+    const isClass = Boolean(type.symbol?.flags & SymbolFlags.Class);
+    const hasMethods = type.getProperties().some((member) => member.flags & SymbolFlags.Method);
+    const isCallable = type.getCallSignatures().length + type.getConstructSignatures().length > 0;
+    if (!(type.flags & (TypeFlags.Object | TypeFlags.Intersection)) || isCallable || (isClass ? isFromPackage(type) : hasMethods)) {
+      throw unstorable(path, `it has the type ${checker.typeToString(type)}`);
+    }
+    const members = this.#dataMembers(type, `${path}.`);
+    const entries = type.getStringIndexType() ?? type.getNumberIndexType();
+    // `{}` is the type of a value whose members are not declared
+    if (!isClass && members.length === 0) return entries ? { type: "object", additionalProperties: inner(entries, "[]") } : {};
+    const properties = members.map((member) => {
+      const schema = inner(checker.getTypeOfSymbol(member), `.${member.name}`);
+      return [member.name, { ...schema, ...literalDefault(member.valueDeclaration, isClass) }];
+    });
+    return {
+      type: "object",
+      class: isClass ? this.#register(type.symbol.valueDeclaration, path) : undefined,
+      properties: Object.fromEntries(properties),
+      required: members.filter((member) => !(member.flags & SymbolFlags.Optional)).map((member) => member.name),
+      additionalProperties: entries && inner(entries, "[]"),
+    };
+  }
+
+  /** The members of a type without the methods, getters and setters of a class. */
+  #dataMembers(type, path) {
+    const isClass = type.symbol?.flags & SymbolFlags.Class;
+    return type.getProperties().filter((member) => {
+      const declaration = member.valueDeclaration;
+      const isAutoAccessor = declaration && ts.isAutoAccessorPropertyDeclaration(declaration);
+      if (isClass && !isAutoAccessor && member.flags & (SymbolFlags.Method | SymbolFlags.Accessor)) return false;
+      if (isAutoAccessor || member.name.startsWith("#") || member.name.startsWith("__@")) {
+        const name = declaration?.name?.getText() ?? member.name;
+        throw unstorable(path + name, "the SDK cannot reach it; make it an ordinary property, which can be `private`");
+      }
+      return true;
+    });
+  }
+
+  /** Returns the name of a class in the schema. */
+  #register(declaration, path) {
+    if (!ts.isClassDeclaration(declaration) || !declaration.name || !ts.isSourceFile(declaration.parent)) {
+      throw unstorable(path, "its class must be declared with a name, at the top of a module");
+    }
+    if (ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.Abstract) {
+      throw unstorable(path, `${declaration.name.text} is abstract; declare the union of its subclasses instead`);
+    }
+    if (!this.#classes.has(declaration)) {
+      const variable = declaration.name.text;
+      const name = unused(variable, (name) => [...this.#classes.values()].some((other) => other.name === name));
+      this.#classes.set(declaration, { name, variable, file: declaration.parent.fileName });
+    }
+    return this.#classes.get(declaration).name;
+  }
+
+  #name(type) {
+    const wanted = (type.aliasSymbol ?? type.symbol)?.name.replace(/^__|\W/g, "") || "type";
+    this.#names.set(type, unused(wanted, (name) => [...this.#names.values()].includes(name)));
+    return this.#names.get(type);
+  }
+
+  #reference(type) {
+    return { $ref: `#/$defs/${this.#names.get(type)}` };
+  }
+}
+
+/** Whether a type is declared by the language, the SDK or another package, and not by the source of the project. */
+function isFromPackage(type) {
+  const file = type.symbol?.declarations?.[0]?.getSourceFile();
+  return file?.isDeclarationFile ?? false;
+}
+
+/** The compiler has `boolean` in a union as its two values. */
+function union(branches) {
+  const others = branches.filter((branch) => branch.type !== "boolean");
+  return { anyOf: branches.length - others.length === 2 ? [...others, { type: "boolean" }] : branches };
+}
+
+/** `{ default }` for a member of a class whose initial value is a literal or an empty collection. Objects that lack it get that. */
+function literalDefault(declaration, isClass) {
+  const text = isClass ? declaration?.initializer?.getText() : undefined;
+  if (text === undefined) return {};
+  if (/^new (Map|Set)(<.*>)?\(\)$/s.test(text)) return { default: [] };
+  if (text === "undefined") return { default: null };
+  if (ts.isStringLiteralLike(declaration.initializer)) return { default: declaration.initializer.text };
+  try {
+    return { default: JSON.parse(text.replace(/^(-?\d{1,15})n$/, "$1")) };
+  } catch {
+    return {};
+  }
+}
+
+function unused(wanted, isUsed) {
+  let name = wanted;
+  for (let number = 2; isUsed(name); number++) name = `${wanted}${number}`;
+  return name;
+}
+
+function unstorable(path, reason) {
+  const hint = "hint: a property can have the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
+  return new Error(`the property ${path} cannot be stored: ${reason}\n${hint}`);
+}

@@ -1,0 +1,301 @@
+// Stored values: converts them to JSON and back by their declared types, as docs/reference/values.md specifies.
+//
+// A type is a JSON Schema, which bin/state_schema.js derives from the source. Where the type does not tell what a JSON value stands
+// for, in a union and in `any`, the value is tagged: `{"$type": "date-time", "$value": "2026-12-24T18:00:00.000Z"}`.
+import { shown, ValueError } from "./errors.js";
+import { ABSENT, DEPTH_MAX, fromBase64, isPlainObject, mapItems, mapMembers, parse, stringify, toBase64, toNumber } from "./json.js";
+
+export const ANY = {};
+/** The types that a value of the type `any` can have beyond those of JSON, by their tags. */
+const TAGGED = {
+  undefined: { type: "null", format: "undefined" },
+  bigint: { type: "integer", format: "bigint" },
+  "date-time": { type: "string", format: "date-time" },
+  bytes: { type: "string", format: "bytes" },
+  set: { type: "array", format: "set" },
+  map: { type: "object", format: "map" },
+  object: { type: "object" },
+};
+const ARRAY = { type: "array" };
+const TIME = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
+const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
+
+/** The name of a type in a tag, and in errors. */
+const nameOf = (schema) => ("const" in schema ? schema.type : (schema.class ?? schema.format ?? schema.type ?? "any"));
+const isTag = (json) => isPlainObject(json) && typeof json.$type === "string" && "$value" in json;
+const own = (object, name) => (object && Object.hasOwn(object, name) ? object[name] : undefined);
+const isExactly = (value, Class) => typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Class.prototype;
+
+/** Converts the values of one class's state. */
+export class Codec {
+  #definitions;
+  #classes;
+
+  /** `definitions` are the types that others refer to, and `classes` the constructors that they name. */
+  constructor(definitions = {}, classes = {}) {
+    this.#definitions = definitions;
+    this.#classes = classes;
+  }
+
+  /** Returns the JSON of a value. Throws a `ValueError` if it does not have the type, or would come back as something else. */
+  encode(schema, value, depth = 0) {
+    if (depth > DEPTH_MAX) throw new ValueError("the value contains itself, or is nested too deeply");
+    schema = this.#resolve(schema);
+    if (schema.anyOf) return this.#encodeUnion(schema, value, depth);
+    if (!schema.type) return this.#encodeAny(value, depth);
+    if (!this.#fits(schema, value)) throw new ValueError(`expected ${this.#text(schema)}, found ${shown(value)}`);
+    const inner = (part, value) => this.encode(part ?? ANY, value, depth + 1);
+    switch (schema.format ?? schema.type) {
+      case "undefined":
+        return null;
+      case "date-time":
+        return value.toISOString();
+      case "bytes":
+        return toBase64(value);
+      case "set":
+        return mapItems([...value], (item) => inner(schema.items, item));
+      case "array":
+        return mapItems(value, (item, index) => inner(schema.prefixItems?.[index] ?? schema.items, item));
+      case "map": {
+        const entry = ([key, item]) => [inner(schema.propertyNames, key), inner(schema.additionalProperties, item)];
+        const entries = mapItems([...value], entry);
+        // The members of an object keep their order only if their names are no integers. Two dates can have the same name.
+        const names = new Set(entries.map(([key]) => key).filter((key) => typeof key === "string" && !/^\d+$/.test(key)));
+        return names.size === entries.length ? Object.fromEntries(entries) : entries;
+      }
+      case "object":
+        return mapMembers(new Set([...Object.keys(value), ...(schema.required ?? [])]), (name) => {
+          const member = own(schema.properties, name);
+          if (member && value[name] === undefined && !schema.required.includes(name)) return ABSENT;
+          return inner(member ?? schema.additionalProperties, value[name]);
+        });
+      default:
+        return value;
+    }
+  }
+
+  /** Returns the value of JSON. A member that it lacks is taken from `initial`. Throws a `ValueError` if it does not have the type. */
+  decode(schema, json, initial) {
+    schema = this.#resolve(schema);
+    if (schema.anyOf) return this.#decodeUnion(schema, json, initial);
+    if (!schema.type) return this.#decodeAny(json);
+    if (!this.#accepts(schema, json)) throw new ValueError(`expected ${this.#text(schema)}, found ${shown(json)}`);
+    const inner = (part, json) => this.decode(part ?? ANY, json);
+    switch (schema.format ?? schema.type) {
+      case "undefined":
+        return undefined;
+      case "number":
+      case "integer":
+        return Number(json);
+      case "bigint":
+        return BigInt(json);
+      case "date-time":
+        return new Date(json);
+      case "bytes":
+        return fromBase64(json);
+      case "set":
+        return new Set(mapItems(json, (item) => inner(schema.items, item)));
+      case "array":
+        return mapItems(json, (item, index) => inner(schema.prefixItems?.[index] ?? schema.items, item));
+      case "map": {
+        const entry = ([key, item]) => [inner(schema.propertyNames, key), inner(schema.additionalProperties, item)];
+        return new Map(mapItems(Array.isArray(json) ? json : Object.entries(json), entry));
+      }
+      case "object":
+        return this.#decodeObject(schema, json, initial);
+      default:
+        return json;
+    }
+  }
+
+  #decodeObject(schema, json, initial) {
+    const members = mapMembers(new Set([...Object.keys(json), ...(schema.required ?? [])]), (name) => {
+      const member = own(schema.properties, name) ?? schema.additionalProperties ?? ANY;
+      if (Object.hasOwn(json, name)) return this.decode(member, json[name], own(initial, name));
+      if (initial && Object.hasOwn(initial, name)) return initial[name];
+      if ("default" in member) return this.decode(member, member.default);
+      throw new ValueError("it is missing, and has no initial value");
+    });
+    // The constructor does not run again: its arguments are not known.
+    return schema.class ? Object.setPrototypeOf(members, this.#classes[schema.class].prototype) : members;
+  }
+
+  #encodeUnion(union, value, depth) {
+    const branches = this.#branches(union);
+    const candidates = preferComplete(branches.filter((branch) => this.#fits(branch, value)), value);
+    if (candidates.length === 0) throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
+    const [branch, json] = firstResult(candidates, (branch) => this.encode(branch, value, depth));
+    const tag = tagOf(branch, branches);
+    const rivals = this.#readers(branches.filter((other) => tagOf(other, branches) === tag), json);
+    if (rivals.length > 1 && !this.#isReadBack(rivals, branch, json)) {
+      throw new ValueError("it would come back as another type of the union; give each type a member that tells them apart");
+    }
+    return tag || isTag(json) ? { $type: nameOf(branch), $value: json } : json;
+  }
+
+  /** Whether the first of `readers` that reads `json` gives the same value as `branch`. */
+  #isReadBack(readers, branch, json) {
+    const text = stringify(json);
+    const [reader, value] = firstResult(readers, (reader) => this.decode(reader, parse(text)));
+    try {
+      return reader === branch || stringify(this.encode(branch, value)) === text;
+    } catch {
+      return false;
+    }
+  }
+
+  #decodeUnion(union, json, initial) {
+    const value = isTag(json) ? json.$value : json;
+    const branches = this.#branches(union);
+    const meant = branches.filter((branch) => (isTag(json) ? nameOf(branch) === json.$type : !tagOf(branch, branches)));
+    const readers = this.#readers(meant, value);
+    if (readers.length === 0) throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
+    // The initial value can be of another branch, so it only helps if no branch reads the value as it is.
+    const attempts = [undefined, initial].flatMap((defaults) => readers.map((reader) => () => this.decode(reader, value, defaults)));
+    return firstResult(attempts, (attempt) => attempt())[1];
+  }
+
+  /** Returns a schema, or a part of one, in which the branches of unions have their `tag`. A deployment compares the tags too. */
+  withTags(node) {
+    if (typeof node !== "object" || node === null) return node;
+    if (Array.isArray(node)) return node.map((part) => this.withTags(part));
+    const copy = mapMembers(Object.keys(node), (name) => (node[name] === undefined ? ABSENT : this.withTags(node[name])));
+    const branches = Array.isArray(node.anyOf) ? this.#branches(node) : [];
+    branches.forEach((branch, index) => tagOf(branch, branches) && (copy.anyOf[index].tag = nameOf(branch)));
+    return copy;
+  }
+
+  /** The branches that can read `json`. */
+  #readers(branches, json) {
+    return preferComplete(branches.filter((branch) => this.#accepts(branch, json)), json);
+  }
+
+  #encodeAny(value, depth) {
+    if (value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
+    if (this.#fits(ARRAY, value)) return this.encode(ARRAY, value, depth);
+    const schema = Object.values(TAGGED).find((schema) => this.#fits(schema, value));
+    if (!schema) throw new ValueError(`${shown(value)} cannot be stored without a declared type that allows it`);
+    const json = this.encode(schema, value, depth);
+    return schema === TAGGED.object && !isTag(json) ? json : { $type: nameOf(schema), $value: json };
+  }
+
+  #decodeAny(json) {
+    if (typeof json === "bigint") return toNumber(json);
+    if (typeof json !== "object" || json === null) return json;
+    if (!isTag(json)) return this.decode(Array.isArray(json) ? ARRAY : TAGGED.object, json);
+    const schema = own(TAGGED, json.$type);
+    if (!schema) throw new ValueError(`a value with the tag ${shown(json.$type)} needs a declared type`);
+    return this.decode(schema, json.$value);
+  }
+
+  /** Whether a value has a type that is no union, without looking at what it contains. */
+  #fits(schema, value) {
+    if ("const" in schema) return value === schema.const;
+    switch (schema.format ?? schema.type) {
+      case "null":
+        return value === null;
+      case "number":
+        return Number.isFinite(value);
+      case "date-time":
+        return isExactly(value, Date) && !Number.isNaN(value.getTime());
+      case "bytes":
+        return value instanceof Uint8Array;
+      case "set":
+        return isExactly(value, Set);
+      case "map":
+        return isExactly(value, Map);
+      case "array":
+        return isExactly(value, Array) && hasLength(schema, value);
+      case "object":
+        return (schema.class ? isExactly(value, this.#classes[schema.class]) : isPlainObject(value)) && hasConstants(schema, value);
+      default:
+        return typeof value === nameOf(schema);
+    }
+  }
+
+  /** The same for JSON. */
+  #accepts(schema, json) {
+    if ("const" in schema) return json === schema.const;
+    switch (schema.format ?? schema.type) {
+      case "null":
+      case "undefined":
+        return json === null;
+      case "number":
+        return typeof json === "number" || (typeof json === "bigint" && typeof toNumber(json) === "number");
+      case "bigint":
+        return typeof json === "bigint" || Number.isSafeInteger(json);
+      case "date-time":
+        return typeof json === "string" && TIME.test(json) && !Number.isNaN(Date.parse(json));
+      case "bytes":
+        return typeof json === "string" && json.length % 4 === 0 && BASE64.test(json);
+      case "set":
+      case "array":
+        return Array.isArray(json) && hasLength(schema, json);
+      case "map":
+        return isPlainObject(json) || (Array.isArray(json) && json.every((entry) => Array.isArray(entry) && entry.length === 2));
+      case "object":
+        return isPlainObject(json) && hasConstants(schema, json);
+      default:
+        return typeof json === schema.type;
+    }
+  }
+
+  #resolve(schema) {
+    return schema.$ref ? this.#definitions[schema.$ref.slice("#/$defs/".length)] : schema;
+  }
+
+  #branches(union) {
+    return union.anyOf.map((branch) => this.#resolve(branch));
+  }
+
+  #text(schema) {
+    if (schema.anyOf) return [...new Set(this.#branches(schema).map((branch) => this.#text(branch)))].join(" or ");
+    return "const" in schema ? JSON.stringify(schema.const) : nameOf(schema);
+  }
+}
+
+/** The types of JSON that a schema can be stored as. */
+const formsOf = ({ type, format }) => (format === "map" ? ["object", "array"] : [type === "integer" ? "number" : type]);
+
+/**
+ * The tag of a branch of a union. It has one if JSON lacks its type, and another type of the union is stored in the same form. This
+ * depends only on the types, so a deployment can tell whether the stored values remain readable.
+ */
+function tagOf(branch, branches) {
+  const name = nameOf(branch);
+  if (name === branch.type) return undefined;
+  const isRival = (other) => nameOf(other) !== name && formsOf(other).some((form) => formsOf(branch).includes(form));
+  return branches.some(isRival) ? name : undefined;
+}
+
+const hasLength = ({ minItems = 0, maxItems = Infinity }, { length }) => length >= minItems && length <= maxItems;
+
+/** Whether an object has the constant members of its type, which tell the types of a union apart. One that is new may be missing. */
+function hasConstants({ properties = {} }, object) {
+  for (const name in properties) {
+    if ("const" in properties[name] && name in object && object[name] !== properties[name].const) return false;
+  }
+  return true;
+}
+
+/** Of the types that an object can have, those that declare all its members and require no others; all if there are none. */
+function preferComplete(schemas, object) {
+  if (schemas.length < 2 || !isPlainObject(object)) return schemas;
+  const names = Object.keys(object);
+  const isComplete = ({ properties, required }) =>
+    !properties || (names.every((name) => own(properties, name)) && required.every((name) => names.includes(name)));
+  return schemas.some(isComplete) ? schemas.filter(isComplete) : schemas;
+}
+
+/** Returns the first candidate that `convert` succeeds with, and its result. Throws the first error if there is none. */
+function firstResult(candidates, convert) {
+  let firstError;
+  for (const candidate of candidates) {
+    try {
+      return [candidate, convert(candidate)];
+    } catch (error) {
+      firstError ??= error;
+    }
+  }
+  throw firstError;
+}

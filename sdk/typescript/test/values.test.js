@@ -1,0 +1,95 @@
+// Generates types and values of them. Each value must come back as it was, or be rejected when it is stored.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { parse, stringify } from "../src/json.js";
+import { Codec } from "../src/values.js";
+
+const seed = Number(BigInt(process.env.OPRC_TEST_SEED ?? 1) % (2n ** 31n - 2n));
+let state = seed + 1;
+/** A number from 0 to `bound - 1`, by Lehmer's generator. */
+const below = (bound) => (state = (state * 48271) % (2 ** 31 - 1)) % bound;
+const pick = (choices) => choices[below(choices.length)];
+const some = (make) => Array.from({ length: below(4) }, make);
+
+class Money {}
+
+const TIME = "2026-12-24T18:00:00.000Z";
+const text = () => pick(["", "a", "1", "01", "AQ==", TIME, "\0", "\x001234567890123456789", "\ud800", '"\\', "ä😀", "__proto__", "$type", "$value"]);
+/** A type is its schema, and a function that returns a value. */
+const SCALARS = [
+  [{ type: "null" }, () => null],
+  [{ type: "null", format: "undefined" }, () => undefined],
+  [{ type: "boolean" }, () => pick([true, false])],
+  [{ type: "number" }, () => pick([0, -0, 1, 0.1 + 0.2, 2 ** 53, 2 ** 63, -1e21, 5e-324, Number.MAX_VALUE, 100 / (1 + below(100))])],
+  [{ type: "integer", format: "bigint" }, () => pick([0n, 1n, 2n ** 53n + 1n, -(2n ** 63n), 10n ** 30n])],
+  [{ type: "string" }, text],
+  [{ type: "string", const: "a" }, () => "a"],
+  [{ type: "string", format: "date-time" }, () => new Date(pick([0, TIME, 8.64e15, -8.64e15]))],
+  [{ type: "string", format: "bytes" }, () => Uint8Array.from(some(() => below(256)))],
+];
+
+function type(depth, isDeclared = true) {
+  if (depth === 0) return pick(SCALARS);
+  const [[first, one], [second, other]] = [type(depth - 1, isDeclared), type(below(depth), isDeclared)];
+  const members = { type: "object", properties: { a: first, b: second }, required: ["a", "b"] };
+  const untyped = [
+    [{ type: "array", items: first }, () => some(one)],
+    [{ type: "array", format: "set", items: first }, () => new Set(some(one))],
+    [{ type: "array", prefixItems: [first, second], minItems: 2, maxItems: 2 }, () => [one(), other()]],
+    [{ type: "object", format: "map", propertyNames: second, additionalProperties: first }, () => new Map(some(() => [other(), one()]))],
+    [{ type: "object", additionalProperties: first }, () => Object.fromEntries(some(() => [text(), one()]))],
+    [members, () => ({ a: one(), b: other() })],
+  ];
+  if (!isDeclared) return pick(untyped);
+  // The compiler flattens unions, and one with `any` is `any`.
+  const branches = [first, second].flatMap((schema) => schema.anyOf ?? [schema]);
+  const union = branches.every((branch) => branch.type) ? [{ anyOf: branches }, () => pick([one, other])()] : [first, one];
+  const instance = () => Object.assign(new Money(), { a: one(), b: other() });
+  return pick([...untyped, union, union, [{ ...members, class: "Money" }, instance], [{}, type(depth - 1, false)[1]]]);
+}
+
+test(`generated values come back as they were (OPRC_TEST_SEED=${seed})`, () => {
+  const codec = new Codec({}, { Money });
+  const ROUNDS = 20_000;
+  let rejected = 0;
+  for (let round = 0; round < ROUNDS; round++) {
+    const [schema, make] = type(below(4));
+    const value = make();
+    let stored;
+    try {
+      stored = stringify(codec.encode(schema, value));
+    } catch (error) {
+      assert.match(error.message, /it would come back as another type of the union/, JSON.stringify(schema));
+      rejected++;
+      continue;
+    }
+    const context = `${stored} as ${JSON.stringify(schema)}`;
+    assert.doesNotThrow(() => codec.decode(schema, parse(stored)), context);
+    assert.deepEqual(codec.decode(schema, parse(stored)), value, context);
+  }
+  assert.ok(rejected < ROUNDS / 100, `${rejected} values were rejected`);
+});
+
+test("values that cannot come back are rejected", () => {
+  const cycle = [];
+  cycle.push(cycle);
+  for (const value of [NaN, Infinity, new Date(NaN), () => 1, Symbol(), new Money(), /a/, new Float64Array(1), cycle]) {
+    assert.throws(() => new Codec().encode({}, { part: value }), /^ValueError: \.part/);
+  }
+});
+
+test("only a type that JSON lacks is tagged, and only beside one of the same form", () => {
+  const [text, time, none] = [{ type: "string" }, { type: "string", format: "date-time" }, { type: "null" }];
+  const codec = new Codec();
+  assert.equal(codec.encode({ anyOf: [time, none] }, new Date(TIME)), TIME);
+  assert.equal(codec.encode({ anyOf: [time, text] }, TIME), TIME);
+  assert.deepEqual(codec.encode({ anyOf: [time, text] }, new Date(TIME)), { $type: "date-time", $value: TIME });
+  assert.deepEqual(codec.withTags({ items: { anyOf: [time, text] } }), { items: { anyOf: [{ ...time, tag: "date-time" }, text] } });
+});
+
+test("a value of a union gets no members from the initial value of another branch", () => {
+  const record = (...required) => ({ type: "object", required, properties: Object.fromEntries(required.map((name) => [name, {}])) });
+  const stored = { id: 1, note: "x" };
+  assert.deepEqual(new Codec().decode({ anyOf: [record("id", "paid"), record("id")] }, stored, { id: 0, paid: 7 }), stored);
+});

@@ -1,0 +1,167 @@
+//! Builds the classes of `tests/sdks` in each language, in a project of `oprc new`, as a user would.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use oprc_tests::guests::Project;
+use oprc_tests::{oprc, require_program, root};
+
+pub(super) const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
+                                  process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
+pub(super) const PYTHON_VERSION_CHECK: &str = "import ensurepip, tomllib";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Language {
+    Rust,
+    TypeScript,
+    Python,
+}
+
+/// The components of one language. `tests/sdks/*.wit` says what they do.
+pub(super) struct Components {
+    pub(super) values: Bytes,
+    pub(super) order_1: Bytes,
+    pub(super) order_2: Bytes,
+}
+
+/// Declares a test for each language, which runs `$test` with it and its components.
+macro_rules! in_each_language {
+    ($test:ident) => {
+        mod $test {
+            use super::Language;
+
+            fn run(language: Language) {
+                let components = language.components();
+                oprc_tests::run(super::$test(language, components));
+            }
+
+            #[test]
+            fn rust() {
+                run(Language::Rust);
+            }
+
+            #[test]
+            fn typescript() {
+                run(Language::TypeScript);
+            }
+
+            #[test]
+            fn python() {
+                run(Language::Python);
+            }
+        }
+    };
+}
+pub(super) use in_each_language;
+
+impl Language {
+    /// Builds the components, unless another test has done that.
+    pub(super) fn components(self) -> &'static Components {
+        static BUILT: [OnceLock<Components>; 3] = [const { OnceLock::new() }; 3];
+        match self {
+            Self::Rust => {}
+            Self::TypeScript => require_program("node", &["-e", NODE_VERSION_CHECK]),
+            Self::Python => require_program("python3", &["-c", PYTHON_VERSION_CHECK]),
+        }
+        BUILT[self as usize].get_or_init(|| {
+            // A fixed folder, so that Cargo's target folder does not gain a project each time.
+            let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sdk-{self:?}"));
+            let _ = fs::remove_dir_all(&folder); // it exists after an earlier run
+            fs::create_dir_all(&folder).unwrap();
+            let components = self.build_in(&folder);
+            fs::remove_dir_all(&folder).unwrap();
+            components
+        })
+    }
+
+    fn build_in(self, folder: &Path) -> Components {
+        let project = &folder.join("sample");
+        let create = |language| {
+            shell(
+                folder,
+                &format!("{} new sample --lang {language}", oprc().display()),
+            )
+        };
+        match self {
+            Self::Rust => {
+                create("rust");
+                let manifest = fs::read_to_string(project.join("Cargo.toml")).unwrap();
+                let dependencies = "[dependencies]\nschemars = \"1\"\nserde = { version = \"1\", features = [\"derive\"] }";
+                fs::write(
+                    project.join("Cargo.toml"),
+                    manifest.replace("[dependencies]", dependencies),
+                )
+                .unwrap();
+                let locked = Project::at(project);
+                build_each(project, "rust/*.rs", "src/lib.rs", |_| {
+                    locked.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
+                    "target/wasm32-wasip2/release/sample.wasm"
+                })
+            }
+            Self::TypeScript => {
+                create("ts");
+                shell(project, "rm -r test && npm install");
+                build_each(project, "typescript/*.ts", "src/index.ts", |_| {
+                    shell(project, "npm run build");
+                    "target/sample.wasm"
+                })
+            }
+            Self::Python => {
+                create("python");
+                shell(
+                    project,
+                    "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
+                );
+                build_each(project, "python/*.py", "app.py", |class| {
+                    shell(
+                        project,
+                        &format!(".venv/bin/python -m oprc_sdk.build {class}"),
+                    );
+                    "target/sample.wasm"
+                })
+            }
+        }
+    }
+}
+
+/// Copies each of `sources` to the file `main` of the project, and runs `build`. That gets the class, and returns the path of the component.
+fn build_each(
+    project: &Path,
+    sources: &str,
+    main: &str,
+    build: impl Fn(&str) -> &'static str,
+) -> Components {
+    let component = |class: &str, source: &str| {
+        let world = format!("{}.wit", class.to_lowercase());
+        for (from, to) in [
+            (sources.replace('*', source), main),
+            (world, "wit/world.wit"),
+        ] {
+            // not `fs::copy`, whose file could look older than the last build
+            fs::write(
+                project.join(to),
+                fs::read(root().join("tests/sdks").join(from)).unwrap(),
+            )
+            .unwrap();
+        }
+        Bytes::from(fs::read(project.join(build(class))).unwrap())
+    };
+    Components {
+        values: component("Values", "values"),
+        order_1: component("Order", "order_1"),
+        order_2: component("Order", "order_2"),
+    }
+}
+
+fn shell(folder: &Path, command: &str) {
+    let done = Command::new("sh")
+        .args(["-c", command])
+        .current_dir(folder)
+        .output()
+        .unwrap();
+    let [out, err] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
+    assert!(done.status.success(), "{command}:\n{out}{err}");
+}

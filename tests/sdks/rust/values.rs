@@ -1,0 +1,224 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use oprc_sdk::{Bytes, Due, Field, FieldList, FieldMap, message, remote, socket};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
+
+oprc_sdk::state! {
+    const LAST: Field<Option<json::Sample>> = Field::new("last");
+    const BY_KEY: FieldMap<json::Sample> = FieldMap::new("by-key");
+    const HISTORY: FieldList<json::Sample> = FieldList::new("history");
+    const COUNT: Field<u32> = Field::new("count");
+    const PRODUCT: Field<f64> = Field::new("product");
+    const POINTS: FieldMap<json::Point> = FieldMap::new("points");
+    const RECEIPT: Field<Receipt> = Field::new("receipt");
+}
+
+oprc_sdk::class! {
+    struct Values {
+        fn echo(value: json::Sample) -> json::Sample;
+        fn keep(value: json::Sample);
+        fn echo_bytes(data: Bytes) -> Bytes;
+    }
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+struct Receipt {
+    total: u128,
+    tags: BTreeSet<String>,
+    lines: BTreeMap<u32, Bytes>,
+}
+
+fn receipt() -> Receipt {
+    Receipt {
+        total: u128::MAX,
+        tags: ["gift".to_owned()].into(),
+        lines: [(7, Bytes(vec![255]))].into(),
+    }
+}
+
+struct Component;
+
+impl Guest for Component {
+    fn echo(value: Sample) -> Sample {
+        value
+    }
+
+    fn relay(id: String, value: Sample) -> Sample {
+        remote::<Values>(id).echo(value.into()).unwrap().into()
+    }
+
+    fn keep(value: Sample) {
+        let value = value.into();
+        BY_KEY.insert("last", &value);
+        HISTORY.push_back(&value);
+        LAST.set(&Some(value));
+    }
+
+    fn kept() -> Vec<Sample> {
+        let stored = [LAST.get(), BY_KEY.get("last"), HISTORY.iter().last()];
+        stored.into_iter().flatten().map(Into::into).collect()
+    }
+
+    fn post(id: String, value: Sample) {
+        message::<Values>(id, Due::Now).keep(value.into());
+    }
+
+    fn echo_bytes(data: Vec<u8>) -> Vec<u8> {
+        data
+    }
+
+    fn relay_bytes(id: String, data: Vec<u8>) -> Vec<u8> {
+        remote::<Values>(id).echo_bytes(Bytes(data)).unwrap().0
+    }
+
+    fn add(by: u32) -> u32 {
+        COUNT.set(&(COUNT.get() + by));
+        COUNT.get()
+    }
+
+    fn multiply(amount: f64, factor: f64) {
+        PRODUCT.set(&(amount * factor));
+    }
+
+    fn move_right(key: String) -> i32 {
+        let mut point = POINTS.get(&key).unwrap_or_default();
+        point.x += 1;
+        POINTS.insert(&key, &point);
+        point.x
+    }
+
+    fn reset() {
+        POINTS.clear();
+    }
+
+    fn pay() {
+        RECEIPT.set(&receipt());
+    }
+
+    fn is_paid() -> bool {
+        RECEIPT.get() == receipt()
+    }
+
+    fn receive(connection: String, text: String) {
+        socket::send_binary(Some(&connection), text.as_bytes());
+        socket::send_text(Some(&connection), &text);
+    }
+}
+
+export!(Component);
+
+/// The types of the world with the JSON of calls. Those that `wit_bindgen` generates have none.
+mod json {
+    use super::{Bytes, Colour, Deserialize, JsonSchema, Rights, Serialize};
+
+    #[derive(Default, Serialize, Deserialize, JsonSchema)]
+    #[serde(rename_all = "kebab-case")]
+    pub struct Point {
+        pub x: i32,
+        line_1: String,
+    }
+
+    #[derive(Serialize, Deserialize, JsonSchema)]
+    #[serde(rename_all = "kebab-case")]
+    enum Shape {
+        Nothing,
+        Circle(f64),
+        Polygon(Vec<Point>),
+        Picture(Bytes),
+    }
+
+    #[derive(Serialize, Deserialize, JsonSchema)]
+    #[serde(rename_all = "kebab-case")]
+    pub struct Sample {
+        on: bool,
+        unsigned: (u8, u16, u32, u64),
+        signed: (i8, i16, i32, i64),
+        single: f32,
+        double: f64,
+        letter: char,
+        text: String,
+        data: Bytes,
+        counts: Vec<u32>,
+        maybe_wide: Option<i64>,
+        colour: String,
+        rights: Vec<String>,
+        shapes: Vec<Shape>,
+    }
+
+    const COLOURS: [(Colour, &str); 2] = [(Colour::Red, "red"), (Colour::DarkGreen, "dark-green")];
+    const RIGHTS: [(Rights, &str); 2] = [
+        (Rights::READ, "read"),
+        (Rights::RUN_AS_OTHER, "run-as-other"),
+    ];
+
+    impl From<super::Sample> for Sample {
+        fn from(value: super::Sample) -> Self {
+            let point = |super::Point { x, line_1 }| Point { x, line_1 };
+            let shape = |shape| match shape {
+                super::Shape::Nothing => Shape::Nothing,
+                super::Shape::Circle(radius) => Shape::Circle(radius),
+                super::Shape::Polygon(corners) => {
+                    Shape::Polygon(corners.into_iter().map(point).collect())
+                }
+                super::Shape::Picture(data) => Shape::Picture(Bytes(data)),
+            };
+            let rights = RIGHTS
+                .iter()
+                .filter(|(right, _)| value.rights.contains(*right));
+            Self {
+                on: value.on,
+                unsigned: value.unsigned,
+                signed: value.signed,
+                single: value.single,
+                double: value.double,
+                letter: value.letter,
+                text: value.text,
+                data: Bytes(value.data),
+                counts: value.counts,
+                maybe_wide: value.maybe_wide,
+                colour: COLOURS[value.colour as usize].1.to_owned(),
+                rights: rights.map(|(_, name)| (*name).to_owned()).collect(),
+                shapes: value.shapes.into_iter().map(shape).collect(),
+            }
+        }
+    }
+
+    impl From<Sample> for super::Sample {
+        fn from(value: Sample) -> Self {
+            let point = |Point { x, line_1 }| super::Point { x, line_1 };
+            let shape = |shape| match shape {
+                Shape::Nothing => super::Shape::Nothing,
+                Shape::Circle(radius) => super::Shape::Circle(radius),
+                Shape::Polygon(corners) => {
+                    super::Shape::Polygon(corners.into_iter().map(point).collect())
+                }
+                Shape::Picture(data) => super::Shape::Picture(data.0),
+            };
+            let rights = RIGHTS
+                .iter()
+                .filter(|(_, name)| value.rights.iter().any(|right| right == name));
+            Self {
+                on: value.on,
+                unsigned: value.unsigned,
+                signed: value.signed,
+                single: value.single,
+                double: value.double,
+                letter: value.letter,
+                text: value.text,
+                data: value.data.0,
+                counts: value.counts,
+                maybe_wide: value.maybe_wide,
+                colour: COLOURS
+                    .iter()
+                    .find(|(_, name)| *name == value.colour)
+                    .unwrap()
+                    .0,
+                rights: rights.map(|(right, _)| *right).collect(),
+                shapes: value.shapes.into_iter().map(shape).collect(),
+            }
+        }
+    }
+}

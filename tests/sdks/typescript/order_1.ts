@@ -1,0 +1,13 @@
+export default class Order {
+  total = 0;
+  count = "0";
+
+  add(price: number): void {
+    this.total += price;
+    this.count = String(Number(this.count) + 1);
+  }
+
+  summary(): [number, number, string] {
+    return [this.total, Number(this.count), ""];
+  }
+}

@@ -1,0 +1,398 @@
+//! Compares two JSON Schemas (draft 2020-12) of stored state: does the new one read each value of the old one as it was meant?
+//!
+//! A schema is taken as a list of alternatives, each with one JSON type. Every old alternative needs a new one that reads it. The
+//! keywords that count are those of `docs/reference/values.md`; others are ignored.
+
+use std::collections::HashMap;
+use std::ptr;
+
+use serde_json::Value;
+
+/// The nesting of types that is compared. It limits the stack, and ends references that refer to themselves.
+const DEPTH_MAX: usize = 64;
+/// The pairs of alternatives that one comparison looks at. The catalog compares while it applies an entry.
+const STEPS_MAX: usize = 1_000_000;
+/// The alternatives of one type, such as the cases of an enum.
+const ALTERNATIVES_MAX: usize = 10_000;
+/// The nesting that [`Schema::text`] shows.
+const TEXT_DEPTH: usize = 2;
+/// The members and alternatives of one type that [`Schema::text`] shows.
+const TEXT_ITEMS_MAX: usize = 8;
+
+/// A schema inside its document, in which references are resolved.
+#[derive(Clone, Copy)]
+pub(super) struct Schema<'a> {
+    node: &'a Value,
+    document: &'a Value,
+}
+
+/// The values of a schema that have one JSON type.
+#[derive(Clone, Copy)]
+struct Alternative<'a> {
+    schema: Schema<'a>,
+    /// The keyword `type`; `any` without one.
+    kind: &'a str,
+    /// The only value, if there is just one.
+    constant: Option<&'a Value>,
+    /// The name that is stored with each value, to tell it from those of other branches of a union.
+    tag: Option<&'a str>,
+}
+
+impl<'a> Schema<'a> {
+    pub(super) fn root(document: &'a Value) -> Self {
+        Self {
+            node: document,
+            document,
+        }
+    }
+
+    pub(super) fn properties(self) -> impl Iterator<Item = (&'a str, Self)> {
+        let members = self.node["properties"].as_object().into_iter().flatten();
+        members.map(move |(name, node)| (name.as_str(), self.with(node)))
+    }
+
+    /// The type as a short text, such as `list<{price: number}> | null`.
+    pub(super) fn text(self) -> String {
+        self.text_within(TEXT_DEPTH)
+    }
+
+    fn text_within(self, depth: usize) -> String {
+        joined(
+            self.alternatives().into_iter().map(|each| each.text(depth)),
+            " | ",
+        )
+    }
+
+    fn with(self, node: &'a Value) -> Self {
+        Self { node, ..self }
+    }
+
+    /// The schema under a keyword. An absent one allows any value.
+    fn child(self, keyword: &str) -> Self {
+        self.with(&self.node[keyword])
+    }
+
+    fn list(self, keyword: &str) -> &'a [Value] {
+        self.node[keyword].as_array().map_or(&[], Vec::as_slice)
+    }
+
+    fn requires(self, member: &str) -> bool {
+        self.list("required").iter().any(|name| name == member)
+    }
+
+    fn alternatives(self) -> Vec<Alternative<'a>> {
+        let mut found = Vec::new();
+        let mut open = vec![(self, None)];
+        for _ in 0..ALTERNATIVES_MAX {
+            let Some((schema, tag)) = open.pop() else {
+                break;
+            };
+            let node = schema.node;
+            let tag = node["tag"].as_str().or(tag);
+            let of = |kind, constant| Alternative {
+                schema,
+                kind,
+                constant,
+                tag,
+            };
+            let target = node["$ref"]
+                .as_str()
+                .and_then(|reference| self.document.pointer(reference.trim_start_matches('#')));
+            let branches = ["anyOf", "oneOf", "allOf"]
+                .into_iter()
+                .flat_map(|keyword| schema.list(keyword));
+            let parts: Vec<_> = branches.chain(target).collect();
+            if !parts.is_empty() {
+                open.extend(parts.into_iter().rev().map(|part| (self.with(part), tag)));
+                // Members beside the parts, as of a struct with a flattened enum, need a reader too. So does each part of `allOf`.
+                found.extend(node.get("properties").map(|_| of("object", None)));
+            } else if node.get("const").is_some() || node.get("enum").is_some() {
+                let constants = node.get("const").into_iter().chain(schema.list("enum"));
+                found.extend(constants.map(|constant| of(kind_of(constant), Some(constant))));
+            } else if let Some(kinds) = node["type"].as_array() {
+                found.extend(
+                    kinds
+                        .iter()
+                        .filter_map(Value::as_str)
+                        .map(|kind| of(kind, None)),
+                );
+            } else {
+                found.push(of(node["type"].as_str().unwrap_or("any"), None));
+            }
+        }
+        found
+    }
+}
+
+impl<'a> Alternative<'a> {
+    fn format(self) -> Option<&'a str> {
+        let node = self.schema.node;
+        let set = (node["uniqueItems"] == true).then_some("set");
+        // a double is the plain JSON number
+        node["format"]
+            .as_str()
+            .filter(|format| *format != "double")
+            .or(set)
+    }
+
+    /// The integers that a numeric type holds exactly.
+    fn integers(self) -> (i128, i128) {
+        if let Some(constant) = self.constant.and_then(Value::as_i64) {
+            return (constant.into(), constant.into());
+        }
+        let bits = |prefix| {
+            self.format()?
+                .strip_prefix(prefix)?
+                .parse::<u32>()
+                .ok()
+                .filter(|bits| (8..=64).contains(bits))
+        };
+        match (self.kind, self.format(), bits("uint"), bits("int")) {
+            (_, _, Some(bits), _) => (0, (1 << bits) - 1),
+            (_, _, _, Some(bits)) => (-(1 << (bits - 1)), (1 << (bits - 1)) - 1),
+            ("number", None, ..) => (-(1 << f64::MANTISSA_DIGITS), 1 << f64::MANTISSA_DIGITS),
+            ("number", Some("float"), ..) => {
+                (-(1 << f32::MANTISSA_DIGITS), 1 << f32::MANTISSA_DIGITS)
+            }
+            (_, Some("uint" | "uint128"), ..) => (0, i128::MAX),
+            _ => (i128::MIN, i128::MAX),
+        }
+    }
+
+    /// Whether this alternative reads the values of `stored`, apart from their members and items.
+    fn reads(self, stored: Self) -> bool {
+        if self.tag != stored.tag {
+            return false;
+        }
+        if let Some(constant) = self.constant {
+            // The name of a number is its meaning: it changes if the cases of an enum are reordered.
+            let has_same_name =
+                !constant.is_number() || self.schema.node["title"] == stored.schema.node["title"];
+            return stored.constant == Some(constant) && has_same_name;
+        }
+        match (stored.kind, self.kind) {
+            ("null", "null") => true,
+            ("integer", "integer" | "number") => {
+                let (own, stored) = (self.integers(), stored.integers());
+                self.format() != Some("seconds") && own.0 <= stored.0 && stored.1 <= own.1
+            }
+            ("number", "number") if stored.format() == Some("float") => {
+                matches!(self.format(), None | Some("float"))
+            }
+            (stored_kind, kind) => stored_kind == kind && stored.format() == self.format(),
+        }
+    }
+
+    fn text(self, depth: usize) -> String {
+        let Self {
+            schema,
+            kind,
+            constant,
+            tag,
+        } = self;
+        if let Some(tag) = tag {
+            return format!("tagged {tag}");
+        }
+        if let Some(constant) = constant {
+            let name = schema.node["title"]
+                .as_str()
+                .filter(|_| constant.is_number());
+            return name.map_or_else(
+                || constant.to_string(),
+                |name| format!("{name} = {constant}"),
+            );
+        }
+        let name = self
+            .format()
+            .unwrap_or(if kind == "array" { "list" } else { kind });
+        let Some(depth) = depth.checked_sub(1) else {
+            return name.to_owned();
+        };
+        let inner = |schema: Schema<'_>| schema.text_within(depth);
+        let (tuple, mut members) = (schema.list("prefixItems"), schema.properties().peekable());
+        match kind {
+            "array" if tuple.is_empty() => format!("{name}<{}>", inner(schema.child("items"))),
+            "array" => format!(
+                "[{}]",
+                joined(tuple.iter().map(|item| inner(schema.with(item))), ", ")
+            ),
+            "object" if members.peek().is_none() => format!("map<{}>", inner(entries(schema))),
+            "object" => {
+                let members = members.map(|(name, member)| format!("{name}: {}", inner(member)));
+                format!("{{{}}}", joined(members, ", "))
+            }
+            _ => name.to_owned(),
+        }
+    }
+}
+
+/// The schema of the values of a map. One whose keys are numbers has it under a pattern.
+fn entries(map: Schema<'_>) -> Schema<'_> {
+    let patterns = map.node["patternProperties"].as_object();
+    let of_pattern = patterns.and_then(|patterns| patterns.values().next());
+    of_pattern.map_or_else(|| map.child("additionalProperties"), |node| map.with(node))
+}
+
+/// The form of the keys of a map, if they are numbers.
+fn key_pattern(map: Schema<'_>) -> Option<&String> {
+    map.node["patternProperties"].as_object()?.keys().next()
+}
+
+fn kind_of(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(number) if number.is_f64() => "number",
+        Value::Number(_) => "integer",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    }
+}
+
+fn joined(mut texts: impl Iterator<Item = String>, separator: &str) -> String {
+    let mut shown: Vec<_> = texts.by_ref().take(TEXT_ITEMS_MAX).collect();
+    shown.extend(texts.next().map(|_| "...".to_owned()));
+    shown.join(separator)
+}
+
+/// One comparison of two schemas. Its methods return the first change that breaks, which begins with the path to it.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// The results for pairs of nodes, by their addresses. A pair that is still being compared counts as fine, which ends recursive types.
+    known: HashMap<[usize; 3], Option<String>>,
+    steps: usize,
+}
+
+impl Comparison {
+    /// Returns a breaking change for each field that has one. A new field breaks nothing: it has its initial value, or none.
+    pub(super) fn of_fields(&mut self, stored: Schema<'_>, read: Schema<'_>) -> Vec<String> {
+        let changes = stored.properties().filter_map(|(name, field)| {
+            let change = self.of_member(name, field, read, &Value::Null, 0)?;
+            Some(format!("{name}{change}"))
+        });
+        changes.collect()
+    }
+
+    /// Compares a stored member with the one of this name in `record`. `defaults` is the initial value of the record.
+    fn of_member(
+        &mut self,
+        name: &str,
+        stored: Schema<'_>,
+        record: Schema<'_>,
+        defaults: &Value,
+        depth: usize,
+    ) -> Option<String> {
+        let Some(member) = record.node["properties"].get(name) else {
+            return Some(" is removed".to_owned());
+        };
+        let default = member.get("default").unwrap_or(&defaults[name]);
+        self.of_schemas(stored, record.with(member), default, depth)
+    }
+
+    fn of_schemas(
+        &mut self,
+        stored: Schema<'_>,
+        read: Schema<'_>,
+        default: &Value,
+        depth: usize,
+    ) -> Option<String> {
+        let pair = [stored.node, read.node, default].map(|node| ptr::from_ref(node).addr());
+        if let Some(known) = self.known.get(&pair) {
+            return known.clone();
+        }
+        self.known.insert(pair, None);
+        let (olds, news) = (stored.alternatives(), read.alternatives());
+        let change = olds.into_iter().enumerate().find_map(|(index, old)| {
+            let mut inner_change = None;
+            // Most alternatives keep their position, so a large enum needs no search.
+            for &new in news.get(index).into_iter().chain(&news) {
+                self.steps += 1;
+                if self.steps > STEPS_MAX || depth > DEPTH_MAX {
+                    return Some(" is too complex to compare".to_owned());
+                }
+                if !new.reads(old) {
+                    continue;
+                }
+                let change = self.of_parts(old, new, default, depth + 1)?;
+                inner_change.get_or_insert(change);
+            }
+            inner_change.or_else(|| {
+                Some(format!(
+                    ": {} becomes {}",
+                    old.text(TEXT_DEPTH),
+                    read.text()
+                ))
+            })
+        });
+        self.known.insert(pair, change.clone());
+        change
+    }
+
+    /// Compares the items or members of two alternatives of the same type.
+    fn of_parts(
+        &mut self,
+        old: Alternative<'_>,
+        new: Alternative<'_>,
+        default: &Value,
+        depth: usize,
+    ) -> Option<String> {
+        let (stored, read) = (old.schema, new.schema);
+        let mut part = |path: &str, stored, read| {
+            let change = self.of_schemas(stored, read, &Value::Null, depth)?;
+            Some(format!("{path}{change}"))
+        };
+        match old.kind {
+            "array" => {
+                let (olds, news) = (stored.list("prefixItems"), read.list("prefixItems"));
+                let most =
+                    |schema: Schema<'_>| schema.node["maxItems"].as_u64().unwrap_or(u64::MAX);
+                if olds.len() != news.len()
+                    || most(read) < most(stored)
+                    || read.node["minItems"].as_u64() > stored.node["minItems"].as_u64()
+                {
+                    return Some(format!(": {} becomes {}", old.text(1), new.text(1)));
+                }
+                let mut pairs = olds.iter().zip(news).enumerate();
+                let in_tuple = pairs.find_map(|(index, (old, new))| {
+                    part(&format!("[{index}]"), stored.with(old), read.with(new))
+                });
+                in_tuple.or_else(|| part("[]", stored.child("items"), read.child("items")))
+            }
+            "object"
+                if key_pattern(read)
+                    .is_some_and(|pattern| Some(pattern) != key_pattern(stored)) =>
+            {
+                Some("[key] has another type".to_owned())
+            }
+            "object" => part(
+                "[key]",
+                stored.child("propertyNames"),
+                read.child("propertyNames"),
+            )
+            .or_else(|| part("[]", entries(stored), entries(read)))
+            .or_else(|| self.of_members(stored, read, default, depth)),
+            _ => None,
+        }
+    }
+
+    fn of_members(
+        &mut self,
+        stored: Schema<'_>,
+        read: Schema<'_>,
+        defaults: &Value,
+        depth: usize,
+    ) -> Option<String> {
+        let changed = stored.properties().find_map(|(name, member)| {
+            let change = self.of_member(name, member, read, defaults, depth)?;
+            Some(format!(".{name}{change}"))
+        });
+        changed.or_else(|| {
+            let (name, _) = read.properties().find(|(name, member)| {
+                let has_default = member.node.get("default").or(defaults.get(name)).is_some();
+                read.requires(name) && !stored.requires(name) && !has_default
+            })?;
+            Some(format!(".{name} is new and has no default"))
+        })
+    }
+}

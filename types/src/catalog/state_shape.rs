@@ -1,0 +1,270 @@
+//! What the objects of a class store, as its component declares it by `oprc:odgm/stored-state`.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::state_schema::{Comparison, Schema};
+use crate::error::{Code, Problem};
+use crate::limits::KIB;
+
+/// The field with the state version of an object, as a decimal number. An object without it has version 1.
+pub const STATE_VERSION_FIELD: &str = "$state-version";
+/// The method that only upgrades the state of its object. Each class that declares its state has it.
+pub const UPGRADE_METHOD: &str = "oprc.upgrade";
+/// The size of a schema. The catalog stores one for each version of a class.
+const SCHEMA_BYTES_MAX: usize = 256 * KIB;
+
+/// The declared state of a class.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct StateShape {
+    /// The state version, from 1.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// A JSON Schema whose properties are the fields of an object.
+    #[prost(string, tag = "2")]
+    pub schema: String,
+}
+
+impl StateShape {
+    /// Checks what a component has declared.
+    ///
+    /// # Errors
+    /// `invalid-component` for the version 0, and for a schema that is too large or no JSON object.
+    pub fn new(version: u32, schema: String) -> Result<Self, Problem> {
+        let shape = Self { version, schema };
+        let fault = if version == 0 {
+            "the version 0; versions begin with 1".to_owned()
+        } else if shape.schema.len() > SCHEMA_BYTES_MAX {
+            format!("a schema of more than {SCHEMA_BYTES_MAX} bytes")
+        } else if !shape.document().is_object() {
+            "a schema that is no JSON object".to_owned()
+        } else {
+            return Ok(shape);
+        };
+        let detail = format!("the component declares its state with {fault}");
+        Err(Problem::new(Code::InvalidComponent, detail))
+    }
+
+    /// The type of each field, as a short text for people.
+    pub fn fields(&self) -> BTreeMap<String, String> {
+        let document = self.document();
+        let fields = Schema::root(&document).properties();
+        fields
+            .map(|(name, field)| (name.to_owned(), field.text()))
+            .collect()
+    }
+
+    /// Describes each change by which code with the shape `next` would lose or misread what code with this shape has stored.
+    pub fn breaking_changes(&self, next: &Self) -> Vec<String> {
+        let (stored, read) = (self.document(), next.document());
+        Comparison::default().of_fields(Schema::root(&stored), Schema::root(&read))
+    }
+
+    fn document(&self) -> Value {
+        serde_json::from_str(&self.schema).unwrap_or_default()
+    }
+}
+
+/// Reads the value of an object's [`STATE_VERSION_FIELD`].
+///
+/// # Errors
+/// `conflict` if it is no version.
+pub fn stored_state_version(value: Option<&[u8]>) -> Result<u32, Problem> {
+    let Some(value) = value else { return Ok(1) };
+    let version = str::from_utf8(value)
+        .ok()
+        .and_then(|text| text.parse().ok());
+    version.filter(|version| *version > 0).ok_or_else(|| {
+        let detail = format!("the field {STATE_VERSION_FIELD} must be a whole number from 1");
+        Problem::new(Code::Conflict, detail)
+            .hint("set it to the state version that the other fields have")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
+    use super::*;
+
+    fn shape(fields: &Value) -> StateShape {
+        let node =
+            json!({ "type": "object", "properties": { "next": { "$ref": "#/$defs/Node" } } });
+        let schema = json!({ "properties": fields, "$defs": { "Node": node } });
+        StateShape::new(1, schema.to_string()).unwrap()
+    }
+
+    fn changes(before: &Value, after: &Value) -> String {
+        let [before, after] = [before, after].map(|field| shape(&json!({ "f": field })));
+        before.breaking_changes(&after).join("; ")
+    }
+
+    #[test]
+    fn renamed_field_is_a_removed_one() {
+        let number = json!({ "type": "number" });
+        let (before, after) = (
+            shape(&json!({ "total": number })),
+            shape(&json!({ "amount": number })),
+        );
+        assert_eq!(before.breaking_changes(&after), ["total is removed"]);
+        assert!(shape(&json!({})).breaking_changes(&after).is_empty());
+        assert_eq!(after.fields()["amount"], "number");
+    }
+
+    #[test]
+    fn types_can_widen_but_not_narrow() {
+        let integer = |format| json!({ "type": "integer", "format": format });
+        let text = json!({ "type": "string" });
+        let list = |items| json!({ "type": "array", "items": items });
+        for (narrow, wide, error) in [
+            (
+                integer("uint32"),
+                integer("int64"),
+                "f: int64 becomes uint32",
+            ),
+            (
+                integer("uint32"),
+                json!({ "type": "number" }),
+                "f: number becomes uint32",
+            ),
+            (
+                integer("uint64"),
+                integer("bigint"),
+                "f: bigint becomes uint64",
+            ),
+            (
+                text.clone(),
+                json!({ "type": ["string", "null"] }),
+                "f: null becomes string",
+            ),
+            (
+                json!({ "enum": ["a"] }),
+                json!({ "enum": ["a", "b"] }),
+                r#"f: "b" becomes "a""#,
+            ),
+            (
+                json!({ "const": "a" }),
+                text.clone(),
+                r#"f: string becomes "a""#,
+            ),
+            (
+                list(&text),
+                list(&json!({ "anyOf": [text, { "type": "null" }] })),
+                "f[]: null becomes string",
+            ),
+        ] {
+            assert_eq!(changes(&narrow, &wide), "");
+            assert_eq!(changes(&wide, &narrow), error);
+        }
+    }
+
+    #[test]
+    fn same_json_with_another_meaning_is_a_change() {
+        let low = |title| json!({ "const": 1, "title": title });
+        for (before, after) in [
+            (
+                json!({ "type": "string" }),
+                json!({ "type": "string", "format": "date-time" }),
+            ),
+            (
+                json!({ "type": "string", "format": "bytes" }),
+                json!({ "type": "string" }),
+            ),
+            (
+                json!({ "type": "array" }),
+                json!({ "type": "array", "format": "set" }),
+            ),
+            (
+                json!({ "type": "array" }),
+                json!({ "type": "array", "uniqueItems": true }),
+            ),
+            (
+                json!({ "type": "integer", "format": "uint64" }),
+                json!({ "type": "number" }),
+            ),
+            (
+                json!({ "type": "number" }),
+                json!({ "type": "number", "format": "float" }),
+            ),
+            (json!({ "type": "string" }), json!({})),
+            (json!({}), json!({ "type": "string" })),
+            (low("LOW"), low("URGENT")),
+        ] {
+            assert_eq!(changes(&before, &before), "");
+            assert_ne!(changes(&before, &after), "", "{before} to {after}");
+        }
+    }
+
+    #[test]
+    fn tags_lengths_keys_and_flattened_members_count() {
+        let node = |tag| json!({ "$ref": "#/$defs/Node", "tag": tag });
+        let flattened = |name: &str| json!({ "properties": { name: { "type": "string" } }, "oneOf": [node(None)] });
+        for (before, after) in [
+            (
+                node(None),
+                json!({ "anyOf": [node(Some("Card")), node(Some("Cash"))] }),
+            ),
+            (node(Some("Card")), node(Some("CreditCard"))),
+            (
+                json!({ "type": "array", "maxItems": 4 }),
+                json!({ "type": "array", "maxItems": 3 }),
+            ),
+            (
+                json!({ "type": "object" }),
+                json!({ "type": "object", "patternProperties": { "^\\d+$": {} } }),
+            ),
+            (flattened("total"), flattened("amount")),
+            (
+                json!({ "allOf": [flattened("total")] }),
+                json!({ "allOf": [flattened("amount")] }),
+            ),
+        ] {
+            assert_eq!(changes(&before, &before), "");
+            assert_ne!(changes(&before, &after), "", "{before} to {after}");
+        }
+    }
+
+    #[test]
+    fn large_enum_can_grow() {
+        let cases = |count: u32| json!({ "enum": (0..count).collect::<Vec<_>>() });
+        assert_eq!(changes(&cases(5_000), &cases(5_001)), "");
+    }
+
+    #[test]
+    fn new_member_needs_a_default() {
+        let record = |names: &[&str]| {
+            let members = names
+                .iter()
+                .map(|&name| (name.to_owned(), json!({ "type": "number" })));
+            let members: serde_json::Map<_, _> = members.collect();
+            json!({ "type": "object", "properties": members, "required": names })
+        };
+        let (before, mut after) = (record(&["a"]), record(&["a", "b"]));
+        assert_eq!(changes(&before, &after), "f.b is new and has no default");
+        assert_eq!(changes(&after, &before), "f.b is removed");
+        after["default"] = json!({ "a": 0, "b": 5 });
+        assert_eq!(changes(&before, &after), "");
+    }
+
+    #[test]
+    fn recursive_types_are_compared() {
+        let node = json!({ "$ref": "#/$defs/Node" });
+        assert_eq!(changes(&node, &node), "");
+        let ended = json!({ "type": "object", "properties": { "next": { "type": "null" } } });
+        assert!(changes(&node, &ended).starts_with("f.next: "));
+        let endless = json!({ "$ref": "#/properties/f" });
+        assert_ne!(changes(&node, &endless), "");
+    }
+
+    #[test]
+    fn invalid_declarations_and_versions_are_rejected() {
+        assert!(StateShape::new(0, "{}".into()).is_err());
+        assert!(StateShape::new(1, "[".into()).is_err());
+        assert_eq!(stored_state_version(None), Ok(1));
+        assert_eq!(stored_state_version(Some(b"12")), Ok(12));
+        assert!(stored_state_version(Some(b"0")).is_err());
+        assert!(stored_state_version(Some(b"\"2\"")).is_err());
+    }
+}

@@ -6,6 +6,9 @@
 //! replies after the commit is durable and applied. [`fairness`] gives each class its share of the host, and [`configuration`]
 //! has the values and secrets that guests read.
 
+// The futures of a host are nested more deeply than the compiler lays out by default.
+#![recursion_limit = "256"]
+
 mod components;
 mod configuration;
 mod events;

@@ -83,7 +83,7 @@ impl Language {
             shell(
                 folder,
                 &format!("{} new sample --lang {language}", oprc().display()),
-            )
+            );
         };
         match self {
             Self::Rust => {

@@ -177,10 +177,10 @@ async fn generated_values_are_passed_and_stored(class: &Class) {
             .invoke("post", json!([receiver.id, value]))
             .await
             .expect(204);
-        let received = eventually("the message arrives", || async {
+        let reply = eventually("the message arrives", || async {
             Some(receiver.invoke("kept", json!([])).await).filter(|kept| kept.body != "[]")
         });
-        assert_same(received.await, &thrice, &value, "message");
+        assert_same(reply.await, &thrice, &value, "message");
     }
 }
 

@@ -193,7 +193,7 @@ struct Limiter {
     limits: RateLimits,
     rate: Option<DefaultDirectRateLimiter>,
     slots: Arc<Semaphore>,
-    /// Who has the limits, and the kind of thing where they are configured, for errors.
+    /// For error messages: the name of the limited caller, and where its limits are configured.
     owner: (String, &'static str),
 }
 

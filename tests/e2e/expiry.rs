@@ -205,7 +205,7 @@ fn what_expires_in_a_removed_class_is_deleted_after_the_next_deployment() {
     });
 }
 
-/// The timers of so many fields need some time after the restart.
+/// The object has 500 fields that expire, so the first reads after the restart come before the timers have deleted them.
 #[test]
 fn expired_field_is_not_read_before_it_is_deleted() {
     run(async {

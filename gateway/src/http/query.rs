@@ -1,8 +1,8 @@
 //! Query parameters. An unknown parameter is an error, and so is one that occurs twice unless it is a list. Otherwise a typo would
 //! silently select a default.
 //!
-//! The layers [`check`] a query against the parameters that the handler documents. So a handler can take several [`Query`] extractors,
-//! each of which ignores the parameters of the others.
+//! The layers [`check`] a query against the parameters that the handler documents. So a handler can take several [`Query`] extractors.
+//! Each extractor reads its own parameters, and ignores the rest.
 
 use axum::extract::FromRequestParts;
 use axum::http::Uri;

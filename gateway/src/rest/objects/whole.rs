@@ -103,15 +103,8 @@ pub(crate) async fn replace(
     id: IdempotencyKey,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let document = read_object(&text, &class, &object, WriteKind::Replace)?;
-    let write = ObjectWrite {
-        mode: WriteMode::Replace,
-        fields: document.fields,
-        expires_at_ms: document.expires_at_ms,
-        precondition,
-    };
-    let written = apply_write(&context, &class, &object, write, &id).await?;
-    respond_with_version(&class, &object, &written, id)
+    let kind = WriteKind::Replace;
+    write_document(&context, &class, &object, kind, precondition, id, &text).await
 }
 
 /// Set or delete some fields of an object; create it if needed
@@ -129,15 +122,32 @@ pub(crate) async fn change(
     id: IdempotencyKey,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let document = read_object(&text, &class, &object, WriteKind::Merge)?;
+    let kind = WriteKind::Merge;
+    write_document(&context, &class, &object, kind, precondition, id, &text).await
+}
+
+/// Writes the object document in `text`, and responds with the new version.
+async fn write_document(
+    context: &Context,
+    class: &ClassName,
+    object: &ObjectId,
+    kind: WriteKind,
+    precondition: Option<Precondition>,
+    id: IdempotencyKey,
+    text: &Bytes,
+) -> Result<Response> {
+    let document = read_object(text, class, object, kind)?;
     let write = ObjectWrite {
-        mode: WriteMode::Merge,
+        mode: match kind {
+            WriteKind::Replace => WriteMode::Replace,
+            WriteKind::Merge => WriteMode::Merge,
+        },
         fields: document.fields,
         expires_at_ms: document.expires_at_ms,
         precondition,
     };
-    let written = apply_write(&context, &class, &object, write, &id).await?;
-    respond_with_version(&class, &object, &written, id)
+    let written = apply_write(context, class, object, write, &id).await?;
+    respond_with_version(class, object, &written, id)
 }
 
 /// The version of an object after a write.

@@ -57,7 +57,10 @@ proptest! {
     fn accepted_condition_has_a_bounded_field_and_value(text in text()) {
         if let Ok(condition) = parse_condition(&text) {
             prop_assert!(condition.field.len() <= FIELD_KEY_BYTES_MAX && text.starts_with(&condition.field));
-            prop_assert!(condition.value.len() <= INDEX_TEXT_BYTES_MAX && text.ends_with(&condition.value));
+            prop_assert!(condition.value.len() <= INDEX_TEXT_BYTES_MAX);
+            // A prefix that is written as a JSON string loses its quotes.
+            let quoted_prefix = format!("{}^=\"{}\"", condition.field, condition.value);
+            prop_assert!(text.ends_with(&condition.value) || text == quoted_prefix);
             prop_assert!(condition.field.len() + condition.value.len() < text.len());
         }
     }

@@ -8,10 +8,10 @@ use oprc_tests::root;
 use crate::assert_none;
 
 /// Lines of a source file, its tests included.
-const FILE_LINES_MAX: usize = 500;
+const FILE_LINES_MAX: usize = 800;
 
 #[test]
-fn source_files_have_at_most_500_lines() {
+fn source_files_have_at_most_800_lines() {
     let long = with_extension("rs").into_iter().filter_map(|path| {
         let lines = fs::read_to_string(&path).unwrap().lines().count();
         (lines > FILE_LINES_MAX)

@@ -34,7 +34,7 @@ use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
 use crate::turn::foreign_waits::FOREIGN_WAIT_MAX;
 use crate::turn::hold::recovery;
-use crate::wasm::{CodePeers, CompilerConfig, Runtime, RuntimeConfig};
+use crate::wasm::{CompilerConfig, Runtime, RuntimeConfig};
 
 /// The configuration of a host.
 #[derive(Debug, Clone)]
@@ -47,8 +47,6 @@ pub struct HostConfig {
     pub health: Option<SocketAddr>,
     /// The keys for secrets of classes. All hosts of a cluster need the same ones.
     pub secret_keys: SecretKeys,
-    /// Exchange compiled code with the hosts that have the same key for secrets.
-    pub share_code: bool,
     /// The classes of teams may use async functions and WASI 0.3.
     pub allow_team_async: bool,
     /// The classes whose code this host does not run.
@@ -97,14 +95,8 @@ impl Host {
             let classes = config.paused_classes.patterns.join(",");
             tracing::warn!(classes, "this host runs no code of the paused classes");
         }
-        let code_peers = config.share_code.then(|| CodePeers {
-            own_id: odgm.node_id(),
-            network: Arc::new(mesh.clone()),
-            keys: config.secret_keys.clone(),
-        });
         let runtime = Runtime::new(&RuntimeConfig {
             allow_team_async: config.allow_team_async,
-            code_peers,
             ..RuntimeConfig::new(config.data_dir, config.compiler)
         })
         .map_err(|error| HostError::Runtime(error.to_string()))?;

@@ -132,10 +132,6 @@ impl HostMetrics {
             .map(|(source, count)| ([("from", source)], count));
         let help = "Loaded components, by source: memory, compiled code on disk, or a compilation.";
         encoder.counters("oprc_host_module_loads", help, loads)?;
-        let compiled = self.runtime.compiler().compiled();
-        let compiled = compiled.map(|(host, count)| ([("by", host)], count));
-        let help = "Components whose code this host has compiled, or fetched from another host.";
-        encoder.counters("oprc_host_compiled_components", help, compiled)?;
         let help = "Components that are being compiled or wait for it.";
         encoder.gauge("oprc_host_compilations", help, usage.compilations)?;
         let help = "Compilations that ended at a limit, or in a crash.";

@@ -130,9 +130,6 @@ impl Server {
             }
             Op::ReadChunk(read) => Answer::ChunkRead(self.deployer.fetcher.read_chunk(read).await?),
             Op::ReadDeployment(read) => deploy::status(&self.deployer, &read)?,
-            Op::ReadCode(read) => {
-                Answer::CodeRead(self.deployer.runtime.compiler().read_code(&read).await?)
-            }
             Op::FetchComponent(fetch) => {
                 let digest = Digest::from_bytes(&fetch.digest)?;
                 self.deployer
@@ -394,7 +391,6 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::CountObjects(query) => ("count objects of", query.class.clone()),
         Op::PutChunk(_) => ("upload", "a component".to_owned()),
         Op::ReadChunk(_) | Op::FetchComponent(_) => ("fetch", "a component".to_owned()),
-        Op::ReadCode(_) => ("fetch", "compiled code".to_owned()),
         Op::ReadDeployment(read) => ("read deployment", read.class.clone()),
         Op::ReadStatistics(address) => ("read the statistics of", address.class.clone()),
         Op::Deploy(deploy) => ("deploy", deploy.class.clone()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use oprc_host::{CompilerConfig, CompilerProgram};
 use oprc_types::access::ClassPattern;
 
@@ -38,9 +38,6 @@ pub(crate) struct CompilerArgs {
         hide_short_help = true
     )]
     pub(crate) compile_memory_mib: u64,
-    /// Exchange compiled code with hosts that have the same --secrets-key-file, so that only one compiles a component
-    #[arg(long, env = "OPRC_SHARE_CODE", value_name = "BOOL", default_value_t = true, action = ArgAction::Set, hide_short_help = true)]
-    pub(crate) share_code: bool,
     /// Let classes that were deployed with a key for only some classes use async functions and WASI 0.3; set it on all hosts
     #[arg(long, env = "OPRC_ALLOW_TEAM_ASYNC", hide_short_help = true)]
     pub(crate) allow_team_async: bool,

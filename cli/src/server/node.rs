@@ -59,7 +59,6 @@ impl Node {
             compiler,
             health,
             secret_keys,
-            share_code: compiler_args.share_code,
             allow_team_async: compiler_args.allow_team_async,
             paused_classes: ClassPatterns::new(compiler_args.pause_classes.clone()),
         };

@@ -1,5 +1,5 @@
 //! Encrypts and decrypts secrets with ChaCha20-Poly1305 (RFC 8439). The keys are in a file outside the data directory, and
-//! all hosts of a cluster have the same ones. No other process has them, so they also sign the code that hosts exchange.
+//! all hosts of a cluster have the same ones.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use oprc_types::catalog::EncryptedSecret;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use sha2::{Digest as _, Sha256};
 
@@ -23,8 +22,6 @@ struct SecretKey {
     /// The beginning of the key's SHA-256. It reveals nothing about a random key.
     id: u64,
     key: LessSafeKey,
-    /// Derived from the same bytes.
-    code_key: hmac::Key,
 }
 
 /// A line of a key file is not a key. The message does not contain the line.
@@ -49,17 +46,6 @@ impl SecretKeys {
         Ok(Self(keys.collect::<Result<_, _>>()?))
     }
 
-    /// Returns the id of the first key; `None` if there are no keys.
-    pub(crate) fn first_id(&self) -> Option<u64> {
-        self.0.first().map(|key| key.id)
-    }
-
-    /// Returns the key for signatures of compiled code that belongs to the key with this id.
-    pub(crate) fn code_key(&self, id: u64) -> Option<&hmac::Key> {
-        let key = self.0.iter().find(|key| key.id == id);
-        key.map(|key| &key.code_key)
-    }
-
     /// Encrypts a secret with the first key. It can be decrypted only under the same class and name.
     ///
     /// # Errors
@@ -70,7 +56,7 @@ impl SecretKeys {
         name: &str,
         secret: &str,
     ) -> Result<EncryptedSecret, Problem> {
-        let SecretKey { id, key, .. } = self.0.first().ok_or_else(no_key)?;
+        let SecretKey { id, key } = self.0.first().ok_or_else(no_key)?;
         let failed = |_| Problem::new(Code::Internal, "the secret cannot be encrypted");
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).map_err(failed)?;
@@ -128,10 +114,8 @@ impl SecretKey {
             *byte = u8::from_str_radix(&line[2 * at..2 * at + 2], 16).ok()?;
         }
         let id = u64::from_be_bytes(*Sha256::digest(bytes).first_chunk()?);
-        let derived = hmac::sign(&hmac::Key::new(HMAC_SHA256, &bytes), b"oprc compiled code");
         Some(Self {
             id,
-            code_key: hmac::Key::new(HMAC_SHA256, derived.as_ref()),
             key: LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok()?),
         })
     }

@@ -17,8 +17,7 @@ use std::sync::{Arc, Once};
 
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
-use oprc_types::limits::{COMPONENT_CHUNK_BYTES, KIB, MIB};
-use oprc_types::wire::CodeRead;
+use oprc_types::limits::{KIB, MIB};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use wasmtime::Engine;
@@ -130,35 +129,6 @@ impl CompiledCache {
         }
     }
 
-    /// Identifies the engines that can run the code in this directory.
-    pub(super) fn code_version(&self) -> &str {
-        &self.code_version
-    }
-
-    /// Reads a chunk of what [`Self::put`] has stored, for another host. The first chunk has the checksum.
-    ///
-    /// # Errors
-    /// If there is no such file, or it is damaged.
-    pub(super) fn read_chunk(&self, digest: &Digest, offset: u64) -> io::Result<CodeRead> {
-        let file = File::open(self.path(digest))?;
-        let size = file.metadata()?.len().saturating_sub(CHECKSUM_BYTES as u64);
-        let mut checksum = Vec::new();
-        if offset == 0 {
-            // The host signs the checksum. The end of a truncated file could be data that the component has chosen.
-            verify(&file).inspect_err(|error| self.remove_unusable(digest, &error.to_string()))?;
-            checksum.resize(CHECKSUM_BYTES, 0);
-            file.read_exact_at(&mut checksum, size)?;
-        }
-        let mut data = vec![0; COMPONENT_CHUNK_BYTES.min(size.saturating_sub(offset) as usize)];
-        file.read_exact_at(&mut data, offset)?;
-        Ok(CodeRead {
-            size,
-            data: data.into(),
-            checksum: checksum.into(),
-            ..CodeRead::default()
-        })
-    }
-
     /// Begins the code of a component, for [`Self::put`].
     pub(super) fn begin(&self, digest: &Digest) -> NewCode {
         NewCode::new(self.path(digest))
@@ -263,7 +233,7 @@ impl CompiledCode {
     #[allow(
         unsafe_code,
         reason = "the code must come from this engine: it is from the compiler, which this host started and read through a \
-                  pipe, from a host with the same engine that has signed it, or from a private file that this program wrote \
+                  pipe, or from a private file that this program wrote \
                   for the same engine, never changes, and whose checksum is valid"
     )]
     pub(super) fn load(&self, engine: &Engine) -> wasmtime::Result<Component> {

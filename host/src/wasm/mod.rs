@@ -81,7 +81,7 @@ mod turn_store;
 pub(crate) use buffer_memory::BufferMemory;
 pub(crate) use call_context::{CallContext, ClassRevision};
 pub(crate) use call_deadline::call_deadline;
-pub(crate) use compiler::{CodePeers, LoadPurpose};
+pub(crate) use compiler::LoadPurpose;
 pub use compiler::{CompilerConfig, CompilerProgram, run_as_compiler};
 pub(crate) use component::LoadedComponent;
 pub(crate) use component_store::ComponentStore;

@@ -1,4 +1,4 @@
-//! Writes compiled code to a temporary file while it arrives from a compiler or another host.
+//! Writes compiled code to a temporary file while it arrives from a compiler.
 //!
 //! The code can be much larger than its component, and no budget counts it before it is loaded. So the host never holds all of it.
 
@@ -77,7 +77,7 @@ impl NewCode {
     }
 
     /// The SHA-256 of the bytes so far.
-    pub(super) fn checksum(&self) -> Vec<u8> {
+    fn checksum(&self) -> Vec<u8> {
         self.hash.clone().finalize().to_vec()
     }
 

@@ -110,7 +110,6 @@ impl Runtime {
             engine,
             components: components.clone(),
             compiled: compiled.clone(),
-            peers: config.code_peers.clone(),
             refusals: config.data_dir.join("refused-components.json"),
         };
         Ok(Self(Arc::new(Shared {

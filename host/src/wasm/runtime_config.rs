@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::compiler::{CodePeers, CompilerConfig};
+use super::compiler::CompilerConfig;
 use super::memory_mappings::mappings_max;
 use super::total_memory::{code_memory_bytes, kept_memory_bytes, page_table_bytes};
 
@@ -12,8 +12,6 @@ pub(crate) struct RuntimeConfig {
     /// The data directory. Components are in its `components/`, compiled code in its `aot/`.
     pub(crate) data_dir: PathBuf,
     pub(crate) compiler: CompilerConfig,
-    /// The hosts with which this one exchanges compiled code.
-    pub(crate) code_peers: Option<CodePeers>,
     /// Places for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
     /// `overloaded`.
     pub(crate) turns_max: u32,
@@ -39,7 +37,6 @@ impl RuntimeConfig {
         Self {
             data_dir: data_dir.into(),
             compiler,
-            code_peers: None,
             turns_max: 2_048,
             components_max: 512,
             code_bytes_max: code_memory_bytes(),

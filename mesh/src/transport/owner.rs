@@ -83,7 +83,6 @@ impl Owner {
             | Op::ReadCatalog(_)
             | Op::ReadStatus(_)
             | Op::ReadChunk(_)
-            | Op::ReadCode(_)
             | Op::FetchComponent(_)
             | Op::SetHost(_)
             | Op::SplitLog(_)

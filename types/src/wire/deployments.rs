@@ -1,6 +1,4 @@
-//! The state of a deployment that runs without a request, and the exchange of compiled code between hosts.
-
-use bytes::Bytes;
+//! The state of a deployment that runs without a request.
 
 use super::classes::Deployed;
 use crate::error::{Code, Execution, Problem};
@@ -64,7 +62,7 @@ pub struct DeploymentStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum DeploymentState {
-    /// It waits for a place in the compiler, or for the code of another host.
+    /// It waits for the compiler.
     Waiting = 0,
     /// The host compiles and checks the component.
     Compiling = 1,
@@ -90,55 +88,4 @@ impl DeploymentState {
             Self::Lost => "lost",
         }
     }
-}
-
-/// Asks another host for the compiled code of a component.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ReadCode {
-    /// SHA-256 of the component.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub digest: Bytes,
-    /// Identifies the engine, its settings and the features of the processor.
-    #[prost(string, tag = "2")]
-    pub code_version: String,
-    /// The key for secrets that has to sign the code.
-    #[prost(uint64, tag = "3")]
-    pub key_id: u64,
-    /// Position of the chunk in the code; absent to read only the state.
-    #[prost(uint64, optional, tag = "4")]
-    pub offset: Option<u64>,
-}
-
-/// What a host has of the compiled code of a component.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct CodeRead {
-    /// The other fields are set only for a chunk of [`CodeState::Stored`] code.
-    #[prost(enumeration = "CodeState", tag = "1")]
-    pub state: i32,
-    /// Size of the whole code in bytes.
-    #[prost(uint64, tag = "2")]
-    pub size: u64,
-    /// All chunks but the last have [`crate::limits::COMPONENT_CHUNK_BYTES`].
-    #[prost(bytes = "bytes", tag = "3")]
-    pub data: Bytes,
-    /// SHA-256 of the whole code; only in the first chunk.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub checksum: Bytes,
-    /// HMAC of code version, digest, size and checksum; only in the first chunk.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub signature: Bytes,
-}
-
-/// Whether a host has the compiled code of a component, or is going to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-#[repr(i32)]
-pub enum CodeState {
-    /// It has none for this code version and key.
-    Absent = 0,
-    /// It is going to compile the component, unless another host does.
-    Claimed = 1,
-    /// It compiles the component.
-    Compiling = 2,
-    /// It has the code.
-    Stored = 3,
 }

@@ -52,10 +52,7 @@ pub use dead_letters::{
     ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
     ListDeadLetters,
 };
-pub use deployments::{
-    CodeRead, CodeState, DeploymentStart, DeploymentState, DeploymentStatus, ReadCode,
-    ReadDeployment,
-};
+pub use deployments::{DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment};
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};
 pub use events::{

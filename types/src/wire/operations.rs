@@ -11,7 +11,7 @@ use super::classes::{
     Revision, Rollback,
 };
 use super::dead_letters::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
-use super::deployments::{CodeRead, DeploymentStatus, ReadCode, ReadDeployment};
+use super::deployments::{DeploymentStatus, ReadDeployment};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
 use super::guest_logs::{LogPage, ReadLogs};
@@ -193,9 +193,6 @@ pub enum Op {
     /// Read the state of a deployment that this host runs.
     #[prost(message, tag = "160")]
     ReadDeployment(ReadDeployment),
-    /// Download a chunk of the compiled code of a component, or read whether this host has it.
-    #[prost(message, tag = "161")]
-    ReadCode(ReadCode),
     /// Start the HTTP handler of a class for a body that follows in pieces; answered like [`Op::HandleHttp`]. It is an operation
     /// of its own, so that a host of an older version cannot mistake the body for an empty one.
     #[prost(message, tag = "130")]
@@ -387,9 +384,6 @@ pub enum Answer {
     /// Of [`Op::ReadDeployment`], and of a deployment with [`Deploy::respond_async`].
     #[prost(message, tag = "160")]
     Deployment(Box<DeploymentStatus>),
-    /// Of [`Op::ReadCode`].
-    #[prost(message, tag = "161")]
-    CodeRead(CodeRead),
     /// Of [`Op::WriteUpload`]: the piece is queued for the handler.
     #[prost(message, tag = "131")]
     UploadWritten(Empty),

@@ -391,7 +391,7 @@ impl FakeHost {
             Op::ReadDeployment(_) => {
                 return Err(Problem::new(Code::NotFound, "this host has no deployments"));
             }
-            Op::FetchComponent(_) | Op::ReadCode(_) | Op::Audited(_) => {
+            Op::FetchComponent(_) | Op::Audited(_) => {
                 return Err(Problem::new(
                     Code::Internal,
                     "gateways do not send this operation",

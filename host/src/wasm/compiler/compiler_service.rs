@@ -5,12 +5,10 @@
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
-use oprc_types::wire::{CodeRead, ReadCode};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wasmtime::Engine;
 
-use super::code_exchange::{CodeExchange, CodePeers};
 use super::compile_component::{CompileRequest, machine_code};
 use super::compile_error::{CompileError, GiveUpReason};
 use super::concurrency_limit::Lanes;
@@ -52,7 +49,6 @@ pub(in crate::wasm) struct CompilerParts {
     pub(in crate::wasm) engine: Engine,
     pub(in crate::wasm) components: ComponentStore,
     pub(in crate::wasm) compiled: Arc<CompiledCache>,
-    pub(in crate::wasm) peers: Option<CodePeers>,
     /// The file with the refused components.
     pub(in crate::wasm) refusals: PathBuf,
 }
@@ -65,8 +61,6 @@ struct Shared {
     refusals: Mutex<Refusals>,
     lanes: Lanes,
     memory: MemoryBudget,
-    /// `None` if this host compiles everything itself.
-    exchange: Option<CodeExchange>,
     /// The components that have got a place in a lane, until their code is stored.
     running: Mutex<HashSet<Digest>>,
     /// The compilations that run or wait.
@@ -74,8 +68,6 @@ struct Shared {
     /// One place for each of them.
     places: FairPool,
     refused: Counter,
-    compiled_here: Counter,
-    fetched: Counter,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -97,9 +89,6 @@ impl Compiler {
     pub(in crate::wasm) fn new(config: &CompilerConfig, parts: CompilerParts) -> Self {
         let memory_mib = config.memory_mib.min(compiler_memory_mib());
         let refusals = Refusals::open(parts.refusals, engine_config::code_version(&parts.engine));
-        let exchange = parts
-            .peers
-            .and_then(|peers| CodeExchange::new(peers, parts.compiled.clone()));
         Self(Arc::new(Shared {
             config: CompilerConfig {
                 memory_mib,
@@ -111,19 +100,16 @@ impl Compiler {
             refusals: Mutex::new(refusals),
             lanes: Lanes::new(),
             memory: MemoryBudget::new(memory_mib),
-            exchange,
             running: Mutex::default(),
             compilations: Mutex::default(),
             places: FairPool::new(COMPILATIONS_MAX),
             refused: Counter::default(),
-            compiled_here: Counter::default(),
-            fetched: Counter::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         }))
     }
 
-    /// Compiles a component that this host stores, or fetches its code, and stores the code. Concurrent calls share the
+    /// Compiles a component that this host stores, and stores the code. Concurrent calls share the
     /// compilation, which counts for the class of the first one. It goes on if the future is dropped.
     ///
     /// # Errors
@@ -202,29 +188,10 @@ impl Compiler {
         self.0.compilations.lock().len()
     }
 
-    /// Returns whether a component waits for a place in a lane, or for the code of another host.
+    /// Returns whether a component waits for a place in a lane.
     pub(crate) fn is_queued(&self, digest: &Digest) -> bool {
         let is_begun = self.0.compilations.lock().contains_key(digest);
         is_begun && !self.0.running.lock().contains(digest)
-    }
-
-    /// The number of components whose code this host has got since the start, by the host that compiled it.
-    pub(crate) fn compiled(&self) -> [(&'static str, u64); 2] {
-        [
-            ("this_host", self.0.compiled_here.get()),
-            ("other_host", self.0.fetched.get()),
-        ]
-    }
-
-    /// Answers another host that asks for compiled code.
-    ///
-    /// # Errors
-    /// Those of [`CodeExchange::read`].
-    pub(crate) async fn read_code(&self, read: &ReadCode) -> Result<CodeRead, Problem> {
-        match &self.0.exchange {
-            Some(exchange) => exchange.read(read).await,
-            None => Ok(CodeRead::default()),
-        }
     }
 
     /// The number of compilations since the start that ended at a limit, or in a crash.
@@ -256,24 +223,12 @@ impl Shared {
         }
         let _running = RunningGuard(self, digest);
         let start = Instant::now();
-        let search = self.exchange.as_ref().map(|peers| peers.search(digest));
-        let mut code = None;
-        if let Some(search) = &search {
-            let bytes_max = code_bytes_max(component_bytes as usize) + Footprint::BYTES;
-            let patience = Duration::from_secs(limits.cpu_s);
-            code = search.fetch(holder, bytes_max, patience).await;
-        }
-        let is_fetched = code.is_some();
-        let code = if let Some(code) = code {
-            Ok(code)
-        } else {
-            let compile = || {
-                self.memory.run(holder, purpose, move |attempt| {
-                    self.run_compiler(digest, limits, attempt)
-                })
-            };
-            self.lanes.run(holder, compile).await
+        let compile = || {
+            self.memory.run(holder, purpose, move |attempt| {
+                self.run_compiler(digest, limits, attempt)
+            })
         };
+        let code = self.lanes.run(holder, compile).await;
         let ms = start.elapsed().as_millis();
         let shared = self.clone();
         let code = code.and_then(|code| Ok((checked_footprint(&code, component_bytes)?, code)));
@@ -285,13 +240,7 @@ impl Shared {
                     ..
                 } = footprint;
                 let code_bytes = code.size();
-                if is_fetched {
-                    shared.fetched.increment();
-                    tracing::info!(%digest, code_bytes, ms, "fetched compiled code");
-                } else {
-                    shared.compiled_here.increment();
-                    tracing::info!(%digest, component_bytes, code_bytes, loaded_bytes, instance_bytes, ms, "compiled a component");
-                }
+                tracing::info!(%digest, component_bytes, code_bytes, loaded_bytes, instance_bytes, ms, "compiled a component");
                 shared.compiled.put(&digest, code, footprint)
             }
             Err(CompileError::Problem(problem)) => Err(problem),

@@ -5,7 +5,6 @@
 //! [`process`] starts the children, and [`compile_component`] is what they run.
 
 mod address_map;
-mod code_exchange;
 mod compile_component;
 mod compile_error;
 mod compiler_service;
@@ -19,7 +18,6 @@ mod priority_queue;
 mod process;
 mod rewriter;
 
-pub(crate) use code_exchange::CodePeers;
 pub use compile_component::run_as_compiler;
 #[cfg(test)]
 pub(super) use compiler_service::COMPILATIONS_MAX;

@@ -28,7 +28,7 @@ pub(crate) struct CompilerArgs {
         hide_short_help = true
     )]
     pub(crate) compile_cpu_time: Duration,
-    /// Memory for all compilations together, in MiB; at most a third of the host's usable memory
+    /// Memory for one compilation, in MiB; all together get at most a third of the host's usable memory
     #[arg(
         long,
         env = "OPRC_COMPILE_MEMORY_MIB",

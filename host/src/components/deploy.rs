@@ -203,7 +203,7 @@ async fn check_revision(
         Err(problem) => {
             // an invalid component is deleted, unless a class uses it from before a change of the host's checks
             if problem.kind() == Code::InvalidComponent && !odgm.catalog().refers_to(&digest) {
-                runtime.remove_invalid(digest, &holder).await;
+                runtime.remove(digest).await;
             }
             return Err(Problem {
                 operation: String::new(),

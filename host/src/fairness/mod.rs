@@ -26,6 +26,5 @@ pub(crate) use request_windows::RequestWindows;
 pub(crate) use rerun::{HostWait, Rerun};
 pub(crate) use rerun_rank::{RerunGroup, RerunPositions};
 pub(crate) use shareholder::Shareholder;
-pub(crate) use shareholder_queues::ShareholderQueues;
 pub(crate) use step_permits::{StepPermit, StepPermits};
 pub(crate) use threads::{runtime_threads, thread_nanos};

@@ -305,10 +305,10 @@ impl Runtime {
         self.0.compiler.stop().await;
     }
 
-    /// Stops the start of compilations until the returned places are dropped.
+    /// Stops the start of compilations until the returned slots are dropped.
     #[cfg(test)]
-    pub(super) async fn pause_compiler(&self) -> Vec<crate::fairness::Share> {
-        self.0.compiler.pause().await
+    pub(super) fn pause_compiler(&self) -> Vec<crate::fairness::Share> {
+        self.0.compiler.pause()
     }
 
     /// The places for loads from disk.
@@ -352,13 +352,6 @@ impl Runtime {
             self.0.loaded.remove(digest);
         }
         removed
-    }
-
-    /// As [`Self::remove`], unless the compiler has refused the component for a team. Others with higher limits may be deploying it.
-    pub(crate) async fn remove_invalid(&self, digest: Digest, holder: &Shareholder) {
-        if !(matches!(holder, Shareholder::Team(_)) && self.0.compiler.has_refused(&digest)) {
-            self.remove(digest).await;
-        }
     }
 
     /// Removes a component and its compiled code. The caller checks that no class refers to it.

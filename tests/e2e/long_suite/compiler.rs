@@ -136,6 +136,18 @@ fn endless_component_is_refused_while_the_server_goes_on() {
 }
 
 #[test]
+fn component_past_the_memory_of_the_compiler_is_refused() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        server.start_host_with(&[("OPRC_COMPILE_MEMORY_MIB", "64")]);
+        server.launch().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let reply = deploy(&server, heavy_components::large(20)).await.unwrap();
+        reply.problem(Code::InvalidComponent);
+    });
+}
+
+#[test]
 fn refusal_survives_a_restart_until_the_deployment_is_forced() {
     run(async {
         let server = impatient(Kind::Apart).await;

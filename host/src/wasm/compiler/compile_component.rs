@@ -143,8 +143,7 @@ fn apply(limits: &CompileLimits) -> io::Result<()> {
     let _ = nice(NICENESS);
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     limit(Resource::Cpu, limits.cpu_s)?;
-    // Counts what was allocated, which is about half more than the resident memory that the host measures. It stops a single
-    // large allocation at once.
+    // The kernel limits allocated memory, and a compiler allocates about half more than becomes resident.
     let resident_bytes = limits.memory_mib.saturating_mul(1024 * 1024);
     limit(
         Resource::Data,

@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 pub(super) enum CompileError {
     /// The compilation ended for this reason. The next one would end the same way, so the host remembers it.
     GivenUp(GiveUpReason),
-    /// The host ended the compilation, because those of its team, or all together, exceeded their memory.
-    Displaced,
     /// Any other problem.
     Problem(Problem),
 }

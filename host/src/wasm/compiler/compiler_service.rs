@@ -18,11 +18,11 @@ use wasmtime::Engine;
 
 use super::compile_component::{CompileRequest, machine_code};
 use super::compile_error::{CompileError, GiveUpReason};
-use super::concurrency_limit::Lanes;
-use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, code_bytes_max};
+use super::config::{
+    CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, code_bytes_max, process_count,
+};
 use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
-use super::memory_budget::{Attempt, MemoryBudget};
 use super::process;
 use crate::fairness::{FairPool, Shareholder};
 use crate::wasm::compiled_cache::{CompiledCache, CompiledCode};
@@ -59,9 +59,9 @@ struct Shared {
     components: ComponentStore,
     compiled: Arc<CompiledCache>,
     refusals: Mutex<Refusals>,
-    lanes: Lanes,
-    memory: MemoryBudget,
-    /// The components that have got a place in a lane, until their code is stored.
+    /// One slot for each compiler process. If there are two, a class gets only one, so that its slow components block no other class.
+    slots: FairPool,
+    /// The components that have got a slot, until their code is stored.
     running: Mutex<HashSet<Digest>>,
     /// The compilations that run or wait.
     compilations: Mutex<HashMap<Digest, CompileResult>>,
@@ -87,7 +87,9 @@ type CompileResult = watch::Receiver<Option<Result<CompiledCode, Problem>>>;
 impl Compiler {
     /// Creates a compiler. Blocks on the file system.
     pub(in crate::wasm) fn new(config: &CompilerConfig, parts: CompilerParts) -> Self {
-        let memory_mib = config.memory_mib.min(compiler_memory_mib());
+        let total_mib = compiler_memory_mib();
+        let processes = process_count(total_mib);
+        let memory_mib = config.memory_mib.min(total_mib / processes);
         let refusals = Refusals::open(parts.refusals, engine_config::code_version(&parts.engine));
         Self(Arc::new(Shared {
             config: CompilerConfig {
@@ -98,8 +100,7 @@ impl Compiler {
             components: parts.components,
             compiled: parts.compiled,
             refusals: Mutex::new(refusals),
-            lanes: Lanes::new(),
-            memory: MemoryBudget::new(memory_mib),
+            slots: FairPool::new(processes as usize),
             running: Mutex::default(),
             compilations: Mutex::default(),
             places: FairPool::new(COMPILATIONS_MAX),
@@ -164,11 +165,6 @@ impl Compiler {
         Ok(result)
     }
 
-    /// Returns whether the compilation of a component has ended at a limit, or in a crash.
-    pub(in crate::wasm) fn has_refused(&self, digest: &Digest) -> bool {
-        self.0.refusals.lock().contains(digest)
-    }
-
     /// Forgets that the host refused a component, so that it is compiled again.
     pub(in crate::wasm) async fn forget_refusal(&self, digest: Digest) {
         let shared = self.0.clone();
@@ -188,7 +184,7 @@ impl Compiler {
         self.0.compilations.lock().len()
     }
 
-    /// Returns whether a component waits for a place in a lane.
+    /// Returns whether a component waits for a slot.
     pub(crate) fn is_queued(&self, digest: &Digest) -> bool {
         let is_begun = self.0.compilations.lock().contains_key(digest);
         is_begun && !self.0.running.lock().contains(digest)
@@ -199,10 +195,13 @@ impl Compiler {
         self.0.refused.get()
     }
 
-    /// Stops the start of compilations until the returned places are dropped.
+    /// Stops the start of compilations until the returned slots are dropped.
     #[cfg(test)]
-    pub(in crate::wasm) async fn pause(&self) -> Vec<crate::fairness::Share> {
-        self.0.lanes.occupy().await
+    pub(in crate::wasm) fn pause(&self) -> Vec<crate::fairness::Share> {
+        let holders = (0..usize::MAX).map(|n| Shareholder::class(&format!("Other{n}")));
+        holders
+            .map_while(|holder| self.0.slots.take(&holder).ok())
+            .collect()
     }
 }
 
@@ -214,21 +213,15 @@ impl Shared {
         purpose: LoadPurpose,
     ) -> Result<CompiledCode, Problem> {
         let component_bytes = self.components.size(&digest)?;
-        let limits = CompileLimits {
-            memory_mib: self.memory.share_mib(holder),
-            ..self.config.limits(component_bytes, purpose)
-        };
+        let limits = self.config.limits(component_bytes, purpose);
         if let Some(problem) = self.refusals.lock().find(&digest, &limits) {
             return Err(problem);
         }
+        let _slot = self.slots.wait(holder).await;
+        self.running.lock().insert(digest);
         let _running = RunningGuard(self, digest);
         let start = Instant::now();
-        let compile = || {
-            self.memory.run(holder, purpose, move |attempt| {
-                self.run_compiler(digest, limits, attempt)
-            })
-        };
-        let code = self.lanes.run(holder, compile).await;
+        let code = self.run_compiler(digest, limits).await;
         let ms = start.elapsed().as_millis();
         let shared = self.clone();
         let code = code.and_then(|code| Ok((checked_footprint(&code, component_bytes)?, code)));
@@ -244,10 +237,6 @@ impl Shared {
                 shared.compiled.put(&digest, code, footprint)
             }
             Err(CompileError::Problem(problem)) => Err(problem),
-            Err(CompileError::Displaced) => Err(Problem::new(
-                Code::Internal,
-                "a displaced compilation was not repeated",
-            )),
             Err(CompileError::GivenUp(reason)) => {
                 shared.refused.increment();
                 let problem = shared.refusals.lock().add(&digest, reason, limits);
@@ -263,9 +252,7 @@ impl Shared {
         self: &Arc<Self>,
         digest: Digest,
         limits: CompileLimits,
-        attempt: Attempt<'_>,
     ) -> Result<NewCode, CompileError> {
-        self.running.lock().insert(digest);
         let components = self.components.clone();
         let component = blocking(move || components.read(&digest)).await??;
         check_header(&component)?;
@@ -281,7 +268,7 @@ impl Shared {
                     code_version: engine_config::code_version(&self.engine),
                     limits,
                 };
-                process::compile(program, args, &request, component, code, attempt).await
+                process::compile(program, args, &request, component, code).await
             }
             CompilerProgram::ThisProcess => {
                 let engine = engine_config::new_compiler_engine(component.len())

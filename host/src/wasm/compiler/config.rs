@@ -22,6 +22,10 @@ const CODE_BYTES_PER_BYTE: usize = 16;
 const CODE_BYTES_MIN: usize = 4 * 1024 * 1024;
 /// Six times the largest component.
 const CODE_BYTES_MAX: usize = 384 * 1024 * 1024;
+/// Compiler processes that run at the same time. Each one uses several threads.
+const PROCESSES_MAX: u64 = 2;
+/// The memory in which a Python or JavaScript component compiles. A small host runs fewer processes instead of giving them less.
+const PROCESS_MIB_MIN: u64 = 512;
 
 /// How a host compiles components.
 #[derive(Debug, Clone)]
@@ -30,7 +34,7 @@ pub struct CompilerConfig {
     pub program: CompilerProgram,
     /// Processor time for a component of up to 2 MiB. A larger one gets more in proportion to its size.
     pub cpu_time: Duration,
-    /// Memory for all compilations together, and at most a third of the host's usable memory. Enforced on Linux only.
+    /// Memory for one compilation. The host lowers it so that all together fit into a third of its usable memory. Enforced on Linux only.
     pub memory_mib: u64,
 }
 
@@ -49,7 +53,7 @@ pub enum CompilerProgram {
     ThisProcess,
 }
 
-/// Why a component is loaded. That decides how long its compilation may take, and how soon it gets priority for memory.
+/// Why a component is loaded. That decides how long its compilation may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoadPurpose {
     /// A client deploys it. Possibly no host has compiled it before.
@@ -101,6 +105,11 @@ impl CompilerConfig {
     }
 }
 
+/// Returns how many compiler processes run at the same time, if they may use `total_mib` together.
+pub(super) fn process_count(total_mib: u64) -> u64 {
+    (total_mib / PROCESS_MIB_MIN).clamp(1, PROCESSES_MAX)
+}
+
 /// The limit on the machine code of a component of this size, in its file and when it is loaded.
 pub(super) fn code_bytes_max(component_bytes: usize) -> usize {
     (CODE_BYTES_MIN + CODE_BYTES_PER_BYTE * component_bytes).min(CODE_BYTES_MAX)
@@ -109,6 +118,11 @@ pub(super) fn code_bytes_max(component_bytes: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn small_host_runs_one_compiler() {
+        assert_eq!([0, 1_023, 1_024, u64::MAX].map(process_count), [1, 1, 2, 2]);
+    }
 
     #[test]
     fn limit_on_code_grows_with_the_component_up_to_a_maximum() {

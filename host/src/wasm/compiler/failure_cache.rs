@@ -81,15 +81,6 @@ impl Refusals {
             .then(|| refusal.problem())
     }
 
-    /// Returns whether a component was refused with any limits.
-    pub(super) fn contains(&self, digest: &Digest) -> bool {
-        let digest = digest.to_string();
-        self.list
-            .refusals
-            .iter()
-            .any(|refusal| refusal.digest == digest)
-    }
-
     /// Remembers a component, and returns its problem. Blocks on the file system.
     pub(super) fn add(
         &mut self,

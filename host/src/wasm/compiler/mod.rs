@@ -8,13 +8,10 @@ mod address_map;
 mod compile_component;
 mod compile_error;
 mod compiler_service;
-mod concurrency_limit;
 mod config;
 mod failure_cache;
 mod interrupt_checks;
 mod invalid_component;
-mod memory_budget;
-mod priority_queue;
 mod process;
 mod rewriter;
 

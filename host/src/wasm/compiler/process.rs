@@ -14,13 +14,12 @@ use oprc_types::error::{Code, Execution, Problem};
 use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin, Command};
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::compile_component::{COMMAND, CompileRequest, EXIT_INVALID};
 use super::compile_error::{CompileError, GiveUpReason};
 use super::config::code_bytes_max;
 use super::invalid_component::does_not_compile;
-use super::memory_budget::Attempt;
 use crate::wasm::new_code::NewCode;
 
 /// The host reads this much of a compiler's output at a time.
@@ -66,7 +65,7 @@ struct Output {
 /// Compiles a component in a child process, and appends the output to `code`. Dropping the future kills the process.
 ///
 /// # Errors
-/// [`CompileError::GivenUp`] past a limit or after a crash; [`CompileError::Displaced`]; `invalid-component`;
+/// [`CompileError::GivenUp`] past a limit or after a crash; `invalid-component`;
 /// `internal` if the program does not start; `unavailable` if the disk fails.
 pub(super) async fn compile(
     program: &Path,
@@ -74,22 +73,16 @@ pub(super) async fn compile(
     request: &CompileRequest,
     component: Vec<u8>,
     code: NewCode,
-    attempt: Attempt<'_>,
 ) -> Result<NewCode, CompileError> {
     let code_bytes_max = code_bytes_max(component.len());
     let mut child = start(program, args, request).map_err(|error| not_started(program, &error))?;
     let wall_time = Duration::from_secs(request.limits.wall_s);
-    // a child has an id until the host has waited for it
-    let measured = attempt.measure(child.id().unwrap_or_default());
-    let error = tokio::select! {
-        ended = finish(program, &mut child, component, code, code_bytes_max) => {
-            return ended?.machine_code(code_bytes_max);
-        }
-        error = measured.over_budget() => error,
-        () = sleep(wall_time) => CompileError::GivenUp(GiveUpReason::Interrupted),
-    };
+    let finished = finish(program, &mut child, component, code, code_bytes_max);
+    if let Ok(ended) = timeout(wall_time, finished).await {
+        return ended?.machine_code(code_bytes_max);
+    }
     let _ = child.kill().await; // fails if it ended just now
-    Err(error)
+    Err(CompileError::GivenUp(GiveUpReason::Interrupted))
 }
 
 /// The child has no environment, no files and sockets of the host, and a process group of its own: Ctrl-C on the host's
@@ -155,7 +148,7 @@ async fn send(input: &mut ChildStdin, component: Vec<u8>) {
     let _ = input.write_all(&component).await;
 }
 
-/// Appends up to `bytes_max` bytes of the pipe to `code`. A slow disk makes the child wait, whose memory the budget counts.
+/// Appends up to `bytes_max` bytes of the pipe to `code`. A slow disk makes the child wait.
 async fn read_output(
     program: &Path,
     mut pipe: impl AsyncRead + Unpin,

@@ -4,10 +4,8 @@
 
 use std::os::fd::AsRawFd as _;
 
-use super::super::config::{CompileLimits, LoadPurpose};
-use super::super::memory_budget::MemoryBudget;
+use super::super::config::CompileLimits;
 use super::*;
-use crate::fairness::Shareholder;
 
 /// Runs a shell script as the compiler. The component is on its standard input.
 async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError> {
@@ -22,28 +20,17 @@ async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError
         },
     };
     let args = ["-c", script].map(OsString::from);
-    compile_alone("/bin/sh", &args, &request).await
+    compile_in("/bin/sh", &args, &request).await
 }
 
-async fn compile_alone(
+async fn compile_in(
     program: &str,
     args: &[OsString],
     request: &CompileRequest,
 ) -> Result<Vec<u8>, CompileError> {
-    let budget = MemoryBudget::new(request.limits.memory_mib);
     let dir = tempfile::tempdir().unwrap();
-    let start = |attempt| {
-        compile(
-            Path::new(program),
-            args,
-            request,
-            b"wasm\n".to_vec(),
-            NewCode::new(dir.path().join("a.code")),
-            attempt,
-        )
-    };
-    let holder = Shareholder::class("A");
-    let code = budget.run(&holder, LoadPurpose::Deployment, start).await;
+    let code = NewCode::new(dir.path().join("a.code"));
+    let code = compile(Path::new(program), args, request, b"wasm\n".to_vec(), code).await;
     code.map(|code| code.content())
 }
 
@@ -139,19 +126,11 @@ async fn compiler_that_cannot_begin_is_an_internal_error() {
             memory_mib: 1,
         },
     };
-    let absent = compile_alone("/no/such/program", &[], &request).await;
+    let absent = compile_in("/no/such/program", &[], &request).await;
     let Err(CompileError::Problem(problem)) = absent else {
         panic!("{absent:?}")
     };
     assert!(problem.detail.contains("/no/such/program"), "{problem}");
-}
-
-#[tokio::test]
-async fn compiler_is_killed_past_the_memory_budget() {
-    // keeps a buffer of 80 MiB, and waits because the pipe is full
-    let script = "mkfifo /tmp/oprc-$$; exec 3<>/tmp/oprc-$$; rm /tmp/oprc-$$; exec dd if=/dev/zero bs=80M count=1 >&3";
-    let error = end_of(script).await;
-    assert_eq!(error, CompileError::GivenUp(GiveUpReason::Memory));
 }
 
 #[tokio::test]

@@ -6,12 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 
 use super::{Fixture, class, guest, upload};
-use crate::fairness::Shareholder;
 use crate::wasm::{CompilerConfig, CompilerProgram, LoadPurpose, Runtime, RuntimeConfig};
 
 /// A runtime whose compiler is a shell script. The script runs in the directory `dir`.
@@ -110,7 +108,7 @@ async fn compilation_continues_after_its_caller_was_dropped() {
     let digest = upload(&fixture.runtime, &guest("guest_empty"))
         .await
         .unwrap();
-    let paused = fixture.runtime.pause_compiler().await;
+    let paused = fixture.runtime.pause_compiler();
     {
         let mut load = Box::pin(fixture.load_stored(&digest));
         while fixture.runtime.usage().compilations == 0 {
@@ -171,18 +169,4 @@ async fn failed_disk_starts_no_compiler() {
     let problem = load_error(&runtime, &digest, LoadPurpose::Calls).await;
     assert_eq!(problem.kind(), Code::Unavailable);
     assert!(!dir.path().join("started").exists());
-}
-
-#[tokio::test]
-async fn refusal_for_a_team_leaves_the_component_to_others() {
-    let dir = tempfile::tempdir().unwrap();
-    let runtime = runtime_with(dir.path(), "kill -XCPU $$");
-    let digest = upload(&runtime, &guest("guest_empty")).await.unwrap();
-    let team = Shareholder::Team(Team::from_number(u64::MAX - 1).unwrap());
-    let refused = runtime.load(&digest, &team, LoadPurpose::Deployment).await;
-    assert_eq!(refused.err().unwrap().kind(), Code::InvalidComponent);
-    runtime.remove_invalid(digest, &team).await;
-    assert!(runtime.components().contains(&digest));
-    runtime.remove_invalid(digest, &class("Bench")).await;
-    assert!(!runtime.components().contains(&digest));
 }

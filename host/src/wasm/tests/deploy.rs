@@ -428,7 +428,7 @@ async fn missing_component_is_not_found() {
 async fn compilation_past_the_share_of_its_class_is_rejected() {
     const OF_CLASS: usize = COMPILATIONS_MAX / 2;
     let fixture = Fixture::new();
-    let paused = fixture.runtime.pause_compiler().await;
+    let paused = fixture.runtime.pause_compiler();
     let mut loads = tokio::task::JoinSet::new();
     for n in 0..OF_CLASS + 3 {
         let component = wat::parse_str(exporting(&[&format!("f{n}")])).unwrap();

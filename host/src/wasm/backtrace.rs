@@ -23,15 +23,15 @@ pub(super) fn format_backtrace(backtrace: &WasmBacktrace) -> String {
         let module = truncated(frame.module().name().unwrap_or("<unknown>"));
         let function = frame.func_name().map_or_else(
             || format!("<wasm function {}>", frame.func_index()),
-            truncated,
+            function_name,
         );
         lines.push(format!("  {index:>3}: {offset}{module}!{function}"));
     }
     lines.join("\n")
 }
 
-/// The name that backtraces show. Only Rust names are demangled. That can take milliseconds, so only the compiler calls this.
-pub(super) fn function_name(name: &str) -> String {
+/// The name that backtraces show. Only Rust names are demangled.
+fn function_name(name: &str) -> String {
     if name.len() > MANGLED_BYTES_MAX {
         return truncated(name);
     }

@@ -11,12 +11,10 @@ use std::{fs, io, thread};
 
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
 use serde::{Deserialize, Serialize};
+use wasmparser::{BinaryReaderError, Parser, Payload, Validator};
 use wasmtime::Engine;
-use wasmtime::component::__internal::wasmtime_environ::wasmparser::{BinaryReaderError, Validator};
 
-use super::address_map::restore_offsets;
 use super::config::CompileLimits;
-use super::rewriter::RewrittenComponent;
 use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
 use crate::wasm::memory_footprint::Footprint;
@@ -100,40 +98,44 @@ fn compile(request: &str) -> Result<Vec<u8>, CommandError> {
     machine_code(&engine, &component).map_err(CommandError::Invalid)
 }
 
-/// Rewrites a component, compiles it for `engine`, and appends its [`Footprint`] to the code. Uses several threads. A component
+/// Compiles a component for `engine`, and appends its [`Footprint`] to the code. Uses several threads. A component
 /// with async functions or WASI 0.3 is compiled for the async engine instead.
 ///
 /// # Errors
 /// The reason why it is not valid.
 pub(super) fn machine_code(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, String> {
     let reason = |error| error_chain(&error);
-    let async_engine;
-    let (engine, rewritten) = match rewrite(engine, component) {
-        Ok(rewritten) if !rewritten.imports_wasi_0_3 => (engine, rewritten),
+    let engine = if validate(engine, component).is_ok() && !imports_wasi_0_3(component) {
+        engine.clone()
+    } else {
         // the async engine accepts all that the other one does, so its error is the reason
-        _ => {
-            async_engine =
-                engine_config::new_async_compiler_engine(component.len()).map_err(reason)?;
-            let rewritten = rewrite(&async_engine, component);
-            (&async_engine, rewritten.map_err(|error| error.to_string())?)
-        }
+        let engine = engine_config::new_async_compiler_engine(component.len()).map_err(reason)?;
+        validate(&engine, component).map_err(|error| error.to_string())?;
+        engine
     };
-    let mut code = engine
-        .precompile_component(&rewritten.bytes)
-        .map_err(reason)?;
-    if rewritten.is_changed() {
-        // a failure only shifts the offsets in backtraces
-        let _ = restore_offsets(&mut code, &rewritten);
-    }
-    let footprint = Footprint::measure(engine, &rewritten.bytes, &code).map_err(reason)?;
+    let mut code = engine.precompile_component(component).map_err(reason)?;
+    let footprint = Footprint::measure(&engine, component, &code).map_err(reason)?;
     code.extend(footprint.to_bytes());
     Ok(code)
 }
 
-/// Validates first: the rewriter relies on it, and errors have the offsets of the deployed file.
-fn rewrite(engine: &Engine, component: &[u8]) -> Result<RewrittenComponent, BinaryReaderError> {
-    Validator::new_with_features(engine.get_wasm_features()).validate_all(component)?;
-    RewrittenComponent::new(component)
+/// Checks that a component is valid with the features of `engine`.
+fn validate(engine: &Engine, component: &[u8]) -> Result<(), BinaryReaderError> {
+    Validator::new_with_features(engine.get_wasm_features())
+        .validate_all(component)
+        .map(drop)
+}
+
+/// Returns whether a valid component, or one of its parts, imports WASI 0.3. Only the async engine links these interfaces, also
+/// those without async functions.
+fn imports_wasi_0_3(component: &[u8]) -> bool {
+    Parser::new(0).parse_all(component).any(|payload| {
+        let Ok(Payload::ComponentImportSection(imports)) = payload else {
+            return false;
+        };
+        let mut names = imports.into_iter().flatten().map(|import| import.name.name);
+        names.any(|name| name.starts_with("wasi:") && name.contains("@0.3."))
+    })
 }
 
 /// Applies the limits to this process, and gives it a low priority.

@@ -4,16 +4,13 @@
 //! processor time and memory, a low priority, and an end with the host. [`Compiler`] shares and remembers compilations,
 //! [`process`] starts the children, and [`compile_component`] is what they run.
 
-mod address_map;
 mod compile_component;
 mod compile_error;
 mod compiler_service;
 mod config;
 mod failure_cache;
-mod interrupt_checks;
 mod invalid_component;
 mod process;
-mod rewriter;
 
 pub use compile_component::run_as_compiler;
 #[cfg(test)]

@@ -136,22 +136,18 @@ async fn result_past_the_limit_on_values_is_rejected() {
 }
 
 #[tokio::test]
-async fn imports_of_wasi_0_3_link_without_async_and_as_its_release_candidate() {
+async fn imports_of_wasi_0_3_link_without_async() {
     let fixture = Fixture::new();
-    for version in ["0.3.0", "0.3.0-rc-2026-03-15"] {
-        let text = format!(
-            r#"(component
-                (import "wasi:clocks/monotonic-clock@{version}" (instance $clock (export "get-resolution" (func (result u64)))))
-                (core func $resolution (canon lower (func $clock "get-resolution")))
-                (core module $m
-                    (import "host" "resolution" (func $resolution (result i64)))
-                    (func (export "run") (result i32) (i64.gt_u (call $resolution) (i64.const 0))))
-                (core instance $i (instantiate $m (with "host" (instance (export "resolution" (func $resolution))))))
-                (func (export "run") (result bool) (canon lift (core func $i "run"))))"#
-        );
-        let component = fixture.load_text(&text).await.unwrap();
-        assert_eq!(call_json(&component, "run", "").await, "true");
-    }
+    let text = r#"(component
+        (import "wasi:clocks/monotonic-clock@0.3.0" (instance $clock (export "get-resolution" (func (result u64)))))
+        (core func $resolution (canon lower (func $clock "get-resolution")))
+        (core module $m
+            (import "host" "resolution" (func $resolution (result i64)))
+            (func (export "run") (result i32) (i64.gt_u (call $resolution) (i64.const 0))))
+        (core instance $i (instantiate $m (with "host" (instance (export "resolution" (func $resolution))))))
+        (func (export "run") (result bool) (canon lift (core func $i "run"))))"#;
+    let component = fixture.load_text(text).await.unwrap();
+    assert_eq!(call_json(&component, "run", "").await, "true");
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::Code;
-use oprc_types::limits::MIB;
 
 use super::{CallContext, Fixture, call_error, json, run};
 
@@ -72,32 +71,9 @@ fn calling(functions: &str, argument: u32) -> String {
 }
 
 #[tokio::test]
-async fn return_through_long_functions_ends_at_the_time_limit() {
-    // 500 million square roots in a row, which take seconds
-    let function = format!(
-        "(func $f (param i32) (result f64)
-            (if (result f64) (local.get 0)
-                (then (call $f (i32.sub (local.get 0) (i32.const 1))))
-                (else (f64.const 2)))
-            {})",
-        "f64.sqrt ".repeat(100_000)
-    );
-    let fixture = Fixture::new();
-    let component = fixture.load_text(&calling(&function, 5_000)).await.unwrap();
-    let mut call = unlimited("");
-    call.limits.cpu_ms = 20;
-    call_error(&component, call, Code::CpuLimit).await;
-}
-
-#[tokio::test]
 async fn backtrace_has_the_offsets_of_the_deployed_file() {
-    // each function gets checks, and the trap is after 300 of them
-    let exits = "(if (local.get 0) (then (return (call $f (i32.const 0)))))".repeat(150);
-    let functions = format!(
-        "(func (param i32) (result i32) {exits} (i32.const 0))
-         (func $f (param i32) (result i32) {exits} (i32.div_u (i32.const 0x2a) (local.get 0)))"
-    );
-    let bytes = wat::parse_str(calling(&functions, 0)).unwrap();
+    let function = "(func $f (param i32) (result i32) (i32.div_u (i32.const 0x2a) (local.get 0)))";
+    let bytes = wat::parse_str(calling(function, 0)).unwrap();
     let last_operators = [0x41, 0x2a, 0x20, 0x00, 0x6e];
     let found = bytes.windows(5).position(|bytes| bytes == last_operators);
     let offset = found.unwrap() + 4;
@@ -113,14 +89,13 @@ async fn backtrace_has_the_offsets_of_the_deployed_file() {
 }
 
 #[tokio::test]
-async fn long_name_of_a_function_is_not_loaded() {
-    let name = "n".repeat(MIB);
+async fn backtrace_truncates_a_long_name() {
+    let name = "n".repeat(10_000);
     let function = format!(r#"(func $f (@name "{name}") (param i32) (result i32) unreachable)"#);
     let fixture = Fixture::new();
     let component = fixture.load_text(&calling(&function, 0)).await.unwrap();
-    assert!(fixture.runtime.usage().code_bytes < MIB);
     let problem = call_error(&component, unlimited(""), Code::Trap).await;
-    assert!(problem.backtrace.contains(" - m!nnn"), "{problem:?}");
+    assert!(problem.backtrace.contains("nnn...\n"), "{problem:?}");
 }
 
 #[tokio::test]

@@ -11,15 +11,10 @@ use crate::server;
 
 const OPEN_FILES: &str = "open files";
 const MEMORY: &str = "memory";
-const MAPPINGS: &str = "memory mappings";
 const CLOCK: &str = "clock";
 
 /// Whether the kernel refuses allocations beyond a limit, even if the memory is never used.
 const OVERCOMMIT_FILE: &str = "/proc/sys/vm/overcommit_memory";
-/// The limit on the memory mappings of a process.
-const MAPPINGS_FILE: &str = "/proc/sys/vm/max_map_count";
-/// About twice what the engines of a host can need. Each stack takes two mappings, and each linear memory about four.
-const MAPPINGS_MIN: u64 = 262_144;
 
 pub(super) fn check() -> Vec<Finding> {
     let mut findings = vec![open_files(server::connections_max())];
@@ -28,9 +23,6 @@ pub(super) fn check() -> Vec<Finding> {
             .ok()
             .map(|policy| memory(&policy)),
     );
-    findings.extend(mappings(
-        &fs::read_to_string(MAPPINGS_FILE).unwrap_or_default(),
-    ));
     findings.extend(clock(&clock_state().unwrap_or_default()));
     findings
 }
@@ -61,19 +53,6 @@ fn memory(overcommit_policy: &str) -> Finding {
         MEMORY,
         "the kernel permits to reserve more memory than is used",
     )
-}
-
-/// Returns `None` if the limit is unknown.
-fn mappings(limit: &str) -> Option<Finding> {
-    let limit: u64 = limit.trim().parse().ok()?;
-    if limit < MAPPINGS_MIN {
-        let detail = format!(
-            "vm.max_map_count is {limit}: a host with teams or async components can need more, and can then crash"
-        );
-        let remedy = format!("sysctl vm.max_map_count={MAPPINGS_MIN}");
-        return Some(Finding::warning(MAPPINGS, detail).remedy(remedy));
-    }
-    Some(Finding::ok(MAPPINGS, "the kernel permits enough of them"))
 }
 
 /// What systemd says about the clock. `None` if this machine has no systemd.
@@ -111,13 +90,6 @@ mod tests {
             severity(Err(Failure::Usage("too few".into()))),
             Severity::Error
         );
-    }
-
-    #[test]
-    fn few_mappings_are_a_warning() {
-        assert_eq!(mappings("262144\n").unwrap().severity, Severity::Ok);
-        assert_eq!(mappings("262143\n").unwrap().severity, Severity::Warning);
-        assert_eq!(mappings(""), None);
     }
 
     #[test]

@@ -31,7 +31,6 @@ use super::error_mapping;
 use super::exported_functions::ExportedFunction;
 use super::grid_access::{NoAccess, ObjectAccess};
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
-use super::kept_pages::sole_memory_bytes;
 use super::large_turns::move_if_large;
 use super::overload::no_memory;
 use super::own_time::OwnTime;
@@ -60,8 +59,6 @@ pub(crate) struct LoadedComponent {
     pub(super) places: u32,
     /// See [`super::memory_footprint::Footprint::instance_bytes`].
     instance_bytes: usize,
-    /// See [`sole_memory_bytes`]; 0 with several memories.
-    memory_bytes: usize,
     /// See [`untyped_import_fuel`]. `None` if the component imports no services of Spin.
     untyped_import_fuel: Option<usize>,
     pub(super) interface: ComponentInterface,
@@ -123,7 +120,6 @@ impl LoadedComponent {
             pre,
             places: places_of(component),
             instance_bytes,
-            memory_bytes: sole_memory_bytes(component).unwrap_or(0),
             untyped_import_fuel: has_untyped_imports.then(|| untyped_import_fuel(component)),
             interface,
             http_handler,
@@ -301,10 +297,7 @@ impl LoadedComponent {
         store: &mut Store<StoreData>,
     ) -> wasmtime::Result<Instance> {
         let memory = &mut store.data_mut().memory;
-        if !memory.add_stack(STACK_BYTES)
-            || !memory.grow_overhead(self.instance_bytes)
-            || !memory.reserve_memory(self.memory_bytes)
-        {
+        if !memory.add_stack(STACK_BYTES) || !memory.grow_overhead(self.instance_bytes) {
             // the limiter has the reason for the caller
             wasmtime::bail!("no memory for the instances of the component");
         }
@@ -312,7 +305,6 @@ impl LoadedComponent {
             store.data_mut().result.import_bytes_max = fuel;
         }
         move_if_large(store.data_mut()).await?;
-        self.limits.kept_pages.count_instance(&self.engine);
         self.pre.instantiate_async(store).await
     }
 

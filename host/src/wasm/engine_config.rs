@@ -3,7 +3,6 @@
 //! Support for the asynchronous component model slows down every small call. So only the async engine has it.
 
 use std::collections::hash_map::DefaultHasher;
-use std::fs;
 use std::hash::{Hash as _, Hasher as _};
 use std::num::NonZeroUsize;
 
@@ -55,7 +54,7 @@ const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
 /// The changed bytes of a linear memory that the main engine restores in place after a turn.
-pub(super) const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
+const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
@@ -70,39 +69,18 @@ const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
 const CODE_FORMAT: u32 = 8;
 
-/// Creates the engine for concurrent turns that have up to `places` places; see [`places_of`] and [`keeps_pages`].
+/// Creates the main engine for concurrent turns that have up to `places` places; see [`places_of`].
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(super) fn new_engine(places: u32, keeps_pages: bool) -> wasmtime::Result<Engine> {
+pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
     let mut pool = pool(places);
-    if keeps_pages {
+    // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
+    if PoolingAllocationConfig::is_pagemap_scan_available() {
         pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
             .pagemap_scan(Enabled::Auto);
     }
     Engine::new(&host_config(pool))
-}
-
-/// Returns whether the main engine may keep changed pages on this system.
-pub(super) fn keeps_pages() -> bool {
-    // The measurement of kept pages misses those in swap space, and restoring one would wait for the disk.
-    let has_no_swap = fs::read_to_string("/proc/swaps").is_ok_and(|swaps| lists_no_swap(&swaps));
-    has_no_swap && PoolingAllocationConfig::is_pagemap_scan_available()
-}
-
-/// The file has a line of headings, and one for each swap area; see `proc_swaps(5)`.
-fn lists_no_swap(swaps: &str) -> bool {
-    swaps.lines().count() == 1
-}
-
-/// Like [`new_engine`], for the components of teams. Its free slots keep no linear memory, which makes a short turn slower.
-///
-/// In the main engine, a hostile team could reach the limit of `kept_pages.rs`, and so slow down all classes.
-///
-/// # Errors
-/// If the address space is too small for the pool.
-pub(super) fn new_team_engine(places: u32) -> wasmtime::Result<Engine> {
-    Engine::new(&host_config(pool(places)))
 }
 
 /// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] runs its code.
@@ -113,7 +91,7 @@ pub(super) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<En
     Engine::new(&compiler_config(component_bytes))
 }
 
-/// Like [`new_team_engine`], for components with async functions or WASI 0.3. The turns of all engines share the places, so each pool
+/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the places, so each pool
 /// has room for all of them. A pool only reserves addresses.
 ///
 /// # Errors
@@ -130,16 +108,6 @@ pub(super) fn new_async_engine(places: u32) -> wasmtime::Result<Engine> {
 /// If the processor is not supported.
 pub(super) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
     Engine::new(compiler_config(component_bytes).concurrency_support(true))
-}
-
-/// Creates an engine that maps and unmaps the memories and the stack of each turn; see `kernel_resources.rs`.
-///
-/// It checks none of the limits on a component, so an engine with a pool must have loaded the component before.
-///
-/// # Errors
-/// If the processor is not supported.
-pub(super) fn new_engine_without_pool(is_async: bool) -> wasmtime::Result<Engine> {
-    Engine::new(code_config().concurrency_support(is_async))
 }
 
 fn host_config(pool: PoolingAllocationConfig) -> Config {
@@ -252,19 +220,9 @@ mod tests {
         u64::from_le_bytes(entry) >> 63 == 1
     }
 
-    #[test]
-    fn swap_area_is_found() {
-        let headings = "Filename Type Size Used Priority\n";
-        assert!(lists_no_swap(headings));
-        assert!(!lists_no_swap(&format!(
-            "{headings}/swapfile file 1048572 0 -2\n"
-        )));
-        assert!(!lists_no_swap(""));
-    }
-
     #[tokio::test]
-    async fn free_slots_of_teams_keep_neither_a_deep_stack_nor_a_linear_memory() {
-        let engine = new_team_engine(1).unwrap();
+    async fn free_slot_does_not_keep_a_deep_stack() {
+        let engine = new_engine(1).unwrap();
         let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
         let mut store = Store::new(&engine, 0_usize);
         store.set_epoch_deadline(1);
@@ -272,13 +230,12 @@ mod tests {
             let on_stack = std::hint::black_box(1_u8);
             *caller.data_mut() = std::ptr::from_ref(&on_stack).addr();
         });
-        let instance = Instance::new_async(&mut store, &module, &[bottom.into()])
+        Instance::new_async(&mut store, &module, &[bottom.into()])
             .await
             .unwrap();
-        let memory = instance.get_memory(&mut store, "memory").unwrap();
-        let addresses = [*store.data(), memory.data_ptr(&store).addr()];
-        assert_eq!(addresses.map(is_resident), [true, true]);
+        let address = *store.data();
+        assert!(is_resident(address));
         drop(store);
-        assert_eq!(addresses.map(is_resident), [false, false]);
+        assert!(!is_resident(address));
     }
 }

@@ -3,12 +3,11 @@
 //! The thread also keeps timers and sockets working during a long step. Only one idle thread of tokio watches them. If that one begins
 //! a step, the others sleep on until a task wakes one of them (tokio issue 4730).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use wasmtime::Engine;
 
@@ -41,7 +40,7 @@ struct Shared {
     turns: AtomicUsize,
     asleep: AtomicBool,
     stop: AtomicBool,
-    further_engines: Mutex<Vec<Engine>>,
+    async_engine: OnceLock<Engine>,
 }
 
 /// Keeps the thread awake while its turn runs.
@@ -67,9 +66,9 @@ impl EpochTicker {
         })
     }
 
-    /// Also interrupts the guests of this engine.
-    pub(super) fn add_engine(&self, engine: &Engine) {
-        self.shared.further_engines.lock().push(engine.clone());
+    /// Also interrupts the guests of the async engine, which starts later.
+    pub(super) fn set_async_engine(&self, engine: &Engine) {
+        self.shared.async_engine.get_or_init(|| engine.clone());
     }
 
     /// Registers a running turn, and wakes the thread if it sleeps.
@@ -108,7 +107,7 @@ impl Shared {
             if idle < IDLE_TICKS {
                 std::thread::park_timeout(TICK);
                 engine.increment_epoch();
-                for engine in self.further_engines.lock().iter() {
+                if let Some(engine) = self.async_engine.get() {
                     engine.increment_epoch();
                 }
                 TICKS.fetch_add(1, Ordering::Relaxed);

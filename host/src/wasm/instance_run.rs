@@ -14,8 +14,6 @@ use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
 use super::grid_access::ObjectAccess;
 use super::idle_instances::{IdleInstance, IdleInstances};
-use super::kept_pages::KeptPages;
-use super::kernel_resources::KernelResources;
 use super::long_steps::LongSteps;
 use super::overload::no_place;
 use super::own_time::OwnTime;
@@ -39,8 +37,6 @@ pub(super) struct RuntimeLimits {
     pub(super) memory: FairPool,
     pub(super) idle: Arc<IdleInstances>,
     pub(super) long_steps: Arc<LongSteps>,
-    pub(super) kept_pages: Arc<KeptPages>,
-    pub(super) kernel_resources: Arc<KernelResources>,
     pub(super) http_client: HttpClient,
 }
 
@@ -81,11 +77,6 @@ impl RuntimeLimits {
         }
     }
 
-    /// Returns whether new calls must not use the components in `engine`.
-    pub(super) fn is_retired(&self, engine: &Engine) -> bool {
-        self.kept_pages.is_retired(engine) || self.kernel_resources.is_retired(engine)
-    }
-
     /// Returns the empty memory share of a turn.
     pub(super) fn memory_share(&self, call: &CallContext) -> Share {
         self.memory.share(call.shareholder(), call.chain.len())
@@ -118,12 +109,7 @@ impl<'p> InstanceRun<'p> {
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
     ) -> Self {
-        Self::with_store(limits, place, call, access, |mut data| {
-            if limits.kernel_resources.watches(engine) {
-                data.memory.kernel_resources = Some(Arc::clone(&limits.kernel_resources));
-            }
-            new_store(engine, data)
-        })
+        Self::with_store(limits, place, call, access, |data| new_store(engine, data))
     }
 
     /// Like [`Self::begin`], in the store of an idle instance.

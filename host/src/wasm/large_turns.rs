@@ -52,12 +52,10 @@ impl ResourceLimiterAsync for StoreData {
         &mut self,
         current: usize,
         desired: usize,
-        maximum: Option<usize>,
+        _maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
-        let before = self.memory.bytes();
-        let is_granted = self.memory.memory_growing(current, desired, maximum)?;
-        // the creation of a reserved memory adds nothing, and must neither fail nor wait
-        if self.memory.bytes() > before {
+        let is_granted = self.memory.memory_growing(current, desired)?;
+        if is_granted && desired > current {
             move_if_large(self).await?;
         }
         Ok(is_granted)

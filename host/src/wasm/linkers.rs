@@ -1,10 +1,8 @@
-//! The linkers of the three engines, with all that guests may import. Those for teams and for async components start at their first use.
-//!
-//! Engines without a pool replace these two if page tables or mappings exceed their limit; see `kernel_resources.rs`.
+//! The linkers of the two engines, with all that guests may import. The async engine starts at its first use.
 
 use std::sync::OnceLock;
 
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use parking_lot::Mutex;
 use wasmtime::component::{HasSelf, Linker, Resource};
 use wasmtime::{Engine, StoreContextMut};
@@ -19,52 +17,13 @@ use super::http::{add_head_responses, add_request_setters};
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
 use super::{async_imports, config_imports, engine_config, keyvalue, logging_imports};
-use crate::fairness::Shareholder;
-
-/// The engines that a shareholder may load its components into.
-#[derive(Clone, Copy)]
-pub(super) struct EngineRights {
-    allows_main: bool,
-    allows_async: bool,
-}
-
-impl EngineRights {
-    pub(super) const TEAM_ENGINE_ONLY: Self = Self {
-        allows_main: false,
-        allows_async: false,
-    };
-
-    pub(super) const fn of(holder: &Shareholder, allow_team_async: bool) -> Self {
-        Self {
-            allows_main: matches!(holder, Shareholder::Class(_)),
-            allows_async: allow_team_async || !matches!(holder, Shareholder::Team(_)),
-        }
-    }
-
-    /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
-    ///
-    /// # Errors
-    /// `denied`
-    pub(super) fn check(self, is_async: bool) -> Result<(), Problem> {
-        if self.allows_async || !is_async {
-            return Ok(());
-        }
-        let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
-        let hint = "build it for WASI 0.2, deploy it with a key for all classes, or start all hosts with --allow-team-async";
-        let problem = Problem::new(Code::Denied, detail).hint(hint);
-        Err(problem.with_execution(Execution::NotRun))
-    }
-}
 
 /// The linkers of a runtime. Each one has its engine.
 pub(super) struct Linkers {
-    /// For components of classes without a team, without async functions and without WASI 0.3.
+    /// For components without async functions and without WASI 0.3.
     main: Linker<StoreData>,
-    for_teams: OnceLock<Linker<StoreData>>,
     for_async: OnceLock<Linker<StoreData>>,
-    for_teams_without_pool: OnceLock<Linker<StoreData>>,
-    for_async_without_pool: OnceLock<Linker<StoreData>>,
-    /// Held while an engine starts, which can fail.
+    /// Held while the async engine starts, which can fail.
     start: Mutex<()>,
     places: u32,
 }
@@ -77,70 +36,37 @@ impl Linkers {
     pub(super) fn new(engine: &Engine, places: u32) -> wasmtime::Result<Self> {
         Ok(Self {
             main: linker(engine)?,
-            for_teams: OnceLock::new(),
             for_async: OnceLock::new(),
-            for_teams_without_pool: OnceLock::new(),
-            for_async_without_pool: OnceLock::new(),
             start: Mutex::default(),
             places,
         })
     }
 
-    /// Returns the linker for a component. The first call for an engine starts it, and blocks meanwhile.
+    /// Returns the linker for a component. The first call for the async engine starts it, and blocks meanwhile.
     ///
     /// # Errors
     /// `internal` if the address space is too small for another engine. The next call tries again.
     pub(super) fn select(
         &self,
         is_async: bool,
-        rights: EngineRights,
         ticker: &EpochTicker,
     ) -> Result<&Linker<StoreData>, Problem> {
-        match (is_async, rights.allows_main) {
-            (false, true) => Ok(&self.main),
-            (false, false) => self.get_or_start(&self.for_teams, ticker, || {
-                engine_config::new_team_engine(self.places)
-            }),
-            (true, _) => self.get_or_start(&self.for_async, ticker, || {
-                engine_config::new_async_engine(self.places)
-            }),
+        if !is_async {
+            return Ok(&self.main);
         }
-    }
-
-    /// Like [`Self::select`], for a component that an engine with a retired pool has accepted.
-    pub(super) fn select_without_pool(
-        &self,
-        is_async: bool,
-        ticker: &EpochTicker,
-    ) -> Result<&Linker<StoreData>, Problem> {
-        let cell = if is_async {
-            &self.for_async_without_pool
-        } else {
-            &self.for_teams_without_pool
-        };
-        self.get_or_start(cell, ticker, || {
-            engine_config::new_engine_without_pool(is_async)
-        })
-    }
-
-    fn get_or_start<'a>(
-        &self,
-        cell: &'a OnceLock<Linker<StoreData>>,
-        ticker: &EpochTicker,
-        new_engine: impl FnOnce() -> wasmtime::Result<Engine>,
-    ) -> Result<&'a Linker<StoreData>, Problem> {
         let _start = self.start.lock();
-        if let Some(linker) = cell.get() {
+        if let Some(linker) = self.for_async.get() {
             return Ok(linker);
         }
-        let started = new_engine().and_then(|engine| linker(&engine));
+        let started =
+            engine_config::new_async_engine(self.places).and_then(|engine| linker(&engine));
         let linker = started.map_err(|error| {
             let reason = error_chain(&error);
-            let detail = format!("the engine for the component does not start: {reason}");
+            let detail = format!("the async engine does not start: {reason}");
             Problem::new(Code::Internal, detail)
         })?;
-        ticker.add_engine(linker.engine());
-        Ok(cell.get_or_init(|| linker))
+        ticker.set_async_engine(linker.engine());
+        Ok(self.for_async.get_or_init(|| linker))
     }
 }
 
@@ -188,24 +114,8 @@ fn messages(error: &wasmtime::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::catalog::ClassSettings;
 
     use super::*;
-
-    #[test]
-    fn only_a_class_without_a_team_gets_the_main_engine() {
-        let main = engine_config::new_engine(1, false).unwrap();
-        let ticker = EpochTicker::start(&main).unwrap();
-        let linkers = Linkers::new(&main, 1).unwrap();
-        let is_main = |holder| {
-            let linker = linkers.select(false, EngineRights::of(&holder, true), &ticker);
-            Engine::same(linker.unwrap().engine(), &main)
-        };
-        let team = ClassSettings::of_team("Shop*").team().unwrap();
-        assert!(is_main(Shareholder::class("A")));
-        assert!(!is_main(Shareholder::Team(team)));
-        assert!(!is_main(Shareholder::Undeployed));
-    }
 
     #[test]
     fn guest_gets_only_the_messages_of_an_error() {

@@ -1,10 +1,7 @@
 //! The limit on the memory of one guest, and its part of the memory of all.
 
-use std::sync::Arc;
-
 use oprc_types::limits::{KIB, MIB};
 
-use super::kernel_resources::KernelResources;
 use super::overload::no_memory;
 use crate::fairness::{Share, ShareReached};
 
@@ -24,14 +21,10 @@ pub(super) struct MemoryLimiter {
     stack_bytes: usize,
     /// What is left of [`UNCOUNTED_BYTES`].
     uncounted_bytes: usize,
-    /// The initial size of a linear memory that is counted, but not created yet.
-    reserved_bytes: usize,
     /// The guest requested more than its own limit, or the system had none left.
     pub(super) denied: bool,
     /// The turns of the class have their share of the host's memory.
     pub(super) exhausted: Option<ShareReached>,
-    /// Counts the growth of linear memories, if it watches the engine of the instance.
-    pub(super) kernel_resources: Option<Arc<KernelResources>>,
 }
 
 impl MemoryLimiter {
@@ -41,10 +34,8 @@ impl MemoryLimiter {
             share,
             stack_bytes: 0,
             uncounted_bytes: UNCOUNTED_BYTES,
-            reserved_bytes: 0,
             denied: false,
             exhausted: None,
-            kernel_resources: None,
         }
     }
 
@@ -97,15 +88,6 @@ impl MemoryLimiter {
         is_granted
     }
 
-    /// Counts the initial size of the only linear memory, whose creation then cannot be refused. Returns whether the turn may have it.
-    pub(super) fn reserve_memory(&mut self, bytes: usize) -> bool {
-        let is_granted = bytes == 0 || self.grow(bytes);
-        if is_granted {
-            self.reserved_bytes = bytes;
-        }
-        is_granted
-    }
-
     fn grow(&mut self, bytes: usize) -> bool {
         if self.bytes().saturating_add(bytes) > self.bytes_max {
             self.denied = true;
@@ -136,26 +118,10 @@ impl MemoryLimiter {
         &mut self,
         current: usize,
         desired: usize,
-        maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
-        let bytes = desired.saturating_sub(current);
-        if current == 0 && desired == self.reserved_bytes {
-            self.reserved_bytes = 0;
-        } else {
-            let is_granted = self.grow(bytes);
-            self.check_share()?;
-            if !is_granted {
-                return Ok(false);
-            }
-        }
-        if let Some(kernel_resources) = &self.kernel_resources {
-            // a growth beyond the maximum fails, so a guest could repeat it
-            if current == 0 && maximum.is_none_or(|maximum| desired <= maximum) {
-                kernel_resources.count_memory();
-            }
-            kernel_resources.count_growth(bytes, self.bytes())?;
-        }
-        Ok(true)
+        let is_granted = self.grow(desired.saturating_sub(current));
+        self.check_share()?;
+        Ok(is_granted)
     }
 
     /// Counts the creation or growth of a table, in elements. Returns whether the turn may have it.
@@ -184,8 +150,8 @@ mod tests {
     fn guest_sees_its_own_limit_but_not_the_share_of_its_class() {
         let pool = FairPool::new(64 * KIB);
         let limiter = || MemoryLimiter::new(MIB, pool.share(Shareholder::class("A"), 0));
-        assert!(!limiter().memory_growing(0, MIB + 1, None).unwrap());
-        assert!(limiter().memory_growing(0, MIB, None).is_err());
+        assert!(!limiter().memory_growing(0, MIB + 1).unwrap());
+        assert!(limiter().memory_growing(0, MIB).is_err());
         assert!(
             limiter()
                 .table_growing(0, TABLE_ELEMENTS_MAX, None)
@@ -194,24 +160,12 @@ mod tests {
     }
 
     #[test]
-    fn reserved_memory_counts_once() {
-        let pool = FairPool::new(8 * MIB);
-        let limiter = || MemoryLimiter::new(MIB, pool.share(Shareholder::class("A"), 0));
-        assert!(!limiter().reserve_memory(MIB + 1));
-        let mut limiter = limiter();
-        assert!(limiter.reserve_memory(MIB));
-        assert!(limiter.memory_growing(0, MIB, None).unwrap());
-        assert_eq!(limiter.bytes(), MIB);
-        assert!(!limiter.memory_growing(0, MIB, None).unwrap());
-    }
-
-    #[test]
     fn stack_counts_for_the_class_but_not_for_the_limit_of_the_turn() {
         let pool = FairPool::new(8 * MIB);
         let share = || pool.share(Shareholder::class("A"), 0);
         let mut limiter = MemoryLimiter::new(MIB, share());
         assert!(limiter.add_stack(3 * MIB));
-        assert!(limiter.memory_growing(0, MIB, None).unwrap());
+        assert!(limiter.memory_growing(0, MIB).unwrap());
         assert!(limiter.transfer_to(share()));
         assert_eq!((limiter.bytes(), pool.usage().in_use), (MIB, 4 * MIB));
         let mut other = MemoryLimiter::new(MIB, share());

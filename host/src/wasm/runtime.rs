@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use oprc_telemetry::metrics::Counter;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::CALL_DEPTH;
 use wasmtime::component::{Component, Linker};
@@ -24,12 +24,9 @@ use super::error_mapping;
 use super::host_work::HostWork;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
-use super::kept_pages::KeptPages;
-use super::kernel_resources::KernelResources;
-use super::linkers::{EngineRights, Linkers};
+use super::linkers::Linkers;
 use super::loaded_components::LoadedComponents;
 use super::long_steps::LongSteps;
-use super::memory_footprint::Footprint;
 use super::overload::{no_memory, no_memory_to_load};
 use super::runtime_config::RuntimeConfig;
 use super::runtime_usage::RuntimeUsage;
@@ -77,13 +74,10 @@ impl Runtime {
             nested,
         });
         let all_places = config.turns_max + nested as u32;
-        let keeps_pages = engine_config::keeps_pages();
-        let engine = engine_config::new_engine(all_places, keeps_pages).map_err(engine_error)?;
+        let engine = engine_config::new_engine(all_places).map_err(engine_error)?;
         let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
-        let kept_pages = KeptPages::start(&engine, keeps_pages, config.kept_bytes_max)
-            .map_err(|error| RuntimeError::Engine(format!("cannot watch its pages: {error}")))?;
         let memory = guest_memory();
         let long_steps = Arc::new(LongSteps::new());
         let limits = RuntimeLimits {
@@ -93,12 +87,6 @@ impl Runtime {
             memory,
             http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
             long_steps,
-            kept_pages,
-            kernel_resources: Arc::new(KernelResources::new(
-                &engine,
-                config.page_table_bytes_max,
-                config.mappings_max,
-            )),
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(
@@ -199,10 +187,9 @@ impl Runtime {
         }
     }
 
-    /// Returns a component if it is in memory, unless its engine is retired. It stays there until the caller drops it, so only calls may keep it.
+    /// Returns a component if it is in memory. It stays there until the caller drops it, so only calls may keep it.
     pub(crate) fn loaded(&self, digest: &Digest) -> Option<Arc<LoadedComponent>> {
-        let component = self.0.loaded.get(digest);
-        component.filter(|component| !self.0.limits.is_retired(&component.engine))
+        self.0.loaded.get(digest)
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
@@ -230,9 +217,9 @@ impl Runtime {
     ) -> Result<Arc<LoadedComponent>, Problem> {
         // The blocking tasks go on if this future is dropped. So they keep the lock too.
         let lock = Arc::new(self.0.loaded.begin_load(digest).await);
-        let rights = EngineRights::of(holder, self.0.allow_team_async);
         if let Some(component) = self.loaded(&digest) {
-            rights.check(component.engine.get_concurrency_support())?;
+            self.0
+                .check_engine(holder, component.engine.get_concurrency_support())?;
             self.0.loads.memory.increment();
             return Ok(component);
         }
@@ -241,19 +228,19 @@ impl Runtime {
         let share = self.0.loaded.share(holder);
         let stored = self.blocking(digest, move |shared, digest| {
             let _held = (task_lock, place);
-            shared.load_stored(digest, share, rights, purpose)
+            shared.load_stored(digest, share, purpose)
         });
         if let Some(component) = stored.await? {
             return Ok(component);
         }
         let code = self.0.compiler.compile(&digest, holder, purpose).await?;
         self.0.loads.compiled.increment();
-        rights.check(code.footprint.is_async)?;
+        self.0.check_engine(holder, code.footprint.is_async)?;
         let place = self.0.loaded.new_loads.wait_in_task(holder.clone()).await;
         let share = self.0.loaded.share(holder);
         let new = self.blocking(digest, move |shared, digest| {
             let _held = (lock, place);
-            shared.load_new(digest, &code, share, rights, purpose)
+            shared.load_new(digest, &code, share, purpose)
         });
         new.await
     }
@@ -373,28 +360,28 @@ impl Shared {
         &self,
         digest: &Digest,
         mut share: Share,
-        rights: EngineRights,
         purpose: LoadPurpose,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
-        self.loaded.remove(digest); // from a retired engine
         // Callers retry a rejected load, which must not read the whole file each time.
         if let Some(footprint) = self.compiled.known_footprint(digest) {
-            rights.check(footprint.is_async)?;
+            self.check_engine(share.holder(), footprint.is_async)?;
             self.reserve(&mut share, footprint.loaded_bytes)?;
         }
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
-        rights.check(code.footprint.is_async)?;
+        self.check_engine(share.holder(), code.footprint.is_async)?;
         let missing = code.footprint.loaded_bytes.saturating_sub(share.units());
         if missing > 0 {
             self.reserve(&mut share, missing)?;
         }
-        let linker = self.linker(code.footprint, rights)?;
+        let linker = self
+            .linkers
+            .select(code.footprint.is_async, &self.limits.ticker)?;
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, component, &code, linker, share, purpose)
+                self.link(digest, &component, &code, linker, share, purpose)
                     .map(Some)
             }
             Err(error) => {
@@ -411,11 +398,12 @@ impl Shared {
         digest: &Digest,
         code: &CompiledCode,
         mut share: Share,
-        rights: EngineRights,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         self.reserve(&mut share, code.footprint.loaded_bytes)?;
-        let linker = self.linker(code.footprint, rights)?;
+        let linker = self
+            .linkers
+            .select(code.footprint.is_async, &self.limits.ticker)?;
         let component = code.load(linker.engine()).map_err(|error| {
             self.compiled.remove(digest);
             invalid(format!(
@@ -423,51 +411,38 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, component, code, linker, share, purpose)
+        self.link(digest, &component, code, linker, share, purpose)
     }
 
-    /// Returns the linker of the engine for the code with this footprint.
-    fn linker(
-        &self,
-        footprint: Footprint,
-        mut rights: EngineRights,
-    ) -> Result<&Linker<StoreData>, Problem> {
-        if self.limits.kept_pages.is_main_retired() {
-            rights = EngineRights::TEAM_ENGINE_ONLY; // async code still gets its engine
+    /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
+    ///
+    /// # Errors
+    /// `denied`
+    fn check_engine(&self, holder: &Shareholder, is_async: bool) -> Result<(), Problem> {
+        if !is_async || self.allow_team_async || !matches!(holder, Shareholder::Team(_)) {
+            return Ok(());
         }
-        self.linkers
-            .select(footprint.is_async, rights, &self.limits.ticker)
+        let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
+        let hint = "build it for WASI 0.2, deploy it with a key for all classes, or start all hosts with --allow-team-async";
+        let problem = Problem::new(Code::Denied, detail).hint(hint);
+        Err(problem.with_execution(Execution::NotRun))
     }
 
-    /// Links a component, and adds it to the cache. If its engine does not admit it or is retired, loads its `code` into another.
-    fn link<'a>(
-        &'a self,
+    /// Links a component, and adds it to the cache.
+    fn link(
+        &self,
         digest: &Digest,
-        mut component: Component,
+        component: &Component,
         code: &CompiledCode,
-        mut linker: &'a Linker<StoreData>,
+        linker: &Linker<StoreData>,
         mut share: Share,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         if purpose == LoadPurpose::Deployment {
-            check_names(&component)?;
-        }
-        let limits = &self.limits;
-        if !limits.kept_pages.admits(&component) {
-            linker = self.linker(code.footprint, EngineRights::TEAM_ENGINE_ONLY)?;
-        }
-        if limits.kernel_resources.is_retired(linker.engine()) {
-            let is_async = code.footprint.is_async;
-            linker = self.linkers.select_without_pool(is_async, &limits.ticker)?;
-        }
-        if !wasmtime::Engine::same(linker.engine(), component.engine()) {
-            component = code.load(linker.engine()).map_err(|error| {
-                let reason = error_mapping::error_chain(&error);
-                internal(&format!("cannot load the component again: {reason}"))
-            })?;
+            check_names(component)?;
         }
         let instance_bytes = code.footprint.instance_bytes;
-        let loaded = LoadedComponent::new(&component, instance_bytes, linker, limits.clone())?;
+        let loaded = LoadedComponent::new(component, instance_bytes, linker, self.limits.clone())?;
         let component = Arc::new(loaded);
         self.reserve(&mut share, component.signature_bytes())?;
         self.loaded.insert(*digest, Arc::clone(&component), share);

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use super::compiler::CompilerConfig;
-use super::memory_mappings::mappings_max;
-use super::total_memory::{code_memory_bytes, kept_memory_bytes, page_table_bytes};
+use super::total_memory::code_memory_bytes;
 
 /// The directory and the limits of a runtime.
 #[derive(Debug, Clone)]
@@ -19,12 +18,6 @@ pub(crate) struct RuntimeConfig {
     pub(crate) components_max: usize,
     /// The same for their bytes. If too few components are idle, a load fails with `overloaded`.
     pub(crate) code_bytes_max: usize,
-    /// Pages that the free slots of the main engine keep. Beyond it, the host retires that engine.
-    pub(crate) kept_bytes_max: usize,
-    /// Page tables of the process. Beyond it, the host retires the pools of the other engines.
-    pub(crate) page_table_bytes_max: usize,
-    /// The same for its memory mappings.
-    pub(crate) mappings_max: usize,
     /// Compiled code in `aot/` that no deployed class runs. Beyond it, the host deletes the oldest.
     pub(crate) undeployed_code_bytes_max: u64,
     /// The classes of teams may use the async engine.
@@ -40,9 +33,6 @@ impl RuntimeConfig {
             turns_max: 2_048,
             components_max: 512,
             code_bytes_max: code_memory_bytes(),
-            kept_bytes_max: kept_memory_bytes(),
-            page_table_bytes_max: page_table_bytes(),
-            mappings_max: mappings_max(),
             undeployed_code_bytes_max: 1 << 30,
             allow_team_async: false,
         }

@@ -4,12 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
-use oprc_types::limits::MIB;
+use oprc_types::limits::{KIB, MIB};
 
-use super::proc_files::field_bytes;
 use crate::fairness::{FairPool, PoolSize, runtime_threads};
 
-/// The reserve for all that has a fixed limit: the databases, stored calls, send queues and the free slots of the three engines.
+/// The reserve for all that has a fixed limit: the databases, stored calls, send queues and the free slots of the engines.
 const RESERVE_BYTES: usize = 2_688 * MIB;
 /// The further reserve for each runtime thread: the copies on it and on its two spare threads, and half of a large read.
 const THREAD_RESERVE_BYTES: usize = 384 * MIB;
@@ -24,27 +23,12 @@ const GUEST_DIVISOR: usize = 2;
 const NESTED_DIVISOR: usize = 8;
 /// Loaded components may use one part in this many of the usable memory. The kernel can reclaim most of it.
 const CODE_DIVISOR: usize = 4;
-/// Free slots of the main engine may keep one part in this many of the usable memory. Only classes without a team cause that, so
-/// no memory is set aside for it. Ordinary turns that fill the memory for guests leave at most a seventh.
-const KEPT_DIVISOR: usize = 4;
-/// Page tables may take one part in this many of the usable memory. No memory is set aside for them.
-const PAGE_TABLE_DIVISOR: usize = 16;
 /// All compilations together may use one part in this many of the usable memory.
 const COMPILER_DIVISOR: usize = 3;
 
 /// Returns the bytes that loaded components may use on this machine.
 pub(super) fn code_memory_bytes() -> usize {
     usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / CODE_DIVISOR
-}
-
-/// Returns the bytes that free slots of the main engine may keep on this machine.
-pub(super) fn kept_memory_bytes() -> usize {
-    usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / KEPT_DIVISOR
-}
-
-/// Returns the bytes that page tables may take on this machine.
-pub(super) fn page_table_bytes() -> usize {
-    usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / PAGE_TABLE_DIVISOR
 }
 
 /// Returns the MiB that all compilations together may use on this machine.
@@ -108,7 +92,11 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
 /// `MemTotal` of proc(5), in bytes.
 fn physical_bytes() -> Option<usize> {
     let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    field_bytes(&info, "MemTotal:")
+    let value = info
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: usize = value.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    kib.checked_mul(KIB)
 }
 
 #[cfg(test)]

@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn code_of_the_compiler_runs_in_the_engine_of_the_host() {
-        let host = engine_config::new_engine(8, false).unwrap();
+        let host = engine_config::new_engine(8).unwrap();
         let component = wat::parse_str("(component (core module (func (export \"f\"))))").unwrap();
         let compiler = engine_config::new_compiler_engine(component.len()).unwrap();
         assert_eq!(

@@ -102,7 +102,7 @@ async fn interrupted_turn_of_a_team_keeps_its_shares_until_another_thread_has_fr
     let mut call = unlimited("");
     call.team = ClassSettings::of_team("Shop*").team();
     let mut turn = Box::pin(run(&component, call));
-    while fixture.runtime.usage().memory_bytes == 0 {
+    while fixture.runtime.usage().memory_bytes <= 33 << 16 {
         assert!((&mut turn).now_or_never().is_none());
         tokio::task::yield_now().await;
     }

@@ -10,9 +10,6 @@ mod files;
 mod footprint;
 mod hostile;
 mod instance_reuse;
-mod kept_pages;
-#[cfg(target_os = "linux")]
-mod kernel_resources;
 mod large_turns;
 mod limits;
 mod loaded_code;

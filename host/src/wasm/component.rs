@@ -32,6 +32,7 @@ use super::exported_functions::ExportedFunction;
 use super::grid_access::{NoAccess, ObjectAccess};
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
 use super::large_turns::move_if_large;
+use super::memory_footprint::ASYNC_BYTES;
 use super::overload::no_memory;
 use super::own_time::OwnTime;
 use super::resource_call::ResourceCall;
@@ -57,8 +58,6 @@ pub(crate) struct LoadedComponent {
     pre: InstancePre<StoreData>,
     /// The places that each turn takes.
     pub(super) places: u32,
-    /// See [`super::memory_footprint::Footprint::instance_bytes`].
-    instance_bytes: usize,
     /// See [`untyped_import_fuel`]. `None` if the component imports no services of Spin.
     untyped_import_fuel: Option<usize>,
     pub(super) interface: ComponentInterface,
@@ -95,7 +94,6 @@ impl LoadedComponent {
     /// `invalid-component` if the host does not support its imports or exports.
     pub(super) fn new(
         component: &Component,
-        instance_bytes: usize,
         linker: &Linker<StoreData>,
         limits: RuntimeLimits,
     ) -> Result<Self, Problem> {
@@ -119,7 +117,6 @@ impl LoadedComponent {
             engine,
             pre,
             places: places_of(component),
-            instance_bytes,
             untyped_import_fuel: has_untyped_imports.then(|| untyped_import_fuel(component)),
             interface,
             http_handler,
@@ -296,8 +293,9 @@ impl LoadedComponent {
         &self,
         store: &mut Store<StoreData>,
     ) -> wasmtime::Result<Instance> {
+        let is_async = self.engine.get_concurrency_support();
         let memory = &mut store.data_mut().memory;
-        if !memory.add_stack(STACK_BYTES) || !memory.grow_overhead(self.instance_bytes) {
+        if !memory.add_stack(STACK_BYTES) || (is_async && !memory.grow_overhead(ASYNC_BYTES)) {
             // the limiter has the reason for the caller
             wasmtime::bail!("no memory for the instances of the component");
         }

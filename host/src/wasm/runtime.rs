@@ -381,7 +381,7 @@ impl Shared {
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, &component, &code, linker, share, purpose)
+                self.link(digest, &component, linker, share, purpose)
                     .map(Some)
             }
             Err(error) => {
@@ -411,7 +411,7 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, &component, code, linker, share, purpose)
+        self.link(digest, &component, linker, share, purpose)
     }
 
     /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
@@ -433,7 +433,6 @@ impl Shared {
         &self,
         digest: &Digest,
         component: &Component,
-        code: &CompiledCode,
         linker: &Linker<StoreData>,
         mut share: Share,
         purpose: LoadPurpose,
@@ -441,8 +440,7 @@ impl Shared {
         if purpose == LoadPurpose::Deployment {
             check_names(component)?;
         }
-        let instance_bytes = code.footprint.instance_bytes;
-        let loaded = LoadedComponent::new(component, instance_bytes, linker, self.limits.clone())?;
+        let loaded = LoadedComponent::new(component, linker, self.limits.clone())?;
         let component = Arc::new(loaded);
         self.reserve(&mut share, component.signature_bytes())?;
         self.loaded.insert(*digest, Arc::clone(&component), share);

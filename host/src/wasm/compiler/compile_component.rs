@@ -114,7 +114,10 @@ pub(super) fn machine_code(engine: &Engine, component: &[u8]) -> Result<Vec<u8>,
         engine
     };
     let mut code = engine.precompile_component(component).map_err(reason)?;
-    let footprint = Footprint::measure(&engine, component, &code).map_err(reason)?;
+    let footprint = Footprint {
+        loaded_bytes: code.len(),
+        is_async: engine.get_concurrency_support(),
+    };
     code.extend(footprint.to_bytes());
     Ok(code)
 }

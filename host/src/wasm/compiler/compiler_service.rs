@@ -17,10 +17,8 @@ use tokio_util::task::TaskTracker;
 use wasmtime::Engine;
 
 use super::compile_component::{CompileRequest, machine_code};
-use super::compile_error::{CompileError, GiveUpReason};
-use super::config::{
-    CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, code_bytes_max, process_count,
-};
+use super::compile_error::CompileError;
+use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, process_count};
 use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
 use super::process;
@@ -30,7 +28,6 @@ use crate::wasm::component_interface::check_header;
 use crate::wasm::component_store::ComponentStore;
 use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
-use crate::wasm::memory_footprint::Footprint;
 use crate::wasm::new_code::NewCode;
 use crate::wasm::total_memory::compiler_memory_mib;
 
@@ -224,16 +221,13 @@ impl Shared {
         let code = self.run_compiler(digest, limits).await;
         let ms = start.elapsed().as_millis();
         let shared = self.clone();
-        let code = code.and_then(|code| Ok((checked_footprint(&code, component_bytes)?, code)));
         let finish = move || match code {
-            Ok((footprint, code)) => {
-                let Footprint {
-                    loaded_bytes,
-                    instance_bytes,
-                    ..
-                } = footprint;
+            Ok(code) => {
+                let footprint = code
+                    .footprint()
+                    .ok_or_else(|| Problem::new(Code::Internal, "the compiler returned no code"))?;
                 let code_bytes = code.size();
-                tracing::info!(%digest, component_bytes, code_bytes, loaded_bytes, instance_bytes, ms, "compiled a component");
+                tracing::info!(%digest, component_bytes, code_bytes, ms, "compiled a component");
                 shared.compiled.put(&digest, code, footprint)
             }
             Err(CompileError::Problem(problem)) => Err(problem),
@@ -279,17 +273,6 @@ impl Shared {
             }
         }
     }
-}
-
-/// Returns the footprint at the end of a compiler's output, if the loaded component is within its limit.
-fn checked_footprint(code: &NewCode, component_bytes: u64) -> Result<Footprint, CompileError> {
-    let footprint = code
-        .footprint()
-        .ok_or_else(|| Problem::new(Code::Internal, "the compiler returned no code"))?;
-    if footprint.loaded_bytes > code_bytes_max(component_bytes as usize) {
-        return Err(CompileError::GivenUp(GiveUpReason::CodeSize));
-    }
-    Ok(footprint)
 }
 
 /// Runs `work` on a thread that may block.

@@ -110,7 +110,7 @@ pub(super) fn process_count(total_mib: u64) -> u64 {
     (total_mib / PROCESS_MIB_MIN).clamp(1, PROCESSES_MAX)
 }
 
-/// The limit on the machine code of a component of this size, in its file and when it is loaded.
+/// The limit on the machine code of a component of this size.
 pub(super) fn code_bytes_max(component_bytes: usize) -> usize {
     (CODE_BYTES_MIN + CODE_BYTES_PER_BYTE * component_bytes).min(CODE_BYTES_MAX)
 }

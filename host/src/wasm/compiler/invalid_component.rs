@@ -3,7 +3,6 @@
 use oprc_types::error::Problem;
 
 use crate::wasm::error::invalid;
-use crate::wasm::memory_footprint::{ASYNC_COMPOSITION, MANY_RESOURCE_TYPES};
 
 /// A feature of WebAssembly or the component model that this host does not support.
 struct UnsupportedFeature {
@@ -14,17 +13,7 @@ struct UnsupportedFeature {
     hint: &'static str,
 }
 
-const UNSUPPORTED_FEATURES: [UnsupportedFeature; 11] = [
-    UnsupportedFeature {
-        names: &[MANY_RESOURCE_TYPES],
-        uses: MANY_RESOURCE_TYPES,
-        hint: "divide it into several classes",
-    },
-    UnsupportedFeature {
-        names: &[ASYNC_COMPOSITION],
-        uses: ASYNC_COMPOSITION,
-        hint: "deploy each part as its own class, or connect the parts by functions without `async`",
-    },
+const UNSUPPORTED_FEATURES: [UnsupportedFeature; 9] = [
     UnsupportedFeature {
         names: &["component model async stackful feature"],
         uses: "async functions without a callback",

@@ -165,28 +165,3 @@ async fn stream_or_future_in_a_signature_is_rejected() {
         assert!(hint.contains("HTTP handler"), "{hint}");
     }
 }
-
-#[tokio::test]
-async fn async_call_between_parts_is_rejected() {
-    let callee = async_method("(call $return) (i32.const 0)", CALLBACK);
-    let callee = callee.replacen("(component", "(component $callee", 1);
-    let text = format!(
-        r#"(component
-            {callee}
-            (instance $callee (instantiate $callee))
-            (component $caller
-                (import "run" (func $run async (result string)))
-                (core module $memory
-                    (memory (export "memory") 1)
-                    (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 64)))
-                (core instance $memory (instantiate $memory))
-                (core func $run (canon lower (func $run)
-                    (memory (core memory $memory "memory")) (realloc (core func $memory "realloc"))))
-                (core module $m (import "callee" "run" (func (param i32))))
-                (core instance (instantiate $m (with "callee" (instance (export "run" (func $run)))))))
-            (instance (instantiate $caller (with "run" (func $callee "run")))))"#
-    );
-    let (detail, hint) = rejection(&wat::parse_str(text).unwrap()).await;
-    assert!(detail.contains("between its own parts"), "{detail}");
-    assert!(hint.contains("its own class"), "{hint}");
-}

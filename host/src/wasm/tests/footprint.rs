@@ -1,4 +1,4 @@
-//! What a turn takes besides linear memory counts for its class: its stack, instances, tables, handles and slots of the pool.
+//! What a turn takes besides linear memory counts for its class: its stack, tables, handles and slots of the pool.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use oprc_types::limits::MIB;
 use super::{CallContext, CallOutput, Fixture, call_error, class, json, run};
 use crate::wasm::LoadedComponent;
 use crate::wasm::engine_config::STACK_BYTES;
-use crate::wasm::memory_footprint::{HANDLES_MAX, MANY_RESOURCE_TYPES, RESOURCE_TYPES_MAX};
+use crate::wasm::memory_footprint::HANDLES_MAX;
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
 fn component(items: &str, instances: usize) -> String {
@@ -61,33 +61,6 @@ async fn assert_needs(text: &str, mib: u64) {
     call_error(&component, call("run", "", mib - 1), Code::MemoryLimit).await;
 }
 
-fn passive_elements(elements: usize) -> String {
-    format!("(elem func {})", "$f ".repeat(elements))
-}
-
-#[tokio::test]
-async fn passive_elements_count_for_each_instance() {
-    // 120 times 1,000 times 16 bytes
-    assert_needs(&component(&passive_elements(1_000), 120), 2).await;
-}
-
-#[tokio::test]
-async fn instances_of_nested_components_count() {
-    let inner = component(&passive_elements(1_000), 10).replacen("(component", "(component $c", 1);
-    let instances = "(instance (instantiate $c))".repeat(11);
-    let text = format!(
-        r#"(component {inner} (instance $i (instantiate $c)) {instances} (export "run" (func $i "run")))"#
-    );
-    assert_needs(&text, 2).await;
-}
-
-#[tokio::test]
-async fn globals_count_for_each_instance() {
-    // 8 times 64 KiB of linear memory, and 8 times 5,000 times 16 bytes
-    let globals = "(global (mut i32) (i32.const 0))".repeat(5_000);
-    assert_needs(&component(&format!("(memory 1) {globals}"), 8), 2).await;
-}
-
 #[tokio::test]
 async fn tables_count() {
     assert_needs(&component("(table 131072 funcref)", 16), 16).await;
@@ -114,9 +87,9 @@ async fn growth_of_a_table_counts_unless_it_fails() {
 }
 
 #[tokio::test]
-async fn instances_use_the_memory_share_of_their_class() {
+async fn tables_use_the_memory_share_of_their_class() {
     let fixture = Fixture::new();
-    let text = component(&passive_elements(1_000), 120);
+    let text = component("(table 131072 funcref) (table 131072 funcref)", 1);
     let component = fixture.load_text(&text).await.unwrap();
     let turn = spinning(&fixture, &component, call("spin", "", 64)).await;
     assert!(fixture.runtime.usage().memory_bytes > STACK_BYTES + 3 * MIB / 2);
@@ -164,16 +137,6 @@ async fn handle_past_the_limit_is_rejected() {
 }
 
 #[tokio::test]
-async fn tables_of_handles_count_for_each_instance() {
-    // 7 times 384 KiB
-    let instances = "(instance (instantiate $c))".repeat(6);
-    let text = format!(
-        r#"(component {HANDLES} (instance $i (instantiate $c)) {instances} (export "run" (func $i "run")))"#
-    );
-    assert_needs(&text, 3).await;
-}
-
-#[tokio::test]
 async fn turn_takes_places_for_its_memories_and_tables() {
     let fixture = Fixture::new();
     for (memories, tables, places) in [(2, 4, 1), (3, 0, 2), (1, 5, 2), (8, 0, 4), (1, 16, 4)] {
@@ -212,22 +175,4 @@ fn pool_has_the_most_core_instances_for_each_place() {
         store.set_epoch_deadline(1);
         linker.instantiate(store, &component).unwrap();
     }
-}
-
-#[tokio::test]
-async fn resource_types_of_all_instances_are_limited() {
-    let types = |count: u32| "(type (resource (rep i32)))".repeat(count as usize);
-    let with_own_types = |count| {
-        let nested = format!(
-            "(component (component $c {}) (instance (instantiate $c)) (instance (instantiate $c)) {}",
-            types(RESOURCE_TYPES_MAX / 2),
-            types(count)
-        );
-        component("", 1).replacen("(component", &nested, 1)
-    };
-    let fixture = Fixture::new();
-    fixture.load_text(&with_own_types(0)).await.unwrap();
-    let problem = fixture.load_text(&with_own_types(1)).await.err().unwrap();
-    assert_eq!(problem.kind(), Code::InvalidComponent);
-    assert!(problem.detail.contains(MANY_RESOURCE_TYPES), "{problem}");
 }

@@ -11,7 +11,6 @@ use oprc_types::limits::{KIB, MIB};
 
 use super::{Fixture, call_json, class, fixture, upload};
 use crate::wasm::component_interface::NAME_BYTES_MAX;
-use crate::wasm::memory_footprint::CORE_TYPE_BYTES;
 use crate::wasm::{LoadPurpose, LoadedComponent};
 
 /// A component whose method `last` returns the byte at `address`, which is `value`. It has `items` besides.
@@ -68,30 +67,6 @@ async fn gap_between_data_segments_takes_no_space() {
     assert!(fixture.runtime.usage().code_bytes < 512 * KIB);
     let [file] = code_files(&fixture).try_into().unwrap();
     assert!(fs::metadata(file).unwrap().len() < 512 * KIB as u64);
-}
-
-#[tokio::test]
-async fn component_with_oversized_metadata_is_rejected() {
-    let fixture = Fixture::new();
-    // the engine writes out all elements up to the last one, in 640 KiB of metadata
-    let tables = "(table 131072 funcref) (elem (i32.const 131071) $f)";
-    let problem = fixture.load(&component(0, 1, tables)).await.err().unwrap();
-    assert_eq!(problem.kind(), Code::InvalidComponent);
-    assert!(problem.detail.contains("too large"), "{problem}");
-    assert!(code_files(&fixture).is_empty());
-}
-
-#[tokio::test]
-async fn each_core_type_counts_for_the_loaded_code() {
-    let code_bytes = async |types: usize| {
-        let fixture = Fixture::new();
-        let types =
-            (1..=types).map(|count| format!("(type (func (param {})))", "f32 ".repeat(count)));
-        let component = component(0, 1, &types.collect::<String>());
-        fixture.load(&component).await.unwrap();
-        fixture.runtime.usage().code_bytes
-    };
-    assert!(code_bytes(20).await >= code_bytes(0).await + 20 * CORE_TYPE_BYTES);
 }
 
 #[tokio::test]

@@ -294,7 +294,7 @@ impl Server {
     }
 
     async fn read_logs(&self, mut read: ReadLogs, deadline: Instant) -> Result<LogPage, Problem> {
-        // older gateways send no number
+        // The gateway's catalog may still have a purged class of this name.
         if let Some(class) = self.odgm.catalog().view().class(&read.class) {
             read.class_id = read.class_id.max(class.id);
         }

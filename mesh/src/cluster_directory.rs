@@ -322,7 +322,7 @@ mod tests {
         assert_eq!(announce(1, 1), Some(NodeId(1)));
         assert!(!directory.update_catalog(catalog(2, 6)));
         assert_eq!((directory.cluster(), directory.catalog().revision), (1, 5));
-        // an older build does not name its cluster
+        // a host that has no catalog yet names no cluster
         assert_eq!(announce(0, 3), Some(NodeId(3)));
     }
 

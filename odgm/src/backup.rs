@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use oprc_types::catalog::PartitionInfo;
+use oprc_types::catalog::{CLUSTER_VERSION, PartitionInfo};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::{CATALOG_GROUP, CatalogContent, SharedCatalog};
-use crate::raft::{Group, LOG_VERSION, RaftRpc};
+use crate::raft::{Group, RaftRpc};
 use crate::storage::records::CatalogItem;
 use crate::storage::{GroupState, StateView};
 
@@ -292,7 +292,7 @@ fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, P
     Ok(KeptCatalog {
         logs: logs.into_iter().collect(),
         components: digests.into_iter().cloned().collect(),
-        log_version: LOG_VERSION,
+        cluster_version: CLUSTER_VERSION,
         cluster: view.founding.map_or(0, |founding| founding.cluster),
         time_ms,
     })

@@ -42,8 +42,7 @@ pub struct Commit {
     /// Begins or ends the hold of the object.
     pub hold: Option<HoldChange>,
     /// Commits to other objects of the partition. All take effect together with this one, or none does. They
-    /// have no outcomes, and no linked commits of their own. Entries with them need
-    /// [`oprc_types::catalog::LINKED_COMMITS_VERSION`].
+    /// have no outcomes, and no linked commits of their own.
     pub linked: Vec<Commit>,
 }
 

@@ -39,9 +39,10 @@ pub enum OdgmError {
         /// The data directory.
         path: PathBuf,
     },
-    /// A newer version of oprc has written the data directory.
+    /// A release of oprc with another cluster version has written the data directory.
     #[error(
-        "the data directory {} has format version {found}; this build supports versions up to {supported}",
+        "the data directory {} has the format of cluster version {found}, but this program supports only version {supported}; \
+         start the release that has written it, or use an empty directory",
         path.display()
     )]
     Format {
@@ -49,24 +50,7 @@ pub enum OdgmError {
         path: PathBuf,
         /// The version of the directory.
         found: u32,
-        /// The newest version that this build supports.
-        supported: u32,
-    },
-    /// The logs of the data directory can have entries that this build cannot read.
-    #[error(
-        "the data directory {} needs oprc {release} or a newer version: its log version is {found}, and this program, oprc {}, \
-         reads versions up to {supported}",
-        path.display(),
-        env!("CARGO_PKG_VERSION")
-    )]
-    Downgrade {
-        /// The data directory.
-        path: PathBuf,
-        /// A release that can read the logs.
-        release: String,
-        /// The log version of the directory.
-        found: u32,
-        /// The newest log version that this build reads.
+        /// The version that this build supports.
         supported: u32,
     },
     /// A part of the data directory is missing. Starting without it would found an empty grid in place of the
@@ -97,7 +81,7 @@ pub enum OdgmError {
         /// The data directory.
         path: PathBuf,
     },
-    /// Stored data is damaged, or was written by a newer version.
+    /// Stored data is damaged, or was written with another cluster version.
     #[error("{what} cannot be read: {detail}")]
     Corrupt {
         /// The record or file.

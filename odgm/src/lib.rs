@@ -20,7 +20,6 @@ mod clock;
 mod commit;
 mod config;
 mod controller;
-mod downgrade_check;
 mod due_work;
 mod error;
 mod failpoint;
@@ -55,7 +54,6 @@ pub use commit::{
     Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredOutcome, StoredResult,
 };
 pub use config::{JoinConfig, OdgmConfig};
-pub use downgrade_check::check_log_version;
 pub use error::OdgmError;
 #[doc(hidden)]
 pub use failpoint::{activate_failpoint, failpoint};
@@ -64,10 +62,7 @@ pub use partition::handle::Partition;
 pub use partition::held_turns::Withdrawal;
 pub use partition::submission::{CommitEnd, LinkedCommit, PendingCommit};
 pub use quorum_loss_recovery::SurvivingHost;
-pub use raft::{
-    AwakeGuard, BackupObjects, LOG_VERSION, ObjectPart, ReplayedLogs, RestoredLog,
-    supported_log_version,
-};
+pub use raft::{AwakeGuard, BackupObjects, ObjectPart, ReplayedLogs, RestoredLog};
 pub use restored_cluster::RestoredCluster;
 pub use startup::OpenedDataDir;
 pub use state_machine::ObjectWrite;

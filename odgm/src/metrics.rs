@@ -248,7 +248,7 @@ impl Odgm {
             let retention = partition.state().retention().unwrap_or_default();
             let spaces = retention.spaces;
             ids[0].1 += spaces.short_ids.count;
-            ids[1].1 += spaces.long_ids.count + retention.outcomes;
+            ids[1].1 += spaces.long_ids.count;
             results[0].1 += spaces.short_results.bytes;
             results[1].1 += spaces.long_results.bytes;
             results[2].1 += spaces.nested_results.bytes;

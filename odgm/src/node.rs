@@ -278,15 +278,12 @@ impl Odgm {
     /// verified, and the replica is right if there is no majority.
     ///
     /// # Errors
-    /// `conflict` if a host of the cluster runs a version that does not know verifications; a verification with a
-    /// trusted replica cannot begin.
+    /// A verification with a trusted replica cannot begin.
     pub async fn verify_replicas(
         &self,
         trusted: Option<TrustedReplica>,
     ) -> Result<BegunVerifications, Problem> {
-        let view = self.catalog.view();
-        let items =
-            begin_verification(self.running_groups(), &view, trusted, self.node_id()).await?;
+        let items = begin_verification(self.running_groups(), trusted, self.node_id()).await?;
         Ok(BegunVerifications { items })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_mesh::PeerNetwork;
-use oprc_types::catalog::Node;
+use oprc_types::catalog::{CLUSTER_VERSION, Node};
 
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::OdgmConfig;
@@ -13,9 +13,7 @@ use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::peers::no_peers::NoPeers;
 use crate::quorum_loss_recovery::continue_alone;
-use crate::raft::{
-    GroupContext, GroupKind, LOG_VERSION, ReplayedLogs, RestoredLog, groups_with_entries,
-};
+use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredLog, groups_with_entries};
 use crate::storage::random_id;
 use crate::storage::records::KeepHost;
 
@@ -27,22 +25,12 @@ pub struct RestoredCluster {
 }
 
 impl RestoredCluster {
-    /// Creates the data directory of the host. It can be used only after [`Self::finish`]. `log_version` and `age` are those
-    /// of the backup.
+    /// Creates the data directory of the host. It can be used only after [`Self::finish`]. `age` is that of the backup, which
+    /// must have this build's [`CLUSTER_VERSION`].
     ///
     /// # Errors
-    /// Those of [`Odgm::prepare`]; the directory has data; a newer build has written the backup.
-    pub async fn begin(
-        config: OdgmConfig,
-        log_version: u32,
-        age: Duration,
-    ) -> Result<Self, OdgmError> {
-        if log_version > LOG_VERSION {
-            return Err(OdgmError::corrupt(
-                "the backup",
-                "a newer version of oprc has written it",
-            ));
-        }
+    /// Those of [`Odgm::prepare`]; the directory has data.
+    pub async fn begin(config: OdgmConfig, age: Duration) -> Result<Self, OdgmError> {
         let path = config.data_dir.clone();
         let peers: Arc<dyn PeerNetwork> = Arc::new(NoPeers::new());
         let context = Odgm::prepare(config).await?.group_context(&peers)?;
@@ -100,7 +88,7 @@ impl RestoredCluster {
         let node = context.node.0;
         let restored = Some(Node {
             id: node,
-            log_version: LOG_VERSION,
+            cluster_version: CLUSTER_VERSION,
             ..Node::default()
         });
         continue_alone(

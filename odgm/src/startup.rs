@@ -13,12 +13,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::backup::HostBackup;
-use crate::bootstrap::{Bootstrap, repeat_log_version};
+use crate::bootstrap::Bootstrap;
 use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
-use crate::downgrade_check::{check_log_version, record_log_version};
 use crate::error::OdgmError;
 use crate::maintenance::{
     LoadMonitor, LogMerger, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls,
@@ -56,7 +55,7 @@ impl Odgm {
     /// Opens and locks the data directory. Creates it if it does not exist.
     ///
     /// # Errors
-    /// The directory cannot be written, another process uses it, a database is missing, or a newer version
+    /// The directory cannot be written, another process uses it, a database is missing, or another version
     /// has written it.
     pub async fn prepare(config: OdgmConfig) -> Result<OpenedDataDir, OdgmError> {
         let poison = Poison::new();
@@ -86,11 +85,7 @@ impl Odgm {
 
 async fn open_store(config: OdgmConfig, poison: Poison) -> Result<Store, OdgmError> {
     let path = config.data_dir.clone();
-    let open = move || {
-        // First: an older build may be unable to open the databases, and would name another reason.
-        check_log_version(&config.data_dir)?;
-        Store::open(&config, &poison)
-    };
+    let open = move || Store::open(&config, &poison);
     let opened = tokio::task::spawn_blocking(open).await;
     opened.map_err(|error| OdgmError::io("open", &path)(std::io::Error::other(error)))?
 }
@@ -191,7 +186,7 @@ impl OpenedDataDir {
         spawn_relays(&odgm, &shared_catalog, client.clone());
         spawn_wrong_clock_handover(&odgm);
         spawn_load_monitor(&odgm, &*peers);
-        spawn_replica_checks(&odgm, &shared_catalog, &client, config.verify_interval);
+        spawn_replica_checks(&odgm, &client, config.verify_interval);
         spawn_catalog_followers(&odgm, &shared_catalog, client, config.merge_timeout);
         Ok(Arc::new(odgm))
     }
@@ -268,7 +263,7 @@ fn spawn_catalog_leadership(
     tasks.spawn(leadership.clone().follow_log(catalog_group.watch_leader()));
 }
 
-/// Keeps the partitions, the logs and the log version of this host in line with the catalog.
+/// Keeps the partitions and the logs of this host in line with the catalog.
 fn spawn_catalog_followers(
     odgm: &Odgm,
     shared_catalog: &Arc<SharedCatalog>,
@@ -295,11 +290,6 @@ fn spawn_catalog_followers(
         merge_timeout,
     };
     odgm.tasks.spawn(merger.run(odgm.stop.clone()));
-    odgm.tasks.spawn(repeat_log_version(
-        odgm.catalog.clone(),
-        odgm.node_id(),
-        odgm.stop.clone(),
-    ));
 }
 
 /// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
@@ -312,12 +302,6 @@ fn spawn_storage_tasks(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>) {
     let stop = odgm.stop.clone();
     odgm.tasks
         .spawn(async move { database.disk.watch(&stop).await });
-    let record = record_log_version(
-        context.store.clone(),
-        odgm.catalog.watch(),
-        odgm.stop.clone(),
-    );
-    odgm.tasks.spawn(record);
     let checkpoints = checkpoint::run(
         state,
         context.writer.clone(),
@@ -358,16 +342,10 @@ fn spawn_wrong_clock_handover(odgm: &Odgm) {
 }
 
 /// Looks for replicas that differ from the others, and for those that do not catch up.
-fn spawn_replica_checks(
-    odgm: &Odgm,
-    shared_catalog: &Arc<SharedCatalog>,
-    peers: &PeerClient,
-    verify_interval: Duration,
-) {
+fn spawn_replica_checks(odgm: &Odgm, peers: &PeerClient, verify_interval: Duration) {
     let verification = ReplicaVerification {
         groups: list_groups(odgm),
         peers: peers.clone(),
-        catalog: shared_catalog.clone(),
         interval: verify_interval,
     };
     odgm.tasks.spawn(verification.run(odgm.stop.clone()));

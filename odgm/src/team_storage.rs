@@ -21,12 +21,11 @@ use crate::measured_team::{
 };
 use crate::node::Odgm;
 use crate::storage::commit_growth::Growth;
-use crate::storage::guard_records::GUARD_RECORDS_VERSION;
 use crate::storage::quota_usage::{TeamUsage, unowned_names};
 use crate::storage::sender_accounts::{SenderBytes, is_account};
 use crate::storage::team_quota::TeamUploads;
 use crate::storage::uncompressed_usage::{COUNTED_RATIO_MAX, ScanPause, ScanPauses};
-use crate::storage::{StateDb, Store, StoredLogVersion, compaction};
+use crate::storage::{StateDb, compaction};
 use crate::usage_reports::exchange_usage_reports;
 
 /// The shortest pause between two measurements.
@@ -212,7 +211,10 @@ impl Odgm {
             .map(|team| team.classes.components.iter().map(stored_bytes).sum())
             .collect();
         if !teams.is_empty() {
-            if let Err(error) = isolate_large_values(&self.context.store) {
+            // Keeps the large values of one team out of the searches of the others.
+            if !db.guards_large_values()
+                && let Err(error) = db.guard_large_values()
+            {
                 tracing::warn!(%error, "large values still share blocks with other records");
             }
             if db.buffered_bytes() > quota_bytes / UNMEASURED_DIVISOR {
@@ -479,18 +481,6 @@ async fn run_blocking(
 /// The pause after work of this duration: at most `max`, unless the work itself took longer.
 fn earned_pause(duration: Duration, max: Duration) -> Duration {
     (duration * PAUSE_FACTOR).min(max).max(duration)
-}
-
-/// Keeps the large values of one team out of the searches of the others.
-fn isolate_large_values(store: &Store) -> Result<(), OdgmError> {
-    let db = &store.state;
-    if db.guards_large_values() {
-        return Ok(());
-    }
-    match StoredLogVersion::read(store.dir().path())? {
-        Some(stored) if stored.version >= GUARD_RECORDS_VERSION => db.guard_large_values(),
-        _ => db.separate_large_values(), // The host may still go back to an older build.
-    }
 }
 
 #[cfg(test)]

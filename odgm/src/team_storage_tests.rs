@@ -6,9 +6,7 @@ use std::cell::Cell;
 use oprc_types::access::ClassPattern;
 
 use super::*;
-use crate::raft::LOG_VERSION;
 use crate::state_machine::messaging::{AsyncInvocation, Message};
-use crate::testing::TestDataDir;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_team_gives_large_values_blocks_of_their_own() {
@@ -31,56 +29,38 @@ async fn first_team_gives_large_values_blocks_of_their_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn call_of_a_team_without_classes_begins_the_measurement() {
     let red = ClassPatterns::new(ClassPattern::parse("Red*"));
-    // The leader's view during an upgrade, and that of a follower, which sees only the entry.
-    for (is_from_team, team) in [(true, None), (false, Some(red))] {
-        let dir = tempfile::tempdir().unwrap();
-        let config = crate::OdgmConfig::new(dir.path());
-        let odgm = Odgm::open(config).await.unwrap();
-        let partition = odgm.partitions().remove(0);
-        let ready = async {
-            while odgm.catalog.view().log_version() < LOG_VERSION
-                || partition.leader_term().is_err()
-            {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let ready = tokio::time::timeout(Duration::from_mins(1), ready);
-        ready.await.unwrap();
-        let is_measured_after = async |is_from_team: bool, team: Option<ClassPatterns>| {
-            let call = AsyncInvocation {
-                team,
-                ..AsyncInvocation::default()
-            };
-            let message = Message {
-                class: "Audit".into(),
-                object: "a".into(),
-                async_invocation: Some(call),
-                ..Message::default()
-            };
-            let enqueued = partition.enqueue_invocation(message, is_from_team, 9, u64::MAX);
-            enqueued.await.unwrap();
-            let mut timers = TimerScan::default();
-            odgm.measure_teams(&|_| 0, &mut timers).unwrap();
-            odgm.state_db().teams.get(unowned_names()).is_some()
-        };
-        assert!(!is_measured_after(false, None).await);
-        assert!(is_measured_after(is_from_team, team).await);
-        odgm.shutdown().await;
-    }
-}
-
-#[test]
-fn guard_records_wait_until_older_builds_refuse_the_directory() {
-    let dir = TestDataDir::new();
-    let guards_at = |version| {
-        let release = "9.8.7".to_owned();
-        let stored = StoredLogVersion { version, release };
-        dir.store.dir().store_log_version(&stored).unwrap();
-        isolate_large_values(&dir.store).unwrap();
-        dir.store.state.guards_large_values()
+    let dir = tempfile::tempdir().unwrap();
+    let config = crate::OdgmConfig::new(dir.path());
+    let odgm = Odgm::open(config).await.unwrap();
+    let partition = odgm.partitions().remove(0);
+    let ready = async {
+        while partition.leader_term().is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
     };
-    assert!(!guards_at(GUARD_RECORDS_VERSION - 1));
-    assert!(guards_at(GUARD_RECORDS_VERSION));
+    let ready = tokio::time::timeout(Duration::from_mins(1), ready);
+    ready.await.unwrap();
+    let is_measured_after = async |is_from_team: bool, team: Option<ClassPatterns>| {
+        let call = AsyncInvocation {
+            team,
+            ..AsyncInvocation::default()
+        };
+        let message = Message {
+            class: "Audit".into(),
+            object: "a".into(),
+            async_invocation: Some(call),
+            ..Message::default()
+        };
+        let enqueued = partition.enqueue_invocation(message, is_from_team, 9, u64::MAX);
+        enqueued.await.unwrap();
+        let mut timers = TimerScan::default();
+        odgm.measure_teams(&|_| 0, &mut timers).unwrap();
+        odgm.state_db().teams.get(unowned_names()).is_some()
+    };
+    assert!(!is_measured_after(false, None).await);
+    assert!(is_measured_after(true, Some(red)).await);
+    assert!(odgm.state_db().guards_large_values());
+    odgm.shutdown().await;
 }
 
 /// Returns how many compactions are skipped before the next one, which frees `freed_bytes`. One byte is little.

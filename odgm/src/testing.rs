@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use bytes::Bytes;
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
@@ -187,7 +188,6 @@ pub(crate) fn apply_after(
     let entry = CommitBatch {
         commits: commits.to_vec(),
         now_ms: 0,
-        log_version: 1,
     };
     let mut messages = MessageTransaction::new(group, group.space().group, index, 0);
     let (writes, replies) = apply_batch(group, &mut messages, &entry, 1, index).unwrap();
@@ -203,7 +203,7 @@ pub(crate) fn apply_after(
         .write(
             batch,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 last_applied,
                 ..AppliedRecord::default()
             },
@@ -263,7 +263,7 @@ pub(crate) fn message_entry(
         .write(
             batch,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )

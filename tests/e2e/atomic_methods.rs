@@ -80,27 +80,23 @@ fn separate_logs_commit_in_two_phases() {
 }
 
 #[test]
-fn shared_log_commits_with_one_entry_unless_a_host_is_older() {
+fn shared_log_commits_with_one_entry() {
     run(async {
-        for (log_version, expected) in [("9", 3), ("8", 0)] {
-            let server = Server::prepare(Kind::Embedded);
-            server.start_host_with(&[("OPRC_TEST_LOG_VERSION", log_version)]);
-            server.launch().await;
-            let _logs_on_panic = server.show_logs_on_panic();
-            let [alice, bob] = pair(&open_bank(&server).await, false);
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let [alice, bob] = pair(&open_bank(&server).await, false);
+        alice
+            .invoke("deposit", json!({ "amount": 10 }))
+            .await
+            .expect(200);
+        for _ in 0..3 {
             alice
-                .invoke("deposit", json!({ "amount": 10 }))
+                .invoke("transfer", json!({ "to": bob.id, "amount": 1 }))
                 .await
                 .expect(200);
-            for _ in 0..3 {
-                alice
-                    .invoke("transfer", json!({ "to": bob.id, "amount": 1 }))
-                    .await
-                    .expect(200);
-            }
-            assert_eq!(bob.fields().await["balance"], 3);
-            assert_eq!(cross_partition_commits(&server).await, expected);
         }
+        assert_eq!(bob.fields().await["balance"], 3);
+        assert_eq!(cross_partition_commits(&server).await, 3);
     });
 }
 

@@ -46,7 +46,7 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
     let stopped = server.cli(&["doctor", "--data-dir", dir]).await;
     assert_eq!(stopped.code, 1, "{stopped:?}");
     for part in [
-        "format version 999999",
+        "cluster version 999999",
         "start the version of oprc",
         "cannot reach",
     ] {

@@ -41,7 +41,6 @@ mod conditional_create;
 mod cors;
 mod crash_durability;
 mod csrf_protection;
-mod data_dir_compatibility;
 mod data_dir_lock;
 mod deadlines;
 mod deadlock_prevention;

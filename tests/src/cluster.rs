@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::binary::oprc;
 use crate::cluster_plan::{DEFAULT_LEASE, Plan};
 use crate::links::{Links, Party};
 use crate::runtime::{ShowOnPanic, tail};
@@ -38,8 +39,6 @@ pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     plan: Plan,
-    /// Of the processes that are started from now on.
-    program: Mutex<PathBuf>,
     // before the links and directories that they use: fields are dropped in this order
     processes: Mutex<Processes>,
     links: Links,
@@ -86,20 +85,13 @@ impl Cluster {
             .map(Party::Gateway)
             .for_each(|party| links.add(party));
         let secret = SecretFile::new(dir.path());
-        let program = Mutex::new(plan.program.clone());
         Self(Arc::new(Inner {
             plan,
-            program,
             processes: Mutex::default(),
             links,
             secret,
             dir,
         }))
-    }
-
-    /// Starts all further processes with `program`.
-    pub fn install(&self, program: &Path) {
-        program.clone_into(&mut self.0.program.lock().expect("no holder panics"));
     }
 
     /// Starts the router unless it runs.
@@ -171,7 +163,6 @@ impl Cluster {
             args.extend(["--zenoh-config".to_owned(), config.display().to_string()]);
         }
         let log = self.log_path(party);
-        let program = self.0.program.lock().expect("no holder panics").clone();
         let mut processes = self.processes();
         let slot = processes.slot(party);
         if slot.is_none() {
@@ -189,7 +180,7 @@ impl Cluster {
                 links.namespace(party),
                 &env,
                 &party.name(),
-                &program,
+                &oprc(),
                 &args,
                 &log,
             ));

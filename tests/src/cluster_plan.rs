@@ -1,10 +1,8 @@
 //! The processes of a test cluster and their settings. [`Plan::start`] starts them.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::links::Protocol;
-use crate::oprc;
 
 /// The lease of leaders in the product.
 pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(1);
@@ -28,7 +26,6 @@ pub struct Plan {
     /// Variables in the environments of single hosts.
     pub(crate) host_env: Vec<(usize, &'static str, &'static str)>,
     pub(crate) token: Option<String>,
-    pub(crate) program: PathBuf,
 }
 
 impl Plan {
@@ -47,7 +44,6 @@ impl Plan {
             gateway_args: Vec::new(),
             host_env: Vec::new(),
             token: None,
-            program: oprc(),
         }
     }
 
@@ -133,10 +129,5 @@ impl Plan {
             token: Some(token.to_owned()),
             ..self
         }
-    }
-
-    /// With another program than the one under test.
-    pub fn program(self, program: PathBuf) -> Self {
-        Self { program, ..self }
     }
 }

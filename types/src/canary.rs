@@ -181,19 +181,8 @@ mod tests {
     }
 
     #[test]
-    fn class_stored_by_older_version_has_no_canary() {
+    fn class_is_stored_with_its_canary() {
         use prost::Message as _;
-        let old = Class {
-            name: "Counter".into(),
-            version: 3,
-            ..Class::default()
-        };
-        assert_eq!(
-            Class::decode(old.encode_to_vec().as_slice())
-                .unwrap()
-                .canary,
-            None
-        );
         let new = class(10);
         assert_eq!(Class::decode(new.encode_to_vec().as_slice()).unwrap(), new);
         assert_eq!(

@@ -177,12 +177,15 @@ pub struct BusyObject {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The id of the object. If the problem is no `yield`: how far the run got before it waited for the class.
+    /// For a `yield`: the id of the object. Otherwise empty.
     #[prost(string, tag = "2")]
     pub object: String,
     /// For a `yield`: the called class of another owner whose own call has met the object. Otherwise empty.
     #[prost(string, tag = "3")]
     pub through: String,
+    /// If the problem is no `yield`: the steps that the run and its callees had made before they waited for the class.
+    #[prost(uint64, repeated, tag = "4")]
+    pub progress: Vec<u64>,
 }
 
 impl BusyObject {

@@ -1,7 +1,7 @@
 //! WIT types of methods as the catalog stores them: as WIT text, in which each named type is replaced by its
 //! definition.
 //!
-//! [`WitType::parse`] reads exactly what `Display` writes, also from catalogs of older versions.
+//! [`WitType::parse`] reads exactly what `Display` writes.
 
 mod named_items;
 

@@ -186,7 +186,7 @@ pub(crate) enum Command {
     ///
     /// Changes nothing. The exit code is 1 if there is an error, and 0 with warnings only.
     Doctor(DoctorArgs),
-    /// Check whether the hosts of the cluster can be replaced by another version of oprc now, and print the commands
+    /// Check whether the hosts of the cluster can be replaced by this version of oprc now, one after the other
     ///
     /// Changes nothing. The exit code is 1 if a problem must be solved first.
     Upgrade(UpgradeArgs),

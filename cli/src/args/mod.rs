@@ -79,5 +79,5 @@ pub(crate) use server::{DEFAULT_DATA_DIR, GatewayArgs, HostArgs, RouterArgs, Sto
 pub(crate) use test_server::{TestServerArgs, TestServerProcessArgs};
 pub(crate) use timers::{TimerAction, TimersArgs};
 pub(crate) use traces::TraceArgs;
-pub(crate) use upgrade::{DEFAULT_MAX_BACKUP_AGE, UpgradeAction, UpgradeArgs};
+pub(crate) use upgrade::{UpgradeAction, UpgradeArgs};
 pub(crate) use watch::WatchArgs;

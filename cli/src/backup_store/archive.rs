@@ -15,7 +15,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_types::id::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{FORMAT, Manifest};
+use super::manifest::Manifest;
 use super::restorable_times::{Base, SegmentName, Timeline};
 use super::store::{BackupStore, TRANSFERS_MAX};
 use crate::failure::Failure;
@@ -34,12 +34,12 @@ pub(crate) struct Segment {
 }
 
 impl BackupStore {
-    /// Lists the backups and segments. Leaves out backups that this build cannot read, or that are older than archives.
+    /// Lists the backups and segments. Leaves out backups that this build cannot read.
     pub(crate) async fn timeline(&self) -> Result<Timeline, Failure> {
         let mut bases = Vec::new();
         for name in self.names().await? {
             match self.manifest(&name).await {
-                Ok(manifest) => bases.extend(manifest.origin.map(|origin| Base { name, origin })),
+                Ok(Manifest { origin, .. }) => bases.push(Base { name, origin }),
                 Err(Failure::DamagedBackup(_) | Failure::Usage(_)) => {}
                 Err(failure) => return Err(failure),
             }
@@ -65,17 +65,13 @@ impl BackupStore {
     /// Reads a segment.
     ///
     /// # Errors
-    /// It is missing, its content has changed, or a newer build has written it.
+    /// It is missing, its content has changed, or it has another cluster version.
     pub(crate) async fn segment(&self, name: &SegmentName) -> Result<Segment, Failure> {
         let file = format!("{SEGMENTS}/{name}");
         let content = self.files.get(&file).await?;
         let segment = content.and_then(|content| parse_segment(name, &content));
         let segment = segment.ok_or_else(|| Failure::DamagedBackup(self.files.full_name(&file)))?;
-        if segment.mark.format > FORMAT {
-            return Err(Failure::Usage(format!(
-                "a newer version of oprc has written the segment {name}"
-            )));
-        }
+        segment.mark.check_version(&format!("the segment {name}"))?;
         Ok(segment)
     }
 
@@ -174,7 +170,7 @@ impl BackupStore {
 fn parse_segment(name: &SegmentName, content: &[u8]) -> Option<Segment> {
     let (digest, text) = std::str::from_utf8(content).ok()?.split_once('\n')?;
     let segment: Segment = serde_json::from_str(text).ok()?;
-    let origin = segment.mark.origin.as_ref()?;
+    let origin = &segment.mark.origin;
     let has_name = origin.time_ms == name.to_ms && origin.cluster == name.cluster;
     (has_name && Digest::of(text.as_bytes()).to_string() == digest).then_some(segment)
 }
@@ -183,6 +179,22 @@ fn parse_segment(name: &SegmentName, content: &[u8]) -> Option<Segment> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[tokio::test]
+    async fn segment_of_another_cluster_version_is_refused() {
+        let temp = tempfile::tempdir().unwrap();
+        let store = BackupStore::open(temp.path()).unwrap();
+        let mark =
+            r#"{"created_at_ms":9,"origin":{"cluster":"a","time_ms":9},"logs":[],"components":[]}"#;
+        let segment = Segment {
+            mark: serde_json::from_str(mark).unwrap(),
+            entries: Vec::new(),
+        };
+        let name = SegmentName::parse("9-1-a").unwrap();
+        store.add_segment(&name, &segment).await.unwrap();
+        let error = store.segment(&name).await.err().unwrap().to_string();
+        assert!(error.contains("has cluster version 0"), "{error}");
+    }
 
     #[tokio::test]
     async fn entries_are_discarded_unless_their_segment_exists() {
@@ -207,7 +219,7 @@ mod fuzz_tests {
 
     use super::*;
 
-    const SEGMENT: &str = r#"{"mark":{"format":1,"created_at_ms":9,"log_version":8,"origin":{"cluster":"a","time_ms":9},
+    const SEGMENT: &str = r#"{"mark":{"created_at_ms":9,"cluster_version":15,"origin":{"cluster":"a","time_ms":9},
         "logs":[{"log":0,"term":1,"index":5,"shared":false}],"components":[]},"entries":[]}"#;
 
     proptest! {

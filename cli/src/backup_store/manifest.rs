@@ -1,21 +1,19 @@
 //! The manifest of a backup: the pieces and components that belong to it.
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use serde::{Deserialize, Serialize};
 
-/// The version of the manifests that this build writes, and the newest that it reads.
-pub(crate) const FORMAT: u32 = 1;
+use crate::failure::Failure;
 
 /// What belongs to one backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    pub(crate) format: u32,
+    /// That of the hosts. It decides the format of this manifest, and of the states and entries. 0 if the manifest names none.
+    #[serde(default)]
+    pub(crate) cluster_version: u32,
     /// When the hosts took the states, in milliseconds since the Unix epoch.
     pub(crate) created_at_ms: u64,
-    /// Absent in backups of builds without archives.
-    #[serde(default)]
-    pub(crate) origin: Option<Origin>,
-    /// An older build cannot restore the backup.
-    pub(crate) log_version: u32,
+    pub(crate) origin: Origin,
     pub(crate) logs: Vec<LogState>,
     /// The digests of the components.
     pub(crate) components: Vec<String>,
@@ -58,6 +56,18 @@ impl LogState {
 }
 
 impl Manifest {
+    /// Fails unless this program can read the backup or segment, which `name` names in the error.
+    pub(super) fn check_version(&self, name: &str) -> Result<(), Failure> {
+        let found = self.cluster_version;
+        if found == CLUSTER_VERSION {
+            return Ok(());
+        }
+        Err(Failure::Usage(format!(
+            "{name} has cluster version {found}, but this program supports only version {CLUSTER_VERSION}; \
+             use the release that has written it"
+        )))
+    }
+
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &Piece> {
         self.logs.iter().flat_map(|log| &log.pieces)
     }

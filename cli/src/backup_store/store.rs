@@ -18,7 +18,7 @@ use oprc_types::id::Digest;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::files::Files;
-use super::manifest::{FORMAT, Manifest};
+use super::manifest::Manifest;
 use crate::failure::Failure;
 
 const BACKUPS: &str = "backups";
@@ -91,11 +91,7 @@ impl BackupStore {
         let content = self.read(String::from_utf8_lossy(&digest).trim()).await?;
         let damaged = |_| Failure::DamagedBackup(self.files.full_name(&file));
         let manifest: Manifest = serde_json::from_slice(&content).map_err(damaged)?;
-        if manifest.format > FORMAT {
-            return Err(Failure::Usage(format!(
-                "a newer version of oprc has written the backup {name}"
-            )));
-        }
+        manifest.check_version(&format!("the backup {name}"))?;
         Ok(manifest)
     }
 
@@ -239,10 +235,12 @@ mod tests {
         let dir = BackupStore::open(temp.path()).unwrap();
         let components = vec!["c".to_owned()];
         let manifest = Manifest {
-            format: FORMAT,
+            cluster_version: oprc_types::catalog::CLUSTER_VERSION,
             created_at_ms: 5,
-            origin: None,
-            log_version: 8,
+            origin: crate::backup_store::Origin {
+                cluster: "a".to_owned(),
+                time_ms: 5,
+            },
             logs: Vec::new(),
             components,
         };
@@ -254,7 +252,7 @@ mod tests {
         assert_eq!(dir.newest().await.unwrap(), "2026-02");
         assert_eq!(dir.manifest("2026-01").await.unwrap().components, ["c"]);
         let newer = Manifest {
-            format: FORMAT + 1,
+            cluster_version: oprc_types::catalog::CLUSTER_VERSION + 1,
             ..manifest
         };
         dir.add("2026-04", &newer).await.unwrap();
@@ -307,10 +305,12 @@ mod tests {
                     pieces,
                 }];
                 let manifest = Manifest {
-                    format: FORMAT,
+                    cluster_version: oprc_types::catalog::CLUSTER_VERSION,
                     created_at_ms: 5,
-                    origin: None,
-                    log_version: 8,
+                    origin: crate::backup_store::Origin {
+                        cluster: "a".to_owned(),
+                        time_ms: 5,
+                    },
                     logs,
                     components,
                 };

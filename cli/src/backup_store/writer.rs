@@ -87,12 +87,13 @@ mod tests {
 
     use futures::TryStreamExt as _;
 
-    use super::super::manifest::FORMAT;
+    use oprc_types::catalog::CLUSTER_VERSION;
+
     use super::*;
 
     fn manifest() -> Manifest {
         let text = format!(
-            r#"{{ "format": {FORMAT}, "created_at_ms": 5, "log_version": 8, "logs": [], "components": [] }}"#
+            r#"{{ "cluster_version": {CLUSTER_VERSION}, "created_at_ms": 5, "origin": {{ "cluster": "a", "time_ms": 5 }}, "logs": [], "components": [] }}"#
         );
         serde_json::from_str(&text).unwrap()
     }

@@ -85,8 +85,7 @@ async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let operation = format!("restoring {title} into {}", data_dir.display());
     let failed = |error: OdgmError| Failure::operation(&operation, error);
     let age = Duration::from_millis(now_ms().saturating_sub(manifest.created_at_ms));
-    let cluster =
-        RestoredCluster::begin(OdgmConfig::new(&data_dir), manifest.log_version, age).await;
+    let cluster = RestoredCluster::begin(OdgmConfig::new(&data_dir), age).await;
     let mut cluster = cluster.map_err(failed)?;
     for digest in &manifest.components {
         let restored = oprc_host::restore_component(&data_dir, &dir.read(digest).await?);

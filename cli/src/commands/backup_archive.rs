@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::create_backup::{BegunBackup, download_component, piece_end};
 use crate::args::ArchiveArgs;
 use crate::backup_store::{
-    BackupStore, FORMAT, LogState, Manifest, Origin, Segment, SegmentName, TRANSFERS_MAX,
+    BackupStore, LogState, Manifest, Origin, Segment, SegmentName, TRANSFERS_MAX,
 };
 use crate::client::{Client, JSON};
 use crate::failure::Failure;
@@ -44,7 +44,7 @@ const BACKUP_PAUSE_MAX: Duration = Duration::from_hours(1);
 struct Mark {
     #[serde(flatten)]
     origin: Origin,
-    log_version: u32,
+    cluster_version: u32,
     logs: Vec<MarkedLog>,
     components: Vec<String>,
 }
@@ -189,12 +189,8 @@ impl Archiver {
                 has_backed_up = true;
                 self.back_up().await?
             };
-            let Some(origin) = &start.origin else {
-                return Err(self
-                    .client
-                    .unexpected_response("the hosts are too old for an archive"));
-            };
-            let segment = self.store_segment(&start, origin);
+            let origin = &start.origin;
+            let segment = self.store_segment(&start);
             match self.while_pinned(&start.logs, segment).await {
                 Ok(mark) => {
                     let time = PastTime(mark.created_at_ms);
@@ -229,10 +225,8 @@ impl Archiver {
         };
         let follow = async {
             let pause = || sleep(self.interval.min(PIN_INTERVAL));
-            while let Some(origin) = &last.origin
-                && copied.run_until_cancelled(pause()).await.is_some()
-            {
-                let segment = self.store_segment(&last, origin);
+            while copied.run_until_cancelled(pause()).await.is_some() {
+                let segment = self.store_segment(&last);
                 match self.while_pinned(&last.logs, segment).await {
                     Ok(mark) => last = mark,
                     Err(RoundError::Failed(failure)) => warn_of_retry(&failure),
@@ -278,12 +272,9 @@ impl Archiver {
             .map(drop)
     }
 
-    /// Stores the entries from `start`, which has this origin, to a new mark. Returns the mark.
-    async fn store_segment(
-        &self,
-        start: &Manifest,
-        origin: &Origin,
-    ) -> Result<Manifest, RoundError> {
+    /// Stores the entries from `start` to a new mark. Returns the mark.
+    async fn store_segment(&self, start: &Manifest) -> Result<Manifest, RoundError> {
+        let origin = &start.origin;
         let response = self
             .client
             .send(self.client.request(Method::POST, &PATH))
@@ -320,13 +311,12 @@ impl Archiver {
             return Err(error);
         }
         let mark = Manifest {
-            format: FORMAT,
+            cluster_version: mark.cluster_version,
             created_at_ms: name.to_ms,
-            origin: Some(Origin {
+            origin: Origin {
                 cluster: name.cluster.clone(),
                 time_ms: name.to_ms,
-            }),
-            log_version: mark.log_version,
+            },
             logs: mark.logs.into_iter().map(|log| log.state).collect(),
             components: mark.components,
         };

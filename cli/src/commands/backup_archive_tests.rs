@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::routing::post;
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::clock::now_ms;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -26,7 +27,7 @@ struct Gateway {
 fn positions() -> String {
     let log = json!({ "host": "h", "log": 0, "term": 1, "index": 1, "shared": false });
     let positions = json!({
-        "backup": 1, "cluster": "00000000000000c1", "time_ms": now_ms(), "log_version": 1,
+        "backup": 1, "cluster": "00000000000000c1", "time_ms": now_ms(), "cluster_version": CLUSTER_VERSION,
         "logs": [log], "components": [Digest::of(b"").to_string()],
     });
     positions.to_string()

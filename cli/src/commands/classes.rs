@@ -365,7 +365,7 @@ pub(crate) async fn describe(args: ClassArgs) -> Result<(), Failure> {
     let mut description: Description = client.parse(&response.body)?;
     if description.reach.is_some() {
         let path = ["classes", args.class.as_str(), "statistics"];
-        // an older server has no statistics
+        // The description is useful also if the statistics are denied or unavailable.
         if let Ok(response) = client.get(&path, &[]).await {
             description.storage = client.parse::<Statistics>(&response.body)?.storage;
         }

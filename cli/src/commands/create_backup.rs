@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use crate::args::CreateBackupArgs;
 use crate::backup_store::{
-    BackupStore, BackupWriter, FORMAT, LogState, Manifest, Origin, Piece, TRANSFERS_MAX,
+    BackupStore, BackupWriter, LogState, Manifest, Origin, Piece, TRANSFERS_MAX,
 };
 use crate::client::{Client, Response};
 use crate::failure::Failure;
@@ -24,10 +24,9 @@ use crate::past_time::PastTime;
 #[derive(Debug, Deserialize)]
 struct KeptStates {
     backup: u64,
-    /// Absent if the gateway is older than archives; its time is 0 if the hosts are.
     #[serde(flatten)]
-    origin: Option<Origin>,
-    log_version: u32,
+    origin: Origin,
+    cluster_version: u32,
     logs: Vec<LogCopy>,
     components: Vec<String>,
 }
@@ -93,10 +92,9 @@ impl BegunBackup {
     pub(super) fn manifest(&self) -> Manifest {
         let kept = &self.kept;
         Manifest {
-            format: FORMAT,
+            cluster_version: kept.cluster_version,
             created_at_ms: self.created_at_ms,
-            origin: kept.origin.clone().filter(|origin| origin.time_ms != 0),
-            log_version: kept.log_version,
+            origin: kept.origin.clone(),
             logs: kept.logs.iter().map(|log| log.state.clone()).collect(),
             components: kept.components.clone(),
         }

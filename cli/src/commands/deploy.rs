@@ -197,7 +197,7 @@ pub(crate) async fn deploy(
         .await;
     progress.finish_and_clear();
     let response = response?;
-    // a dry run has no state, and neither has a deployment of an older server
+    // a dry run has no state
     if response.status != StatusCode::ACCEPTED {
         return Ok(response);
     }

@@ -10,8 +10,7 @@ use crate::output;
 
 #[derive(Deserialize)]
 struct NodeState {
-    /// Absent in the response of an older gateway.
-    changed: Option<bool>,
+    changed: bool,
 }
 
 pub(crate) async fn run(args: NodeArgs) -> Result<(), Failure> {
@@ -40,9 +39,9 @@ pub(crate) async fn run(args: NodeArgs) -> Result<(), Failure> {
     }
     let NodeState { changed } = client.parse(&response.body)?;
     let node = &args.node;
-    if changed == Some(false) {
-        output::line(&format!("{node}: nothing has changed; {earlier_state}"))
-    } else {
+    if changed {
         output::line(&format!("{node}: {result}"))
+    } else {
+        output::line(&format!("{node}: nothing has changed; {earlier_state}"))
     }
 }

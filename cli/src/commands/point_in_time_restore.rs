@@ -84,8 +84,8 @@ impl SelectedBackup {
                 return message::print(&format!("warning: the archive is not checked: {reason}"));
             }
         };
-        if let (Some(newest), Some(origin)) = (newest, &self.manifest.origin)
-            && newest.last_ms > origin.time_ms
+        if let Some(newest) = newest
+            && newest.last_ms > self.manifest.origin.time_ms
         {
             let time = PastTime(newest.last_ms);
             message::print(&format!(
@@ -143,9 +143,7 @@ impl SelectedBackup {
         data_dir: &Path,
     ) -> Result<ReplayedLogs, Failure> {
         let failed = |error| self.failed(error);
-        let log_version = mark.log_version.max(self.manifest.log_version);
-        let cluster =
-            RestoredCluster::begin(OdgmConfig::new(data_dir), log_version, Duration::ZERO).await;
+        let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
         let mut cluster = cluster.map_err(failed)?;
         let logs: BTreeMap<u64, bool> = mark.logs.iter().map(|log| (log.log, log.shared)).collect();
         let steps = self.manifest.pieces().count() + segments.len();
@@ -341,17 +339,16 @@ mod tests {
     use oprc_types::id::Digest;
 
     use super::*;
-    use crate::backup_store::{FORMAT, Origin, Segment};
+    use crate::backup_store::{Origin, Segment};
 
     const HOUR_MS: u64 = 3_600_000;
 
     fn manifest(time_ms: u64, index: u64) -> Manifest {
         let cluster = "a".to_owned();
         Manifest {
-            format: FORMAT,
+            cluster_version: oprc_types::catalog::CLUSTER_VERSION,
             created_at_ms: time_ms,
-            origin: Some(Origin { cluster, time_ms }),
-            log_version: 8,
+            origin: Origin { cluster, time_ms },
             logs: vec![LogState {
                 log: 0,
                 term: 1,

@@ -53,12 +53,8 @@ pub(crate) struct Node {
     /// What is wrong with the host; null if nothing is.
     #[serde(default)]
     pub(crate) reason: Value,
-    /// Its release of oprc; `None` if the host or the gateway does not report it.
     #[serde(default)]
-    pub(crate) version: Option<String>,
-    /// Lower for older versions of oprc.
-    #[serde(default)]
-    pub(crate) log_version: Option<u32>,
+    pub(crate) cluster_version: u32,
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,7 +1,5 @@
 //! Checks a cluster through its gateway.
 
-use std::collections::BTreeSet;
-
 use serde::Deserialize;
 
 use super::finding::Finding;
@@ -69,7 +67,6 @@ fn cluster_findings(cluster: &Cluster) -> Vec<Finding> {
             format!("{0} of {0} are alive", cluster.nodes.len()),
         ));
     }
-    findings.extend(versions(&cluster.nodes));
     let risks = cluster
         .warnings
         .iter()
@@ -147,22 +144,6 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
     }
 }
 
-/// A warning if some hosts run an older version than others.
-fn versions(nodes: &[Node]) -> Option<Finding> {
-    let versions: BTreeSet<u32> = nodes.iter().filter_map(|node| node.log_version).collect();
-    let newest = versions.last()?;
-    let older = nodes
-        .iter()
-        .filter(|node| node.log_version.is_some_and(|version| version < *newest));
-    let older: Vec<_> = older.map(|node| node.id.as_str()).collect();
-    let detail = format!(
-        "these run an older version than the others: {}",
-        older.join(", ")
-    );
-    let remedy = "upgrade them; until then, some functions of the new version are not available";
-    (!older.is_empty()).then(|| Finding::warning(HOSTS, detail).remedy(remedy))
-}
-
 pub(super) fn leaders(cluster: &Cluster) -> Option<Finding> {
     let leaderless = cluster.leaderless();
     let remedy = "start the lost hosts again. If most of them are lost for good: oprc recover --data-dir DIR on one that is left";
@@ -229,7 +210,7 @@ mod tests {
 
     #[test]
     fn healthy_cluster_has_no_remedies() {
-        let nodes = json!([{ "id": "a1", "state": "alive", "log_version": 9 }]);
+        let nodes = json!([{ "id": "a1", "state": "alive" }]);
         let text = texts(&nodes, &json!("a1"), &json!([]));
         assert!(text.lines().all(|line| line.starts_with("ok ")), "{text}");
     }
@@ -237,9 +218,9 @@ mod tests {
     #[test]
     fn each_problem_is_named_with_a_command() {
         let nodes = json!([
-            { "id": "a1", "state": "alive", "log_version": 9 },
-            { "id": "b2", "state": "lost", "log_version": 8 },
-            { "id": "c3", "state": "alive", "reason": "its clock is 9 s ahead of the others", "log_version": 9 },
+            { "id": "a1", "state": "alive" },
+            { "id": "b2", "state": "lost" },
+            { "id": "c3", "state": "alive", "reason": "its clock is 9 s ahead of the others" },
         ]);
         let text = texts(
             &nodes,
@@ -251,7 +232,6 @@ mod tests {
             "to solve this: wait if it is restarting",
             "oprc node drain b2, and oprc node remove b2",
             "host c3: its clock is 9 s ahead",
-            "older version than the others: b2",
             "without a leader: default/0-1",
             "oprc recover --data-dir",
             "warning  partitions: 2 of 2 partitions have one copy",

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use indicatif::HumanBytes;
-use oprc_odgm::{DataDirReport, FreeSpace, HostIdentity, OdgmError, check_log_version};
+use oprc_odgm::{DataDirReport, FreeSpace, HostIdentity, OdgmError};
 
 use super::finding::Finding;
 use crate::default_data_dir;
@@ -26,7 +26,6 @@ pub(super) fn check(dir: &Path, disk_reserve_bytes: Option<u64>) -> Vec<Finding>
         }
     };
     let mut findings = vec![identity(dir, &report), access(dir, &report)];
-    findings.extend(unreadable_logs(dir));
     findings.extend(unfinished_files(&report));
     findings.extend(report.space.map(disk));
     findings
@@ -63,19 +62,11 @@ fn identity(dir: &Path, report: &DataDirReport) -> Finding {
     }
 }
 
-/// Whether this build is too old for the directory.
-fn unreadable_logs(dir: &Path) -> Option<Finding> {
-    let error = check_log_version(dir).err()?;
-    Some(Finding::error(DATA_DIR, error.to_string()).remedy(recovery(dir, &error)))
-}
-
 /// How to continue if no host can start with the directory.
 fn recovery(dir: &Path, error: &OdgmError) -> String {
     let dir = dir.display();
     match error {
-        OdgmError::Format { .. } | OdgmError::Downgrade { .. } => {
-            "start the version of oprc that has written it, or a newer one".to_owned()
-        }
+        OdgmError::Format { .. } => "start the version of oprc that has written it".to_owned(),
         OdgmError::InterruptedRestore { .. } => {
             format!("rm -r {dir}, then oprc backup restore BACKUPS --data-dir {dir}")
         }

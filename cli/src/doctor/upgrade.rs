@@ -1,23 +1,22 @@
-//! `oprc upgrade`: checks whether the hosts of a cluster can be replaced by another version now, one after the other.
+//! `oprc upgrade`: checks whether the hosts of a cluster can be replaced by this program now, one after the other.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use oprc_odgm::supported_log_version;
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::clock::now_ms;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::cluster::{HOSTS, PARTITIONS, host, leaders, state};
 use super::finding::{Finding, count_errors};
-use crate::args::{DEFAULT_MAX_BACKUP_AGE, DEFAULT_SERVER, Format, UpgradeAction, UpgradeArgs};
+use crate::args::{Format, UpgradeAction, UpgradeArgs};
 use crate::backup_store::BackupStore;
 use crate::client::Client;
 use crate::commands::relative_time::age;
 use crate::commands::status::{Cluster, Node};
 use crate::failure::Failure;
+use crate::output;
 use crate::shell_word::shell_word;
-use crate::{duration, output};
 
 const VERSIONS: &str = "versions";
 const BACKUP: &str = "backup";
@@ -27,82 +26,28 @@ const LAG_MAX: u64 = 1_000;
 /// Replicas that a finding names.
 const NAMED_REPLICAS_MAX: usize = 3;
 
-/// A release of oprc.
-#[derive(Debug, Serialize, Deserialize)]
-struct Release {
-    version: String,
-    /// The newest version of log entries that it reads.
-    log_version: u32,
-}
-
 /// The JSON output.
 #[derive(Serialize)]
 struct Report<'r> {
     items: &'r [Finding],
-    /// The hosts that are to be upgraded.
-    hosts: Vec<&'r str>,
-    /// What to run on the machine of each host; empty if a problem must be solved first, or if no host is left.
-    commands: Vec<String>,
-}
-
-impl Release {
-    fn of_this_program() -> Self {
-        Self {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            log_version: supported_log_version(),
-        }
-    }
-
-    /// Runs another program to ask for its release.
-    fn of(program: &Path) -> Result<Self, Failure> {
-        let name = program.display();
-        let output = Command::new(program)
-            .args(["upgrade", "release"])
-            .env_remove("OPRC_CONFIG")
-            .output();
-        let output =
-            output.map_err(|source| Failure::operation(format!("cannot run {name}"), source))?;
-        let unknown = |_| {
-            Failure::Usage(format!(
-                "`{name} upgrade release` prints no release: --to needs an oprc program that is not older than this one"
-            ))
-        };
-        serde_json::from_slice(&output.stdout).map_err(unknown)
-    }
 }
 
 pub(crate) async fn run(args: UpgradeArgs) -> Result<(), Failure> {
-    if args.action == UpgradeAction::Release {
-        return output::json(&Release::of_this_program());
-    }
-    let release = args
-        .to
-        .as_deref()
-        .map_or_else(|| Ok(Release::of_this_program()), Release::of)?;
+    let UpgradeAction::Check = args.action;
     let client = Client::new(&args.client)?;
     let cluster = state(&client).await?;
     let mut findings = cluster_findings(&cluster);
-    findings.push(versions(&cluster.nodes, &release));
+    findings.push(versions(&cluster.nodes));
     findings.push(newest_backup(args.backups.as_deref(), args.max_backup_age).await);
     let errors = count_errors(&findings);
-    let hosts = hosts_to_upgrade(&cluster.nodes, &release);
-    let commands = if errors == 0 && !hosts.is_empty() {
-        commands(&args)
-    } else {
-        Vec::new()
-    };
     match args.client.output {
-        Format::Json => output::json(&Report {
-            items: &findings,
-            hosts,
-            commands,
-        })?,
+        Format::Json => output::json(&Report { items: &findings })?,
         Format::Table => {
             findings
                 .iter()
                 .try_for_each(|finding| output::line(&finding.text()))?;
             if errors == 0 {
-                output::line(&instructions(&hosts, &commands, &release))?;
+                output::line("\nThe next host can be upgraded now.")?;
             }
         }
     }
@@ -171,48 +116,21 @@ fn late_replicas(late: &[String]) -> Finding {
     Finding::error(PARTITIONS, detail).remedy("wait until `oprc status` shows a low lag for them")
 }
 
-/// Whether the hosts can be replaced by `release`, and whether they could go back.
-fn versions(nodes: &[Node], release: &Release) -> Finding {
-    let Release {
-        version,
-        log_version,
-    } = release;
-    let of_hosts = || nodes.iter().filter_map(|node| node.log_version);
-    let oldest = of_hosts().min().unwrap_or_default();
-    let newest = of_hosts().max().unwrap_or_default();
-    if *log_version < oldest {
-        let detail = format!(
-            "the hosts have log version {oldest}, and oprc {version} reads versions up to {log_version}; a downgrade is \
-             not possible"
-        );
-        return Finding::error(VERSIONS, detail).remedy("choose a newer version of oprc");
-    }
-    let detail = if *log_version < newest {
-        format!(
-            "some hosts run a newer version than oprc {version}, and can go back to it until all hosts run the newer one"
-        )
-    } else if oldest < *log_version {
-        format!(
-            "each host can go back to its earlier version until all hosts run oprc {version}, and none can after that"
-        )
-    } else {
-        format!("oprc {version} has the log version of all hosts, so that each of them can go back")
+/// Whether this program can read the data of the hosts.
+fn versions(nodes: &[Node]) -> Finding {
+    let Some(other) = nodes
+        .iter()
+        .find(|node| node.cluster_version != CLUSTER_VERSION)
+    else {
+        let detail = format!("the hosts and this program have cluster version {CLUSTER_VERSION}");
+        return Finding::ok(VERSIONS, detail);
     };
-    Finding::ok(VERSIONS, detail)
-}
-
-/// The hosts that run another release. If there are none, the hosts whose release is unknown.
-fn hosts_to_upgrade<'n>(nodes: &'n [Node], release: &Release) -> Vec<&'n str> {
-    let runs_another = |node: &&Node| {
-        let version = node.version.as_ref();
-        node.log_version != Some(release.log_version)
-            || version.is_some_and(|version| *version != release.version)
-    };
-    let mut hosts: Vec<_> = nodes.iter().filter(runs_another).collect();
-    if hosts.is_empty() {
-        hosts.extend(nodes.iter().filter(|node| node.version.is_none()));
-    }
-    hosts.iter().map(|node| node.id.as_str()).collect()
+    let detail = format!(
+        "host {} has cluster version {}, but this program supports only version {CLUSTER_VERSION}",
+        other.id, other.cluster_version
+    );
+    Finding::error(VERSIONS, detail)
+        .remedy("choose a release with the cluster version of the hosts")
 }
 
 async fn newest_backup(dir: Option<&Path>, max_age: Duration) -> Finding {
@@ -224,7 +142,7 @@ async fn newest_backup(dir: Option<&Path>, max_age: Duration) -> Finding {
         Ok(backups) => backups,
         Err(failure) => return Finding::error(BACKUP, failure.with_sources()),
     };
-    let create = format!("oprc backup create {}", word(dir));
+    let create = format!("oprc backup create {}", shell_word(&dir.to_string_lossy()));
     match backups.select(None).await {
         Ok((_, manifest)) => backup_age(manifest.created_at_ms, now_ms(), max_age, &create),
         Err(Failure::ObjectStore { message, hint }) => {
@@ -243,62 +161,6 @@ fn backup_age(created_at_ms: u64, now_ms: u64, max_age: Duration, create: &str) 
     Finding::ok(BACKUP, detail)
 }
 
-/// What to run on the machine of each host.
-fn commands(args: &UpgradeArgs) -> Vec<String> {
-    let program = word(args.to.as_deref().unwrap_or(Path::new("./oprc")));
-    vec![
-        format!("install {program} /usr/local/bin/oprc"),
-        "systemctl restart oprc@host".to_owned(),
-        format!("until {}; do sleep 5; done", same_check(args)),
-    ]
-}
-
-/// The command that repeats this check. It lacks `--key`, because a token is never printed.
-fn same_check(args: &UpgradeArgs) -> String {
-    let client = &args.client;
-    let is_default_age = duration::parse(DEFAULT_MAX_BACKUP_AGE) == Ok(args.max_backup_age);
-    let age = humantime::format_duration(args.max_backup_age).to_string();
-    let server = client.server.as_str().trim_end_matches('/');
-    let flags = [
-        ("--to", args.to.as_deref().map(word)),
-        ("--backups", args.backups.as_deref().map(word)),
-        (
-            "--max-backup-age",
-            (!is_default_age).then(|| age.replace(' ', "")),
-        ),
-        (
-            "--server",
-            (server != DEFAULT_SERVER).then(|| shell_word(server).into_owned()),
-        ),
-        ("--key-file", client.key_file.as_deref().map(word)),
-        ("--ca", client.ca.as_deref().map(word)),
-        ("--client-cert", client.client_cert.as_deref().map(word)),
-    ];
-    let flags = flags
-        .into_iter()
-        .filter_map(|(flag, value)| Some(format!(" {flag} {}", value?)));
-    format!("oprc upgrade check{}", flags.collect::<String>())
-}
-
-fn word(path: &Path) -> String {
-    shell_word(&path.to_string_lossy()).into_owned()
-}
-
-fn instructions(hosts: &[&str], commands: &[String], release: &Release) -> String {
-    if hosts.is_empty() {
-        return format!(
-            "\nAll hosts run oprc {}. Restart the gateways and routers that still run another version.",
-            release.version
-        );
-    }
-    format!(
-        "\nThe cluster can be upgraded now. Upgrade one host after the other: {}\nOn the machine of each one:\n\n  {}\n\n\
-         Then restart gateways and routers with the new version.",
-        hosts.join(", "),
-        commands.join("\n  ")
-    )
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -311,7 +173,7 @@ mod tests {
 
     /// A cluster of three hosts with one partition. `lags` are those of its replicas.
     fn cluster(lags: &[Value]) -> Value {
-        let node = |id: &&str| json!({ "id": id, "state": "alive", "log_version": 8 });
+        let node = |id: &&str| json!({ "id": id, "state": "alive" });
         let replicas = HOST_IDS
             .iter()
             .zip(lags)
@@ -372,52 +234,15 @@ mod tests {
     }
 
     #[test]
-    fn downgrade_is_an_error_once_all_hosts_are_upgraded() {
-        let nodes = |versions: [u32; 2]| -> Vec<Node> {
-            let nodes = HOST_IDS.iter().zip(versions).map(|(id, version)| {
-                let node = json!({ "id": id, "state": "alive", "log_version": version });
-                serde_json::from_value(node).unwrap()
-            });
-            nodes.collect()
-        };
-        let release = Release {
-            version: "1.2.3".into(),
-            log_version: 8,
-        };
-        for (of_hosts, severity, left) in [
-            ([9, 9], Severity::Error, &HOST_IDS[..2]),
-            ([8, 9], Severity::Ok, &HOST_IDS[1..2]),
-            ([8, 8], Severity::Ok, &HOST_IDS[..2]),
-            ([7, 8], Severity::Ok, &HOST_IDS[..1]),
+    fn other_cluster_version_is_an_error() {
+        for (version, severity) in [
+            (CLUSTER_VERSION - 1, Severity::Error),
+            (CLUSTER_VERSION, Severity::Ok),
+            (CLUSTER_VERSION + 1, Severity::Error),
         ] {
-            let nodes = nodes(of_hosts);
-            assert_eq!(
-                versions(&nodes, &release).severity,
-                severity,
-                "{of_hosts:?}"
-            );
-            assert_eq!(hosts_to_upgrade(&nodes, &release), left, "{of_hosts:?}");
-        }
-    }
-
-    #[test]
-    fn host_with_the_release_is_not_upgraded_again() {
-        let release = Release {
-            version: "1.2.3".into(),
-            log_version: 8,
-        };
-        for (of_hosts, left) in [
-            ([Some("1.2.2"), Some("1.2.3")], &HOST_IDS[..1]),
-            ([None, Some("1.2.3")], &HOST_IDS[..1]),
-            ([Some("1.2.3"), Some("1.2.3")], &HOST_IDS[..0]),
-        ] {
-            let nodes = HOST_IDS.iter().zip(of_hosts).map(|(id, version)| {
-                let node =
-                    json!({ "id": id, "state": "alive", "version": version, "log_version": 8 });
-                serde_json::from_value(node).unwrap()
-            });
-            let nodes: Vec<Node> = nodes.collect();
-            assert_eq!(hosts_to_upgrade(&nodes, &release), left, "{of_hosts:?}");
+            let node = json!({ "id": "a1", "state": "alive", "cluster_version": version });
+            let nodes = [serde_json::from_value(node).unwrap()];
+            assert_eq!(versions(&nodes).severity, severity, "{version}");
         }
     }
 

@@ -125,7 +125,7 @@ impl QueryResult {
                         let shown = if seen.version > 0 { seen } else { event.tag };
                         self.observe(&event.object, seen, is_match, shown.version)
                     }
-                    // hosts of an older version do not compare objects with conditions
+                    // the host has not compared the object with the conditions
                     _ => Err(StreamEnd::Outdated),
                 }
             }

@@ -19,7 +19,7 @@ async fn cluster_shows_leaders_and_lag() {
         cluster["nodes"],
         value!([{
             "id": node, "zone": "here", "state": "alive", "leads": PARTITIONS, "holds": PARTITIONS,
-            "log_version": 0, "work": work
+            "cluster_version": 0, "work": work
         }])
     );
     assert_eq!(

@@ -208,8 +208,7 @@ impl ClassRegistry {
 
     /// Returns the class of a held turn exactly as given. It may be older than the deployed one.
     ///
-    /// Code that was replaced must not get later secrets, so it gets only those with `secret_ids`. Older builds stored none.
-    /// Their turns get only the secrets that were set before `begun_ms`.
+    /// Code that was replaced must not get later secrets, so it gets only those with `secret_ids`.
     ///
     /// # Errors
     /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer, `not-found` if the class was
@@ -218,8 +217,7 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         class: &Class,
-        secret_ids: Option<&[u64]>,
-        begun_ms: u64,
+        secret_ids: &[u64],
     ) -> Result<LoadedClass, Problem> {
         let catalog = self.odgm.catalog();
         let is_same = |other: &&Class| other.is_variant(class.revision, class.version);
@@ -231,10 +229,8 @@ impl ClassRegistry {
         if let Some(deployed) = deployed {
             return self.get_or_load(name, &deployed).await;
         }
-        let is_earlier = |secret: &ConfigEntry| match secret_ids {
-            Some(ids) => secret_id(secret).is_some_and(|id| ids.contains(&id)),
-            None => secret.changed_at_ms < begun_ms,
-        };
+        let is_earlier =
+            |secret: &ConfigEntry| secret_id(secret).is_some_and(|id| secret_ids.contains(&id));
         let set_config = catalog.config_for(class).unwrap_or_else(|| {
             let mut current = catalog.class_config(name);
             current.retain(|entry| !entry.is_secret() || is_earlier(entry));

@@ -212,7 +212,6 @@ async fn check_revision(
             .on("deploy", &class));
         }
     };
-    odgm.catalog().view().check_settings(&deploy.settings)?;
     let methods = component.methods(&deploy.settings.readonly)?;
     let generic = component.is_generic();
     let serves_http = component.serves_http();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use oprc_odgm::{InvocationFailure, Partition, PendingInvocation, StoredOutcome, StoredResult};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{FINGERPRINT_BYTES, Invocation, InvocationState};
 use tokio::time::Instant;
 
@@ -69,38 +68,17 @@ impl InvocationLocation {
         fingerprint: &[u8],
         deadline: Instant,
     ) -> Result<StoredInvocation, Problem> {
-        let read = || self.read_any_key(running, fingerprint);
+        let read = || self.read_stored(running, fingerprint);
         let reads = &turns.guests.objects.reads;
         reads.read(self.class.as_str(), deadline, read).await
     }
 
-    fn read_any_key(
+    fn read_stored(
         &self,
         running: &RunningInvocations,
         fingerprint: &[u8],
     ) -> Result<StoredInvocation, Problem> {
-        let stored = self.read_key(&self.key, running, fingerprint)?;
-        let (key, caller) = split_invocation_id(&self.key.invocation);
-        if caller.is_empty() || !matches!(stored, StoredInvocation::Absent) {
-            return Ok(stored);
-        }
-        // Older builds stored the calls of authenticated callers under the key alone.
-        let key = InvocationKey {
-            invocation: key.to_owned(),
-            ..self.key.clone()
-        };
-        match self.read_key(&key, running, fingerprint)? {
-            StoredInvocation::OtherCall => Ok(StoredInvocation::Absent),
-            stored => Ok(stored),
-        }
-    }
-
-    fn read_key(
-        &self,
-        key: &InvocationKey,
-        running: &RunningInvocations,
-        fingerprint: &[u8],
-    ) -> Result<StoredInvocation, Problem> {
+        let key = &self.key;
         let InvocationKey {
             class,
             object,

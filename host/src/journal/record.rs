@@ -113,7 +113,7 @@ pub(crate) enum Answer {
     /// The result of a query for objects.
     #[prost(message, tag = "7")]
     Matches(QueryPage),
-    /// The [`Self::digest`] of a call's outcome that was too large to be recorded. From log version 11 on.
+    /// The [`Self::digest`] of a call's outcome that was too large to be recorded.
     #[prost(bytes = "bytes", tag = "8")]
     Digest(Bytes),
 }

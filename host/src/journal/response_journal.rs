@@ -135,8 +135,7 @@ impl ResponseJournal {
     pub(super) fn next(self: &Arc<Self>, request: Bytes) -> Result<NextRequest, Problem> {
         let mut state = self.state.lock();
         let number = state.requests;
-        // a held turn of an older version can have more records
-        if number as usize >= HTTP_RECORDED_REQUESTS_MAX && state.recorded.is_empty() {
+        if number as usize >= HTTP_RECORDED_REQUESTS_MAX {
             return Err(too_many_requests());
         }
         state.requests += 1;

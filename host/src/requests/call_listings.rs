@@ -211,8 +211,8 @@ fn outcome(object: &ObjectId, position: Vec<u8>, listed: &ListedOutcome) -> List
         invocation: String::from_utf8_lossy(&position).into_owned(),
         position: position.into(),
         object: Some(object.as_str().to_owned()),
-        since_ms: *stored_ms,
-        expires_ms: stored_ms.map(|ms| ms.saturating_add(stored.outcome.retention_ms)),
+        since_ms: Some(*stored_ms),
+        expires_ms: Some(stored_ms.saturating_add(stored.outcome.retention_ms)),
         version: stored.tag.map(|tag| tag.version),
         ..ListedCall::default()
     };

@@ -383,17 +383,8 @@ async fn replaced_code_is_not_loaded_with_a_later_secret() {
     set_config(&host, secret("C", 4)).await;
     // as a call that has found the class before the deployment
     assert!(!host.classes.preload(&old, true).await);
-    let config = async |ids: Option<&[u64]>, begun_ms: u64| {
-        let loaded = host
-            .classes
-            .load_revision(&name(), &old, ids, begun_ms)
-            .await;
-        loaded.unwrap().config.entries.clone()
-    };
     let ids = [1, 2].map(|n| u64::from_be_bytes([n; 8]));
-    assert_eq!(config(Some(&ids[..]), 11).await, [secret("A", 1)]);
-    // holds of older builds have no ids
-    assert_eq!(config(None, 10).await.len(), 0);
-    assert_eq!(config(None, 11).await.len(), 3);
+    let loaded = host.classes.load_revision(&name(), &old, &ids).await;
+    assert_eq!(loaded.unwrap().config.entries, [secret("A", 1)]);
     host.odgm.shutdown().await;
 }

@@ -194,7 +194,7 @@ async fn turn_that_waits_during_a_purge_does_not_run_in_the_next_class() {
 async fn held_turn_of_a_purged_class_is_not_loaded_with_the_next_configuration() {
     let host = TestHost::new().await;
     let old = replace_class(&host).await;
-    let loaded = host.classes.load_revision(&name(), &old, None, 0).await;
+    let loaded = host.classes.load_revision(&name(), &old, &[]).await;
     assert_eq!(code(loaded), Some(Code::NotFound));
     host.odgm.shutdown().await;
 }

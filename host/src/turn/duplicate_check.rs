@@ -37,10 +37,7 @@ pub(super) async fn check_duplicate(
     let Some(key) = key else {
         return Ok(DuplicateCheck::New);
     };
-    let find_call = |id| ticket.pipeline().find_call(id);
-    if let Some(earlier) =
-        find_call(key.invocation()).or_else(|| key.older_id().and_then(find_call))
-    {
+    if let Some(earlier) = ticket.pipeline().find_call(key.invocation()) {
         ticket.release_turn();
         let decided = snapshot.location.while_serving(earlier.succeeded()).await;
         decided.map_err(|problem| problem.with_execution(Execution::Unknown))?; // the earlier commit may take effect
@@ -67,12 +64,6 @@ fn stored_outcome(
         reader.stored_outcome(location.class, &snapshot.object, key.invocation())?
     {
         key.check(&stored)?;
-        return Ok(Some(stored));
-    }
-    if let Some(id) = key.older_id()
-        && let Some(stored) = reader.stored_outcome(location.class, &snapshot.object, id)?
-        && key.check(&stored).is_ok()
-    {
         return Ok(Some(stored));
     }
     if key.is_of_client() {

@@ -37,10 +37,7 @@ pub(super) fn expiry_timer(
 
 /// Binds a timer to the class of its object. Its message can outlast a purge, and must delete nothing in the next class.
 fn bound(snapshot: &TurnSnapshot, mut timer: OutgoingMessage) -> OutgoingMessage {
-    let location = &snapshot.location;
-    location
-        .partition
-        .bind_to_class(&mut timer.message, location.class);
+    timer.message.class_number = Some(snapshot.location.class);
     timer
 }
 

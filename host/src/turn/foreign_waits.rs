@@ -109,21 +109,19 @@ pub(crate) fn foreign_cause(problem: &Problem) -> Option<&str> {
 }
 
 /// Adds the `steps` of a run to a problem with a [`foreign_cause`], before those of the callee that the run has waited for.
-///
-/// They are text in [`BusyObject::object`]. Partitions store problems, and the replicas of older builds would drop a new field.
 pub(super) fn with_progress(mut problem: Problem, steps: u64) -> Problem {
     if foreign_cause(&problem).is_some()
         && let Some(busy) = &mut problem.busy
     {
-        busy.object = format!("{steps} {}", busy.object);
+        busy.progress.insert(0, steps);
     }
     problem
 }
 
 /// How far a run and its callees have got: see [`with_progress`]. A run that gets further has a greater value.
 pub(super) fn progress_of(problem: &Problem) -> Vec<u64> {
-    let text = problem.busy.as_ref().map_or("", |busy| &busy.object);
-    text.split(' ').flat_map(str::parse).collect()
+    let busy = problem.busy.as_ref();
+    busy.map(|busy| busy.progress.clone()).unwrap_or_default()
 }
 
 /// When a wait for another owner ends in a run that ends at `deadline`. The run keeps some time to tell its caller the cause.

@@ -18,14 +18,9 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-/// Precedes the digest of the arguments in the id of a call that a function makes.
-pub(super) const ARGUMENTS_SEPARATOR: char = '/';
-
 /// Identifies a call that takes effect once.
 pub(crate) struct IdempotencyKey<'a> {
     invocation: &'a str,
-    /// See [`Self::older_id`].
-    older_id: Option<&'a str>,
     origin: KeyOrigin,
     /// Distinguishes this call from another one under the same key. Empty if its origin never reuses a key.
     fingerprint: Bytes,
@@ -84,21 +79,10 @@ impl<'a> IdempotencyKey<'a> {
                     &accept,
                     caller.as_bytes(),
                 ];
-                // an anonymous caller is no part of it: outcomes stored before callers existed stay valid
-                fingerprint(&parts[..if caller.is_empty() { 4 } else { 5 }])
+                fingerprint(&parts)
             },
         )?;
-        // the id of a nested call has no caller
-        let older_id = if is_nested {
-            without_arguments(invocation)
-        } else {
-            key.older_id
-        };
-        Some(Self {
-            older_id,
-            is_nested,
-            ..key
-        })
+        Some(Self { is_nested, ..key })
     }
 
     /// The key of a write from outside. `None` if it has no invocation id.
@@ -113,7 +97,7 @@ impl<'a> IdempotencyKey<'a> {
                     revision: 0,
                     invocation,
                     consistency: 0,
-                    class_id: 0, // older builds drop it
+                    class_id: 0,
                     ..write.clone()
                 };
                 fingerprint(&[b"", &own.encode_to_vec()])
@@ -135,11 +119,8 @@ impl<'a> IdempotencyKey<'a> {
         } else {
             fingerprint()
         };
-        let (key, caller) = split_invocation_id(invocation);
-        let older_id = Some(key).filter(|_| origin == KeyOrigin::Client && !caller.is_empty());
         Some(Self {
             invocation,
-            older_id,
             origin,
             fingerprint,
             is_nested: false,
@@ -150,12 +131,6 @@ impl<'a> IdempotencyKey<'a> {
     /// The invocation id.
     pub(super) fn invocation(&self) -> &'a str {
         self.invocation
-    }
-
-    /// The id under which an older build may have stored the outcome: a client's key without the caller, or the id of a
-    /// function's call without the arguments. Other calls may have used the same one.
-    pub(super) fn older_id(&self) -> Option<&'a str> {
-        self.older_id
     }
 
     /// Distinguishes the call from another one under the same key.
@@ -205,12 +180,6 @@ impl<'a> IdempotencyKey<'a> {
         }
         Err(key_mismatch(self.invocation))
     }
-}
-
-/// The id of a nested call without the digest of the calling function's arguments. `None` if it has no digest.
-pub(super) fn without_arguments(nested_id: &str) -> Option<&str> {
-    let (id, _) = nested_id.split_once(ARGUMENTS_SEPARATOR)?;
-    Some(id)
 }
 
 /// The kind of outcome that the turn of a call will store. `None` if the call has no invocation id.
@@ -283,7 +252,7 @@ pub(super) fn fingerprint(parts: &[&[u8]]) -> Bytes {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::wire::{Invoked, WaitingCaller};
+    use oprc_types::wire::Invoked;
 
     use super::*;
 
@@ -345,46 +314,6 @@ mod tests {
                 Instant::now()
             )
             .is_none()
-        );
-    }
-
-    #[test]
-    fn only_the_key_of_an_authenticated_client_has_a_caller() {
-        let without_caller = |invoke: &Invoke| {
-            let key = IdempotencyKey::of_call(invoke, Instant::now()).unwrap();
-            key.older_id().map(str::to_owned)
-        };
-        let call = Invoke {
-            invocation: "k key:ci".into(),
-            caller: "key:ci".into(),
-            ..invoke(b"1")
-        };
-        assert_eq!(without_caller(&call).as_deref(), Some("k"));
-        let nested = Invoke {
-            chain: vec![WaitingCaller::default()],
-            invocation: "nested 0".into(),
-            ..call.clone()
-        };
-        for other in [
-            invoke(b"1"),
-            nested,
-            Invoke {
-                keyed: false,
-                ..call
-            },
-        ] {
-            assert_eq!(without_caller(&other), None);
-        }
-        let write = WriteObject {
-            invocation: "k key:ci".into(),
-            keyed: true,
-            ..WriteObject::default()
-        };
-        assert_eq!(
-            IdempotencyKey::of_write(&write, Instant::now())
-                .unwrap()
-                .older_id(),
-            Some("k")
         );
     }
 

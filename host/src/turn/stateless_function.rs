@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{Class, DETERMINISTIC_VERSION};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::Invoked;
@@ -42,10 +42,9 @@ pub(crate) async fn run_function(
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     let mut context = call_context(class, call);
-    let log_version = guests.objects.catalog().log_version();
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
         && is_trusted_sender(&guests.objects, class, &call.invoke.sending_class);
-    let repeats_effects = repeats_effects(class, &context, is_trusted_message, log_version)?;
+    let repeats_effects = repeats_effects(class, &context, is_trusted_message)?;
     // Without a key or a caller that can run again, no other run has this invocation id.
     if repeats_effects && (context.keyed || !context.chain.is_empty()) {
         context.run_id = Some(Uuid::new_v4().to_string());
@@ -94,7 +93,6 @@ fn repeats_effects(
     class: &LoadedClass,
     call: &CallContext,
     is_trusted_message: bool,
-    log_version: u32,
 ) -> Result<bool, Problem> {
     // The host chooses the id of a message. Within a team, a nested function gets its id from its caller.
     let has_trusted_id = is_trusted_message || call.trusted_callers().next().is_some();
@@ -104,9 +102,6 @@ fn repeats_effects(
     let is_for_method = call.chain.iter().any(|caller| caller.object.is_some());
     if !is_for_method || class.is_readonly(&call.method) {
         return Ok(true);
-    }
-    if log_version < DETERMINISTIC_VERSION {
-        return Ok(false); // as on the older hosts
     }
     let detail = "a method of another team waits for the function, and a rerun of the method would repeat the function's calls";
     let hint = "call a method instead, or have the function's owner list it in `readonly` or `deterministic`";

@@ -9,8 +9,6 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::CALL_DEPTH;
 
-/// The log version that has [`Message::restarts`]. An older replica would store the message without them.
-const RESTARTS_VERSION: u32 = 9;
 /// How often a chain of triggers can pass to another team. Beyond it, the message becomes a dead letter.
 const RESTARTS_MAX: u32 = CALL_DEPTH.cap as u32;
 
@@ -61,7 +59,7 @@ pub(super) fn on_arrival(
             .any(|version| version.settings.team_classes() != team),
         None => team.is_some_and(|classes| !classes.contain(receiver.as_str())),
     };
-    if leaves_team && catalog.log_version() >= RESTARTS_VERSION {
+    if leaves_team {
         TriggerDepth {
             triggers: 0,
             restarts: depth.restarts + 1,
@@ -93,12 +91,12 @@ pub(crate) fn check(message: &Message, call_depth: u64) -> Result<(), Problem> {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::catalog::{ClassSettings, Node};
+    use oprc_types::catalog::ClassSettings;
 
     use super::*;
 
-    /// The depth of a message of the team `Red*`, in a cluster with this log version.
-    fn sent(depth: TriggerDepth, to: &str, log_version: u32) -> TriggerDepth {
+    /// The depth of a message of the team `Red*`.
+    fn sent(depth: TriggerDepth, to: &str) -> TriggerDepth {
         let [blue, red] = ["Blue", "Red"].map(|name| Class {
             name: name.into(),
             settings: ClassSettings::of_team(&format!("{name}*")),
@@ -106,10 +104,6 @@ mod tests {
         });
         let catalog = CatalogView {
             classes: [blue, red.clone()].into(),
-            nodes: vec![Node {
-                log_version,
-                ..Node::default()
-            }],
             ..CatalogView::default()
         };
         on_arrival(depth, &red, &ClassName::parse(to).unwrap(), &catalog)
@@ -122,7 +116,6 @@ mod tests {
 
     #[test]
     fn each_team_gets_its_depth_and_loops_between_teams_end() {
-        let sent = |depth, to| sent(depth, to, RESTARTS_VERSION);
         let runs = |depth: TriggerDepth| {
             let message = Message {
                 depth: depth.triggers,
@@ -144,10 +137,5 @@ mod tests {
         let hops = std::iter::successors(first, |depth| Some(sent(depth.next(), "Blue")));
         let delivered = hops.skip(1).take_while(|depth| runs(*depth)).count();
         assert_eq!(delivered, RESTARTS_MAX as usize);
-    }
-
-    #[test]
-    fn count_continues_while_a_host_cannot_store_restarts() {
-        assert_eq!(sent(DEEPEST, "Blue", 8), DEEPEST);
     }
 }

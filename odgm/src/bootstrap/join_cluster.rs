@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{Founding, Node};
+use oprc_types::catalog::{CLUSTER_VERSION, Founding, Node};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{FounderPledge, Greeting, PeerOperation, PeerResult};
@@ -17,7 +17,7 @@ use crate::catalog::client::Catalog;
 use crate::catalog::{is_old_copy, old_copy};
 use crate::error::OdgmError;
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
-use crate::raft::{Group, RaftRpc, supported_log_version};
+use crate::raft::{Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::random_id;
 
@@ -74,8 +74,7 @@ pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError>
 async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     let identity = &bootstrap.identity;
     if identity.cluster() == 0 {
-        // Early versions founded the catalog without storing the cluster. Such a host is a founder, too.
-        if bootstrap.is_alone || !bootstrap.catalog_group.is_pristine().await {
+        if bootstrap.is_alone {
             bootstrap.found_alone()?;
         } else {
             bootstrap.find_cluster().await?;
@@ -350,7 +349,7 @@ impl Bootstrap {
         let node = Node {
             id: self.identity.node().0,
             zone: self.zone.clone(),
-            log_version: supported_log_version(),
+            cluster_version: CLUSTER_VERSION,
             start: Some(self.identity.start()),
             ..Node::default()
         };

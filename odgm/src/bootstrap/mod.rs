@@ -8,7 +8,5 @@ mod decision;
 #[cfg(test)]
 mod decision_tests;
 mod join_cluster;
-mod log_version;
 
 pub(crate) use self::join_cluster::{Bootstrap, join_cluster, wait_for_rejection};
-pub(crate) use self::log_version::repeat_log_version;

@@ -1,10 +1,10 @@
 //! Commands that create, rotate, confirm and revoke API keys. The catalog stores only the hashes of their tokens.
 
 use oprc_types::access::{
-    API_KEYS_MAX, Action, ApiKey, ChangeKey, KeyChange, ROOT_KEY, RotateKey, SCOPES_MAX, Scope,
+    API_KEYS_MAX, ApiKey, ChangeKey, KeyChange, ROOT_KEY, RotateKey, SCOPES_MAX, Scope,
     TOKENS_PER_KEY_MAX, TokenHash,
 };
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::KeyName;
 
 use super::change_set::{ChangeSet, CommandResult, unchanged};
@@ -14,48 +14,6 @@ use crate::storage::records::CatalogItem;
 
 /// Size of a SHA-256 hash.
 const HASH_BYTES: usize = 32;
-/// The version of log entries that has unconfirmed tokens; see [`crate::raft::LOG_VERSION`].
-const CONFIRMATION_LOG_VERSION: u32 = 3;
-/// The version of log entries that has keys with the scope `call`.
-const CALL_SCOPE_LOG_VERSION: u32 = 8;
-/// The same for the scope `metrics`.
-const METRICS_SCOPE_LOG_VERSION: u32 = 14;
-
-/// Checks that all hosts know a change, before it is proposed. `log_version` is the newest version of log entries that
-/// every host reads. An older host would accept an unconfirmed token, and halt at a confirmation. It would reject a key with
-/// a newer scope, which the others store.
-///
-/// # Errors
-/// `unavailable` during an upgrade of the cluster.
-pub(super) fn check_supported(change: &ChangeKey, log_version: u32) -> Result<(), Problem> {
-    let is_unknown = |scope: &&String| match Scope::parse(scope) {
-        Ok(Scope::Classes(Action::Call, _)) => log_version < CALL_SCOPE_LOG_VERSION,
-        Ok(Scope::Metrics) => log_version < METRICS_SCOPE_LOG_VERSION,
-        _ => false,
-    };
-    if let Some(KeyChange::Create(key)) = &change.change
-        && let Some(scope) = key.scopes.iter().find(is_unknown)
-    {
-        let detail =
-            format!("some hosts run an older version, which does not know the scope {scope}");
-        return Err(Problem::new(Code::Unavailable, detail)
-            .with_execution(Execution::NotRun)
-            .hint("upgrade all hosts first"));
-    }
-    let concerns_confirmation = match &change.change {
-        Some(KeyChange::Create(key)) => key.has_unconfirmed_token(),
-        Some(KeyChange::Rotate(rotate)) => rotate.token.is_unconfirmed,
-        Some(KeyChange::Confirm(_)) => true,
-        Some(KeyChange::Revoke(_)) | None => false,
-    };
-    if !concerns_confirmation || log_version >= CONFIRMATION_LOG_VERSION {
-        return Ok(());
-    }
-    let detail = "some hosts run an older version, which does not know unconfirmed API keys";
-    Err(Problem::new(Code::Unavailable, detail)
-        .with_execution(Execution::NotRun)
-        .hint("upgrade all hosts first, or change keys through a gateway with --auth"))
-}
 
 /// Changes an API key.
 pub(super) fn change(state: &CatalogState, change: &ChangeKey, index: u64) -> CommandResult {
@@ -337,62 +295,6 @@ mod tests {
             run(&mut catalog, KeyChange::Confirm("other".to_owned())),
             Err(Code::NotFound)
         );
-    }
-
-    #[test]
-    fn unconfirmed_tokens_need_hosts_that_know_them() {
-        let token = |is_unconfirmed| TokenHash {
-            is_unconfirmed,
-            ..TokenHash::default()
-        };
-        let create = |unconfirmed| {
-            KeyChange::Create(ApiKey {
-                tokens: vec![token(unconfirmed)],
-                ..ApiKey::default()
-            })
-        };
-        let rotate = |unconfirmed| {
-            KeyChange::Rotate(RotateKey {
-                token: token(unconfirmed),
-                ..RotateKey::default()
-            })
-        };
-        for (change, concerns_confirmation) in [
-            (create(false), false),
-            (create(true), true),
-            (rotate(false), false),
-            (rotate(true), true),
-            (KeyChange::Revoke(String::new()), false),
-            (KeyChange::Confirm(String::new()), true),
-        ] {
-            let change = ChangeKey {
-                change: Some(change),
-            };
-            let during_upgrade = check_supported(&change, CONFIRMATION_LOG_VERSION - 1);
-            assert_eq!(during_upgrade.is_err(), concerns_confirmation, "{change:?}");
-            assert!(check_supported(&change, CONFIRMATION_LOG_VERSION).is_ok());
-        }
-    }
-
-    #[test]
-    fn key_with_a_newer_scope_waits_for_the_upgrade_of_all_hosts() {
-        for (scope, version, is_new) in [
-            ("call", CALL_SCOPE_LOG_VERSION, true),
-            ("call:A*", CALL_SCOPE_LOG_VERSION, true),
-            ("invoke:call", CALL_SCOPE_LOG_VERSION, false),
-            ("metrics", METRICS_SCOPE_LOG_VERSION, true),
-        ] {
-            let key = ApiKey {
-                scopes: vec!["read".into(), scope.into()],
-                ..ApiKey::default()
-            };
-            let change = ChangeKey {
-                change: Some(KeyChange::Create(key)),
-            };
-            let during_upgrade = check_supported(&change, version - 1);
-            assert_eq!(during_upgrade.is_err(), is_new, "{scope}");
-            assert!(check_supported(&change, version).is_ok());
-        }
     }
 
     #[test]

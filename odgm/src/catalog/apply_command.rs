@@ -11,7 +11,7 @@ use super::{
 };
 use crate::storage::records::{CatalogChange, CatalogCommand};
 
-/// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its caller and log version.
+/// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its caller.
 pub(super) fn apply_change(
     state: &CatalogState,
     change: &CatalogChange,

@@ -8,9 +8,6 @@ use oprc_types::error::{Code, Problem};
 use super::state::{CatalogState, ClassEntry};
 use crate::storage::records::{CatalogChange, CatalogCommand, DeployRecord};
 
-/// The log version from which on the network of a scope includes no metadata service. All replicas must decide the same.
-const METADATA_SERVICES_VERSION: u32 = 9;
-
 /// Checks the versions that a command promotes or configures against the scopes of its caller.
 ///
 /// # Errors
@@ -19,22 +16,18 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     let (class, scopes, concerns_current) = match &change.command {
         Some(CatalogCommand::Promote(promote)) => (&promote.class, &promote.scopes, false),
         Some(CatalogCommand::ChangeConfig(config)) => (&config.class, &config.scopes, true),
-        Some(CatalogCommand::Canary(canary)) if change.limits_callers() => {
+        Some(CatalogCommand::Canary(canary)) => {
             return check_team(state, &canary.deploy);
         }
         _ => return Ok(()),
     };
-    // hosts of older versions apply the command without this check
-    if scopes.is_empty() || !change.limits_callers() {
+    if scopes.is_empty() {
         return Ok(());
     }
     let Some(current) = state.classes.get(class).and_then(ClassEntry::current) else {
         return Ok(()); // the command itself reports this
     };
-    let mut scopes = Scopes::from_words(scopes.iter().map(String::as_str));
-    if change.log_version < METADATA_SERVICES_VERSION {
-        scopes = scopes.with_metadata_services();
-    }
+    let scopes = Scopes::from_words(scopes.iter().map(String::as_str));
     if concerns_current {
         current.check_reach(&scopes)?;
     }
@@ -73,7 +66,7 @@ mod tests {
     use crate::storage::records::{CanaryRecord, PromoteRecord};
 
     #[test]
-    fn network_of_a_scope_includes_metadata_services_in_older_entries() {
+    fn network_of_a_scope_includes_no_metadata_service() {
         let mut settings = ClassSettings {
             http_origins: vec!["http://100.100.100.200".into()],
             ..ClassSettings::default()
@@ -93,23 +86,18 @@ mod tests {
             share: 10,
         };
         catalog.run(&CatalogCommand::Canary(canary)).unwrap();
-        for (log_version, scope, is_allowed) in [
-            (8, "http:100.64.0.0/10", true),
-            (8, "http:10.0.0.0/8", false),
-            (9, "http:100.64.0.0/10", false),
-            (9, "http:100.100.100.200", true),
+        for (scope, is_allowed) in [
+            ("http:100.64.0.0/10", false),
+            ("http:100.100.100.200", true),
         ] {
             let promote = PromoteRecord {
                 class: "A".into(),
                 at_ms: 0,
                 scopes: vec!["deploy:A*".into(), scope.into()],
             };
-            let change = CatalogChange {
-                log_version,
-                ..CatalogCommand::Promote(promote).into()
-            };
+            let change = CatalogCommand::Promote(promote).into();
             let checked = check_reach(&catalog.state, &change);
-            assert_eq!(checked.is_ok(), is_allowed, "{log_version}, {scope}");
+            assert_eq!(checked.is_ok(), is_allowed, "{scope}");
         }
     }
 
@@ -132,10 +120,7 @@ mod tests {
                 .run(&CatalogCommand::Deploy(of(stable, "one")))
                 .unwrap();
             let deploy = of(canary, "two");
-            let result = catalog.run_change(&CatalogChange {
-                log_version: 8,
-                ..CatalogCommand::Canary(CanaryRecord { deploy, share: 99 }).into()
-            });
+            let result = catalog.run(&CatalogCommand::Canary(CanaryRecord { deploy, share: 99 }));
             let result = result.map(drop).map_err(|problem| problem.kind());
             assert_eq!(result, expected, "{canary:?} on {stable:?}");
         }

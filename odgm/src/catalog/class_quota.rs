@@ -33,7 +33,7 @@ pub(super) fn make_space(
     let Some(name) = changed_class(change, &accepted.reply) else {
         return Ok(accepted);
     };
-    if accepted.writes.is_empty() || !change.limits_callers() {
+    if accepted.writes.is_empty() {
         return Ok(accepted);
     }
     let entry = entry_after(state.classes.get(name), &accepted.writes);

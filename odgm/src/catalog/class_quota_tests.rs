@@ -13,7 +13,6 @@ use crate::storage::records::{ClassRecord, DeployRecord, RollbackRecord};
 /// A deployment by a caller that can deploy the classes `Shop*` (`is_limited`), or all.
 struct Deployment {
     is_limited: bool,
-    log_version: u32,
     settings_bytes: usize,
 }
 
@@ -21,7 +20,6 @@ impl Deployment {
     fn by(is_limited: bool) -> Self {
         Self {
             is_limited,
-            log_version: 8,
             settings_bytes: 10,
         }
     }
@@ -42,13 +40,7 @@ impl Deployment {
             deployable: self.is_limited.then(shop_classes),
             ..DeployRecord::default()
         };
-        let change = CatalogChange::from(CatalogCommand::Deploy(deploy));
-        catalog
-            .run_change(&CatalogChange {
-                log_version: self.log_version,
-                ..change
-            })
-            .map(drop)
+        catalog.run(&CatalogCommand::Deploy(deploy)).map(drop)
     }
 }
 
@@ -104,11 +96,6 @@ fn number_of_classes_is_limited() {
             is_limited,
             "a caller that can deploy all classes has the limit of the cluster"
         );
-        let before_the_limit = Deployment {
-            log_version: 7,
-            ..caller
-        };
-        before_the_limit.run(&mut catalog, "ShopC", "one").unwrap();
     }
 }
 
@@ -141,22 +128,11 @@ fn size_of_current_versions_is_limited() {
         assert_eq!(versions(&full, "ShopA"), [2]);
         assert!(caller.run(&mut full, "ShopA", "three").is_err());
 
-        let mut from_before_the_limit = with_used(2 * bytes_max);
-        assert!(
-            caller
-                .run(&mut from_before_the_limit, "ShopA", "one")
-                .is_err()
-        );
-        Deployment {
-            log_version: 7,
-            ..caller
-        }
-        .run(&mut from_before_the_limit, "ShopA", "one")
-        .unwrap();
-        Deployment::by(is_limited)
-            .run(&mut from_before_the_limit, "ShopA", "two")
-            .unwrap();
-        assert_eq!(versions(&from_before_the_limit, "ShopA"), [2]);
+        // Beyond the limit, a class can still be replaced by a version that is not larger.
+        add_class(&mut full, "ShopLarge", bytes_max);
+        assert!(caller.run(&mut full, "ShopB", "one").is_err());
+        caller.run(&mut full, "ShopA", "one").unwrap();
+        assert_eq!(versions(&full, "ShopA"), [3]);
     }
 }
 
@@ -229,10 +205,7 @@ fn configuration_uses_space_of_its_class() {
             ..ChangeConfig::default()
         };
         let change = CatalogChange::from(CatalogCommand::ChangeConfig(change));
-        let result = catalog.run_change(&CatalogChange {
-            log_version: 8,
-            ..change
-        });
+        let result = catalog.run_change(&change);
         assert_eq!(result.is_ok(), missing_bytes == 0);
     }
 }
@@ -254,12 +227,7 @@ fn rollback_has_the_limit_of_its_caller() {
             ..RollbackRecord::default()
         };
         let change = CatalogChange::from(CatalogCommand::Rollback(rollback));
-        catalog
-            .run_change(&CatalogChange {
-                log_version: 8,
-                ..change
-            })
-            .unwrap();
+        catalog.run_change(&change).unwrap();
         assert_eq!(versions(&catalog, "ShopA"), expected);
     }
 }
@@ -281,10 +249,7 @@ fn partitions_of_a_team_are_limited() {
             deployable,
             ..DeployRecord::default()
         };
-        let change = CatalogChange {
-            log_version: 8,
-            ..CatalogChange::from(CatalogCommand::Deploy(deploy))
-        };
+        let change = CatalogChange::from(CatalogCommand::Deploy(deploy));
         catalog
             .run_change(&change)
             .map(drop)

@@ -16,8 +16,6 @@ use crate::storage::records::{
 
 /// Stored versions of a class. Older ones are deleted.
 pub(super) const VERSIONS_MAX: usize = 256;
-/// The log version from which on [`RemoveRecord::drained_at`] is checked.
-const DRAINED_GRID_VERSION: u32 = 11;
 
 /// Deploys a new version of a class. The same component, settings and methods as before change nothing.
 pub(super) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
@@ -270,8 +268,7 @@ fn check_not_suspended(class: &ClassRecord) -> Result<(), Problem> {
 /// Checks that a purge deletes no grid whose class was deployed since its partitions were drained. They may store new decisions of
 /// atomic methods.
 pub(super) fn check_drained(state: &CatalogState, change: &CatalogChange) -> Result<(), Problem> {
-    if change.log_version >= DRAINED_GRID_VERSION
-        && let Some(CatalogCommand::Remove(remove)) = &change.command
+    if let Some(CatalogCommand::Remove(remove)) = &change.command
         && let Some(drained_at) = remove.drained_at
         && let Some(entry) = state.classes.get(&remove.class)
         && let Some(last) = entry.versions.last()

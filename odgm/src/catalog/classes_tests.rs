@@ -158,7 +158,7 @@ fn number_of_a_purged_class_is_not_reused() {
 
 #[test]
 fn own_grid_is_not_purged_if_its_class_was_deployed_since_the_drain() {
-    let purge = |catalog: &mut TestCatalog, class: &str, drained_at, log_version| {
+    let purge = |catalog: &mut TestCatalog, class: &str, drained_at| {
         catalog.run_change(&CatalogChange {
             command: Some(CatalogCommand::Remove(RemoveRecord {
                 class: class.into(),
@@ -167,7 +167,6 @@ fn own_grid_is_not_purged_if_its_class_was_deployed_since_the_drain() {
                 drained_at: Some(drained_at),
             })),
             audit: None,
-            log_version,
         })
     };
     let mut catalog = TestCatalog::with_nodes(1);
@@ -176,15 +175,13 @@ fn own_grid_is_not_purged_if_its_class_was_deployed_since_the_drain() {
     let drained_at = catalog.view().revision;
     catalog.deploy("A", "one", own_grid(1, 1)).unwrap();
     remove(&mut catalog, "A", false).unwrap();
-    let refused = purge(&mut catalog, "A", drained_at, 11).unwrap_err();
+    let refused = purge(&mut catalog, "A", drained_at).unwrap_err();
     assert_eq!(refused.kind(), Code::Conflict);
     let drained_at = catalog.view().revision;
-    purge(&mut catalog, "A", drained_at, 11).unwrap();
-    // Neither the shared grid nor an entry that older hosts apply has the condition.
-    for (grid, log_version) in [(None, 11), (own_grid(1, 1), 10)] {
-        catalog.deploy("B", "one", grid).unwrap();
-        purge(&mut catalog, "B", 0, log_version).unwrap();
-    }
+    purge(&mut catalog, "A", drained_at).unwrap();
+    // The shared grid has no such condition.
+    catalog.deploy("B", "one", None).unwrap();
+    purge(&mut catalog, "B", 0).unwrap();
 }
 
 #[test]

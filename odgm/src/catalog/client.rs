@@ -17,7 +17,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::api_keys::check_supported;
 use super::change_set::CatalogReply;
 use super::classes::version_summary;
 use super::command_router::CommandRouter;
@@ -161,11 +160,7 @@ impl Catalog {
     pub fn preview(&self, revision: NewRevision) -> Result<Deployed, Problem> {
         let class = revision.class.clone();
         let view = self.view();
-        let change = CatalogChange {
-            command: Some(revision.into_command()),
-            audit: None,
-            log_version: view.log_version(),
-        };
+        let change = CatalogChange::from(revision.into_command());
         let outcome = self.shared.decide(&change, view.revision + 1);
         let outcome = outcome.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         deployed(
@@ -319,7 +314,6 @@ impl Catalog {
         change: ChangeKey,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        check_supported(&change, self.view().log_version())?;
         changed(
             &self
                 .run_requested(CatalogCommand::ChangeKey(change), operation)
@@ -337,7 +331,6 @@ impl Catalog {
         change: ChangeConfig,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        self.view().check_class_config()?;
         changed(
             &self
                 .run_requested(CatalogCommand::ChangeConfig(change), operation)
@@ -354,7 +347,6 @@ impl Catalog {
         change: ChangeSuspension,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        self.view().check_suspensions()?;
         changed(
             &self
                 .run_requested(CatalogCommand::ChangeSuspension(change), operation)
@@ -395,7 +387,7 @@ impl Catalog {
             .await
     }
 
-    /// Adds this host, or updates its zone and log version. Returns the new revision of the catalog.
+    /// Adds this host, or updates its zone and start. Returns the new revision of the catalog.
     pub(crate) async fn set_node(&self, node: Node) -> Result<u64, Problem> {
         changed(
             &self

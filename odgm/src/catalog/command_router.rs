@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::catalog::AUDIT_LOG_VERSION;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{PeerOperation, PeerResult, Propose, Proposed};
@@ -18,9 +17,9 @@ use super::command_queues::CommandQueues;
 use super::leader_search::LeaderSearch;
 use super::shared_catalog::SharedCatalog;
 use super::stale_deployments::check_token;
-use crate::partition::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
+use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pending};
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
-use crate::raft::{Command, Group, LOG_VERSION, Reply};
+use crate::raft::{Command, Group, Reply};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{AuditEntry, CatalogChange, CatalogCommand};
 
@@ -167,13 +166,7 @@ impl CommandRouter {
             return Err(no_quorum());
         }
         let permit = self.admit(&change, deadline).await?;
-        let Some(change) = self.with_time_and_version(change) else {
-            // a follower may not know yet that all hosts are new enough
-            if !self.group.is_leader() {
-                return Err(not_leader(self.group.leader()));
-            }
-            return Ok(CatalogReply::Changed(self.shared.view().revision));
-        };
+        let change = self.with_time(change);
         let (sender, applied) = oneshot::channel();
         let proposed = self
             .group
@@ -255,26 +248,12 @@ impl CommandRouter {
         tokio::time::sleep_until(deadline).await;
     }
 
-    /// Sets the time and the log version of a change that is recorded in the audit log. While a host of the cluster is
-    /// too old for this log, the change is proposed without a record; one that only records is dropped (`None`).
-    fn with_time_and_version(&self, mut change: Arc<CatalogChange>) -> Option<Arc<CatalogChange>> {
-        if change.audit.is_none() {
-            return Some(change);
+    /// Sets the time of a change that is recorded in the audit log.
+    fn with_time(&self, mut change: Arc<CatalogChange>) -> Arc<CatalogChange> {
+        if let Some(entry) = &mut Arc::make_mut(&mut change).audit {
+            entry.at_ms = self.group.now_ms();
         }
-        let log_version = self.shared.view().log_version().min(LOG_VERSION);
-        let is_supported = log_version >= AUDIT_LOG_VERSION;
-        if !is_supported && matches!(change.command, Some(CatalogCommand::RecordOperation(_))) {
-            return None;
-        }
-        let at_ms = self.group.now_ms();
-        let proposed = Arc::make_mut(&mut change);
-        proposed.audit = proposed
-            .audit
-            .take()
-            .filter(|_| is_supported)
-            .map(|entry| AuditEntry { at_ms, ..entry });
-        proposed.log_version = log_version;
-        Some(change)
+        change
     }
 
     /// Waits until the local copy has a revision. Returns `false` if it does not have it at the deadline.

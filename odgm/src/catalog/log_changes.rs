@@ -1,7 +1,6 @@
 //! Requests of administrators to split and merge logs.
 
-use oprc_types::catalog::{MERGED_LOGS_VERSION, SHARED_LOGS_VERSION};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::Problem;
 use oprc_types::wire::{AuditedOperation, MergeLogs, SplitLog};
 
 use super::client::{Catalog, changed};
@@ -19,10 +18,6 @@ impl Catalog {
         split: SplitLog,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        self.require_log_version(
-            SHARED_LOGS_VERSION,
-            "whose partitions have logs of their own",
-        )?;
         let SplitLog { log, partitions } = split;
         let command = CatalogCommand::SplitLog(SplitLogCommand {
             log,
@@ -42,17 +37,7 @@ impl Catalog {
         merge: MergeLogs,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        self.require_log_version(MERGED_LOGS_VERSION, "which cannot merge logs")?;
         let command = CatalogCommand::MergeLogs(merge);
         changed(&self.run_requested(command, operation).await?)
-    }
-
-    /// Fails unless all hosts know this log version. `lack` describes older ones.
-    fn require_log_version(&self, version: u32, lack: &str) -> Result<(), Problem> {
-        if self.view().log_version() >= version {
-            return Ok(());
-        }
-        let detail = format!("some hosts run an older version, {lack}");
-        Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun))
     }
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::catalog::{MERGED_LOGS_VERSION, PartitionInfo};
+use oprc_types::catalog::PartitionInfo;
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::MergeLogs;
 
@@ -14,7 +14,7 @@ use crate::storage::records::{
 
 /// Three hosts with the logs 17 and 18.
 fn two_logs() -> TestCatalog {
-    let mut catalog = founded([MERGED_LOGS_VERSION; 3]);
+    let mut catalog = founded();
     report(&mut catalog, 17);
     report(&mut catalog, 18);
     catalog

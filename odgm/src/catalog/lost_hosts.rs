@@ -98,7 +98,6 @@ fn replace_lost_partitions(changes: &mut ChangeSet, grid: &mut Grid, keep: &Keep
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use oprc_types::catalog::SHARED_LOGS_VERSION;
     use oprc_types::limits::SLOTS;
 
     use super::*;
@@ -119,7 +118,6 @@ mod tests {
         for id in 1..=4 {
             let host = Node {
                 id,
-                log_version: SHARED_LOGS_VERSION,
                 ..Node::default()
             };
             catalog.run(&CatalogCommand::SetNode(host)).unwrap();
@@ -206,7 +204,6 @@ mod tests {
         let before = catalog.view();
         let restored = Some(Node {
             id: 9,
-            log_version: SHARED_LOGS_VERSION,
             ..Node::default()
         });
         let logs = before.logs().keys().copied().collect();

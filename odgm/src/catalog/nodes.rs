@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo, SHARED_LOGS_VERSION};
+use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
@@ -12,12 +12,6 @@ use super::old_copies::check_start;
 use super::record_keys::CatalogWrite;
 use super::state::{CatalogState, DEFAULT_GRID};
 use crate::storage::records::{CatalogItem, NodeStateChange};
-
-/// The log version from which on [`check_build`] is strict. All replicas of the catalog must decide the same, and older builds
-/// accept such hosts.
-const STRICT_BUILDS_VERSION: u32 = 8;
-/// The log version from which on a host's change of version is a new revision. Gateways read only new revisions.
-const ANNOUNCED_BUILDS_VERSION: u32 = 8;
 
 /// Founds the cluster.
 pub(super) fn found(state: &CatalogState, founding: Founding, index: u64) -> CommandResult {
@@ -37,7 +31,7 @@ pub(super) fn found(state: &CatalogState, founding: Founding, index: u64) -> Com
     changes.changed()
 }
 
-/// Adds a host, or updates its zone and log version. Creates the default grid when the expected number of
+/// Adds a host, or updates its zone and start. Creates the default grid when the expected number of
 /// hosts has joined.
 pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> CommandResult {
     let Some(founding) = state.founding else {
@@ -54,29 +48,22 @@ pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
         Some(NodeState::Live | NodeState::Down) | None => NodeState::Live,
     };
     check_start(before, node.start)?;
-    check_build(state, node)?;
-    // a build from before starts reports none, and does not count them
-    let start = node
-        .start
-        .or_else(|| before.and_then(|before| before.start));
+    check_cluster_version(state, node)?;
     let node = Node {
         state: node_state as i32,
-        start,
         ..node.clone()
     };
     if before == Some(&node) {
         return unchanged(state);
     }
-    let is_same_but_build_and_start = |before: &Node| {
+    let is_same_but_start = |before: &Node| {
         node == Node {
-            log_version: node.log_version,
             start: node.start,
             ..before.clone()
         }
     };
-    if before.is_some_and(is_same_but_build_and_start) && !announces_build(state, &node) {
-        // Builds from before these fields see no change here. All replicas must count the same revisions, so
-        // this is none.
+    if before.is_some_and(is_same_but_start) {
+        // Only hosts compare starts, so gateways need no new revision.
         let writes = vec![CatalogWrite::Put(CatalogItem::Node(node))];
         return Ok(Accepted {
             writes,
@@ -92,12 +79,7 @@ pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
             .collect();
         if !live.is_empty() && live.len() >= founding.expect as usize {
             let replicas = founding.replicas.max(1);
-            // All replicas of the catalog must decide the same, also those on hosts that are down.
-            let others = state.nodes.values().filter(|other| other.id != node.id);
-            let mut hosts = others
-                .chain([&node])
-                .filter(|host| host.state() != NodeState::Removed);
-            if founding.logs > 0 && hosts.all(|host| host.log_version >= SHARED_LOGS_VERSION) {
+            if founding.logs > 0 {
                 let partitions = DEFAULT_GRID_PARTITIONS;
                 changes.add_grid_with_logs(
                     DEFAULT_GRID,
@@ -114,37 +96,25 @@ pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
     changes.changed()
 }
 
-/// Whether `node` has changed its log version, and all hosts now count that as a new revision.
-fn announces_build(state: &CatalogState, node: &Node) -> bool {
-    let before = state.nodes.get(&node.id);
-    let others = state.nodes.values().filter(|other| other.id != node.id);
-    before.is_some_and(|before| before.log_version != node.log_version)
-        && others
-            .chain([node])
-            .filter(|host| host.state() != NodeState::Removed)
-            .all(|host| host.log_version >= ANNOUNCED_BUILDS_VERSION)
-}
-
-/// Rejects a host with an older build than all others. It could not read their log, and would ignore parts of the state, such
-/// as indexes. Before [`STRICT_BUILDS_VERSION`], only a build that does not know the shared logs of the cluster is rejected.
-fn check_build(state: &CatalogState, node: &Node) -> Result<(), Problem> {
-    let hosts = state
+/// Rejects a host whose cluster version differs from that of the cluster: it could not read the logs.
+///
+/// This is where hosts agree on a version. A release that supports two versions must accept both here, and write the new formats
+/// only after every host in the catalog has reported the new version.
+fn check_cluster_version(state: &CatalogState, node: &Node) -> Result<(), Problem> {
+    let mut hosts = state
         .nodes
         .values()
         .filter(|host| host.state() != NodeState::Removed);
-    let needed = match hosts.map(|host| host.log_version).min() {
-        Some(version @ STRICT_BUILDS_VERSION..) => version,
-        _ if state.partitions().any(PartitionInfo::has_shared_log) => SHARED_LOGS_VERSION,
-        _ => 0,
-    };
-    if node.log_version >= needed {
+    let Some(other) = hosts.find(|host| host.cluster_version != node.cluster_version) else {
         return Ok(());
-    }
+    };
     let detail = format!(
-        "host {} runs a version that cannot read the logs of this cluster",
-        NodeId(node.id)
+        "host {} has cluster version {}, but the cluster has version {}",
+        NodeId(node.id),
+        node.cluster_version,
+        other.cluster_version
     );
-    Err(Problem::new(Code::Conflict, detail).hint("start it with the version of the other hosts"))
+    Err(Problem::new(Code::Conflict, detail).hint("start it with the release of the other hosts"))
 }
 
 fn removed(node: u64) -> Problem {
@@ -293,33 +263,27 @@ fn replace_unfounded_partitions(state: &CatalogState, changes: &mut ChangeSet, r
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use oprc_types::catalog::HostStart;
 
     use super::*;
     use crate::catalog::test_catalog::{TestCatalog, node};
     use crate::storage::records::CatalogCommand;
 
     #[test]
-    fn new_version_of_a_host_is_a_revision_once_all_hosts_have_version_8() {
-        let mut catalog = TestCatalog::with_nodes(4);
-        let mut is_revision = |id, log_version, number| {
-            let before = catalog.view().revision;
-            let report = CatalogCommand::SetNode(Node {
-                log_version,
-                start: Some(HostStart { number, id }),
+    fn host_with_another_cluster_version_is_rejected() {
+        let mut catalog = TestCatalog::with_nodes(0);
+        let mut join = |id, cluster_version| {
+            catalog.run(&CatalogCommand::SetNode(Node {
+                cluster_version,
                 ..node(id)
-            });
-            catalog.run(&report).unwrap();
-            catalog.view().revision > before
+            }))
         };
-        for id in 1..=4 {
-            assert!(!is_revision(id, 7, 1));
+        join(1, 20).unwrap();
+        join(2, 20).unwrap();
+        for (id, version) in [(2, 21), (3, 19), (3, 21)] {
+            let problem = join(id, version).unwrap_err();
+            assert_eq!(problem.kind(), Code::Conflict);
+            let reason = format!("has cluster version {version}, but the cluster has version 20");
+            assert!(problem.detail.ends_with(&reason), "{problem}");
         }
-        for id in 1..=4 {
-            assert_eq!(is_revision(id, 8, 2), id == 4, "host {id}");
-        }
-        assert!(!is_revision(1, 8, 3), "a restart");
-        assert!(is_revision(1, 9, 4), "an upgrade");
-        assert!(is_revision(1, 8, 5), "the host goes back");
     }
 }

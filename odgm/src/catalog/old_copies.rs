@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn other_conflict_is_no_old_copy() {
         assert!(is_old_copy(&old_copy(NodeId(1))));
-        let detail = "host 1 runs a version that cannot read the logs of this cluster";
+        let detail = "host 1 was removed from this cluster";
         assert!(!is_old_copy(&Problem::new(Code::Conflict, detail)));
     }
 }

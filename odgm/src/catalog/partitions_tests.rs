@@ -171,56 +171,6 @@ fn returning_host_is_live_unless_it_is_drained_or_removed() {
 }
 
 #[test]
-fn report_of_a_log_version_is_no_new_revision() {
-    let mut catalog = TestCatalog::settled();
-    let revision = catalog.view().revision;
-    for id in 1..=4 {
-        assert_eq!(
-            catalog.view().log_version(),
-            0,
-            "host {id} has not reported"
-        );
-        let reply = catalog
-            .run(&CatalogCommand::SetNode(Node {
-                log_version: 1,
-                ..node(id)
-            }))
-            .unwrap();
-        assert_eq!(reply, CatalogReply::Changed(revision));
-    }
-    assert_eq!(
-        (catalog.view().log_version(), catalog.view().revision),
-        (1, revision)
-    );
-    // an older build has started on host 2
-    catalog.run(&CatalogCommand::SetNode(node(2))).unwrap();
-    assert_eq!(
-        (catalog.view().log_version(), catalog.view().revision),
-        (0, revision)
-    );
-}
-
-#[test]
-fn host_with_an_older_build_than_all_others_is_rejected() {
-    let mut catalog = TestCatalog::settled();
-    let mut report = |id, log_version| {
-        let reported = catalog.run(&CatalogCommand::SetNode(Node {
-            log_version,
-            ..node(id)
-        }));
-        reported.map(drop).map_err(|problem| problem.kind())
-    };
-    for id in 1..=3 {
-        assert_eq!(report(id, 8), Ok(()));
-    }
-    assert_eq!(report(4, 7), Ok(()), "host 4 is not upgraded yet");
-    assert_eq!((report(4, 8), report(5, 8)), (Ok(()), Ok(())));
-    for id in [4, 6] {
-        assert_eq!(report(id, 7), Err(Code::Conflict), "host {id}");
-    }
-}
-
-#[test]
 fn start_from_an_old_copy_is_rejected() {
     let mut catalog = TestCatalog::settled();
     let revision = catalog.view().revision;
@@ -243,8 +193,6 @@ fn start_from_an_old_copy_is_rejected() {
             "{problem}"
         );
     }
-    // a build from before starts reports none
-    run(node(2)).unwrap();
     assert!(run(started(4, 41)).is_err() && run(started(5, 50)).is_ok());
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use oprc_types::catalog::{Founding, Node, NodeState, PartitionInfo, SHARED_LOGS_VERSION};
+use oprc_types::catalog::{Founding, NodeState, PartitionInfo};
 use oprc_types::error::Code;
 
 use super::test_catalog::{TestCatalog, node};
@@ -12,15 +12,8 @@ use crate::storage::records::{
     CatalogCommand, MembersReport, NodeStateChange, PartitionAssignment, SplitLogCommand,
 };
 
-fn host(id: u64, log_version: u32) -> Node {
-    Node {
-        log_version,
-        ..node(id)
-    }
-}
-
-/// A cluster of three hosts with these log versions, whose partitions should share two logs.
-pub(super) fn founded(log_versions: [u32; 3]) -> TestCatalog {
+/// A cluster of three hosts, whose partitions share two logs.
+pub(super) fn founded() -> TestCatalog {
     let mut catalog = TestCatalog::default();
     let founding = Founding {
         cluster: 7,
@@ -29,10 +22,8 @@ pub(super) fn founded(log_versions: [u32; 3]) -> TestCatalog {
         logs: 2,
     };
     catalog.run(&CatalogCommand::Found(founding)).unwrap();
-    for (id, log_version) in (1..).zip(log_versions) {
-        catalog
-            .run(&CatalogCommand::SetNode(host(id, log_version)))
-            .unwrap();
+    for id in 1..=3 {
+        catalog.run(&CatalogCommand::SetNode(node(id))).unwrap();
     }
     catalog
 }
@@ -59,40 +50,18 @@ pub(super) fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
 }
 
 #[test]
-fn partitions_share_logs_only_if_all_hosts_know_that() {
-    let shared = founded([SHARED_LOGS_VERSION; 3]);
+fn partitions_are_divided_among_the_logs() {
+    let shared = founded();
     let expected = BTreeMap::from([(17, (1..=8).collect()), (18, (9..=16).collect())]);
     assert_eq!(users(&shared), expected);
     let view = shared.view();
     let slots: Vec<u32> = view.partitions().map(|info| info.slot_first).collect();
     assert_eq!(slots, (0..16).map(|n| n * 256).collect::<Vec<_>>());
-    let old = founded([
-        SHARED_LOGS_VERSION,
-        SHARED_LOGS_VERSION - 1,
-        SHARED_LOGS_VERSION,
-    ]);
-    assert!(
-        old.view()
-            .partitions()
-            .all(|info| info.log_number() == info.group)
-    );
-}
-
-#[test]
-fn host_that_does_not_know_shared_logs_cannot_join_a_cluster_with_some() {
-    let mut catalog = founded([SHARED_LOGS_VERSION; 3]);
-    for id in [3, 4] {
-        let old = catalog.run(&CatalogCommand::SetNode(host(id, SHARED_LOGS_VERSION - 1)));
-        assert_eq!(old.unwrap_err().kind(), Code::Conflict);
-    }
-    catalog
-        .run(&CatalogCommand::SetNode(host(4, SHARED_LOGS_VERSION)))
-        .unwrap();
 }
 
 #[test]
 fn members_of_a_log_are_those_of_all_its_partitions() {
-    let mut catalog = founded([SHARED_LOGS_VERSION; 3]);
+    let mut catalog = founded();
     report(&mut catalog, 17);
     let founded: Vec<u64> = catalog
         .view()
@@ -125,7 +94,7 @@ fn split(log: u64, partitions: u64) -> CatalogCommand {
 
 #[test]
 fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
-    let mut catalog = founded([SHARED_LOGS_VERSION; 3]);
+    let mut catalog = founded();
     report(&mut catalog, 17);
     report(&mut catalog, 18);
     let split = split(17, 8);
@@ -170,7 +139,7 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
 
 #[test]
 fn split_by_load_moves_the_chosen_partitions_to_the_chosen_leader() {
-    let mut catalog = founded([SHARED_LOGS_VERSION; 3]);
+    let mut catalog = founded();
     report(&mut catalog, 17);
     report(&mut catalog, 18);
     let split = |log, moved: &[u64], leader| {
@@ -229,10 +198,8 @@ fn log_of_one_partition_cannot_be_split() {
 
 #[test]
 fn unfounded_logs_of_a_removed_host_are_replaced_with_all_their_partitions() {
-    let mut catalog = founded([SHARED_LOGS_VERSION; 3]);
-    catalog
-        .run(&CatalogCommand::SetNode(host(4, SHARED_LOGS_VERSION)))
-        .unwrap();
+    let mut catalog = founded();
+    catalog.run(&CatalogCommand::SetNode(node(4))).unwrap();
     for state in [NodeState::Down, NodeState::Removed] {
         let change = NodeStateChange {
             node: 1,

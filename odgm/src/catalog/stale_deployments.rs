@@ -14,9 +14,6 @@ use crate::storage::records::{
     CanaryRecord, CatalogChange, CatalogCommand, CatalogItem, ClassRecord, LastChanges,
 };
 
-/// The log version from which on the catalog checks the API key of a change of a configuration.
-pub(super) const CONFIG_KEY_CHECK_VERSION: u32 = 12;
-
 /// The start of a deployment of `class` that begins now.
 pub(super) fn start(state: &CatalogState, class: &str, at_ms: u64) -> DeploymentStart {
     DeploymentStart {
@@ -32,7 +29,7 @@ pub(super) fn start(state: &CatalogState, class: &str, at_ms: u64) -> Deployment
 /// `unauthenticated`.
 pub(super) fn check_key(state: &CatalogState, change: &CatalogChange) -> Result<(), Problem> {
     let is_checked = match &change.command {
-        Some(CatalogCommand::ChangeConfig(_)) => change.log_version >= CONFIG_KEY_CHECK_VERSION,
+        Some(CatalogCommand::ChangeConfig(_)) => true,
         _ => code_change(change).is_some(),
     };
     let Some(entry) = change.audit.as_ref().filter(|_| is_checked) else {
@@ -120,11 +117,9 @@ fn has_later_change(last: LastChanges, start: DeploymentStart) -> bool {
         || (last.deployment_revision > start.revision && last.deployment_start_ms >= start.at_ms)
 }
 
-/// The class whose code a command changes, and the start if the command is a deployment. `None` for an entry that hosts of
-/// older versions apply too, because they have no such checks.
+/// The class whose code a command changes, and the start if the command is a deployment.
 fn code_change(change: &CatalogChange) -> Option<(&str, Option<DeploymentStart>)> {
-    let command = change.command.as_ref();
-    match command.filter(|_| change.limits_callers())? {
+    match change.command.as_ref()? {
         CatalogCommand::Deploy(deploy) | CatalogCommand::Canary(CanaryRecord { deploy, .. }) => {
             Some((&deploy.class, deploy.start))
         }

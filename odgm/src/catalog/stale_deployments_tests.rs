@@ -7,7 +7,7 @@ use oprc_types::access::{ApiKey, ChangeKey, KeyChange, Token};
 use oprc_types::error::Code;
 use oprc_types::wire::{AuditedOperation, ChangeConfig};
 
-use super::stale_deployments::{CONFIG_KEY_CHECK_VERSION, check_key, start};
+use super::stale_deployments::{check_key, start};
 use super::test_catalog::TestCatalog;
 use crate::storage::records::{
     CanaryRecord, CatalogChange, CatalogCommand, DeployRecord, PromoteRecord, RemoveRecord,
@@ -37,7 +37,6 @@ fn run_as(
     let mut operation = AuditedOperation::default();
     operation.initiator.token_id = token_id;
     let mut change = CatalogChange::requested(command, &operation);
-    change.log_version = 8;
     change.audit.as_mut().unwrap().at_ms = at_ms;
     let result = catalog.run_change(&change);
     result.map(drop).map_err(|problem| problem.kind())
@@ -123,15 +122,6 @@ fn later_and_repeated_deployments_succeed() {
 }
 
 #[test]
-fn entry_for_older_hosts_is_not_checked() {
-    let mut catalog = with_two_versions();
-    let slow = begin(&catalog, "slow", 10);
-    run(&mut catalog, removal(true)).unwrap();
-    catalog.run(&CatalogCommand::Deploy(slow)).unwrap();
-    assert_eq!(catalog.state.classes["A"].record.last_changes, None);
-}
-
-#[test]
 fn expired_or_revoked_key_changes_no_class() {
     let mut catalog = with_two_versions();
     let of_key = |change| {
@@ -161,19 +151,17 @@ fn expired_or_revoked_key_changes_no_class() {
 }
 
 #[test]
-fn key_of_a_configuration_change_is_checked_if_all_hosts_do_that() {
+fn key_of_a_configuration_change_is_checked() {
     let catalog = with_two_versions();
-    let check = |token_id, log_version| {
+    let check = |token_id| {
         let mut operation = AuditedOperation::default();
         operation.initiator.token_id = token_id;
         let command = CatalogCommand::ChangeConfig(ChangeConfig::default());
-        let mut change = CatalogChange::requested(command, &operation);
-        change.log_version = log_version;
+        let change = CatalogChange::requested(command, &operation);
         check_key(&catalog.state, &change).map_err(|problem| problem.kind())
     };
     let revoked = Some(7);
     let rejected = Err(Code::Unauthenticated);
-    assert_eq!(check(revoked, CONFIG_KEY_CHECK_VERSION), rejected);
-    assert_eq!(check(revoked, CONFIG_KEY_CHECK_VERSION - 1), Ok(()));
-    assert_eq!(check(None, CONFIG_KEY_CHECK_VERSION), Ok(()));
+    assert_eq!(check(revoked), rejected);
+    assert_eq!(check(None), Ok(()));
 }

@@ -85,7 +85,7 @@ impl HostClock {
         }
     }
 
-    /// Records the system clock of another host from its heartbeat; 0 from builds that do not send it.
+    /// Records the system clock of another host from its heartbeat. 0 means unknown.
     pub(crate) fn record(&self, node: u64, system_ms: u64) {
         if system_ms > 0 {
             self.0.lock().record(

@@ -15,8 +15,6 @@ use crate::load_statistics::ProcessorLoad;
 use crate::raft::Members;
 use crate::storage::records::SplitLogCommand;
 
-/// The version of log entries that has automatic splits; see [`crate::raft::LOG_VERSION`].
-const AUTOMATIC_SPLIT_VERSION: u32 = 8;
 /// A machine is busy from this processor load on.
 const BUSY_PERCENT_MIN: u32 = 80;
 /// A machine is idle up to this processor load. Hosts on one machine measure minutes that begin up to 10 s apart, so their
@@ -150,14 +148,13 @@ impl Candidate {
 }
 
 /// The logs that `me` may split now: those that it leads and should lead, and whose replicas are complete. There are none
-/// while a host is too old, or any log is being split or merged.
+/// while any log is being split or merged.
 fn own_logs<'v>(
     view: &'v CatalogView,
     me: NodeId,
     led: &LedLogs,
 ) -> impl Iterator<Item = (u64, &'v PartitionInfo)> {
-    let may_split = view.log_version() >= AUTOMATIC_SPLIT_VERSION
-        && !view.partitions().any(PartitionInfo::is_changing_log);
+    let may_split = !view.partitions().any(PartitionInfo::is_changing_log);
     view.logs().into_iter().filter(move |(log, info)| {
         may_split
             && info.desired_nodes.first() == Some(&me.0)

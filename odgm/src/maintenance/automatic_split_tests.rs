@@ -6,8 +6,8 @@ use oprc_types::catalog::{Grid, Node};
 
 use super::*;
 
-/// Three hosts with version `version`. Host 1 leads log 17 with the partitions 1 to 4.
-fn view(version: u32) -> CatalogView {
+/// Three hosts. Host 1 leads log 17 with the partitions 1 to 4.
+fn view() -> CatalogView {
     let partition = |group| PartitionInfo {
         group,
         log: 17,
@@ -18,7 +18,6 @@ fn view(version: u32) -> CatalogView {
     };
     let node = |id| Node {
         id,
-        log_version: version,
         ..Node::default()
     };
     let grid = Grid {
@@ -49,7 +48,7 @@ fn led() -> LedLogs {
 
 #[test]
 fn split_waits_for_leadership_and_complete_replicas() {
-    let view = view(AUTOMATIC_SPLIT_VERSION);
+    let view = view();
     let splits = |led: &LedLogs| {
         let by_size = choose_split_by_size(&view, NodeId(1), led, &sizes([1_000; 4]));
         let by_load = choose_split_by_load(&view, NodeId(1), led, &load());
@@ -105,12 +104,12 @@ fn busy_host_gives_half_of_its_load_to_an_idle_one() {
         moved: vec![2, 4],
         leader: 3,
     };
-    assert_eq!(choose(&view(AUTOMATIC_SPLIT_VERSION), &load), Some(split));
+    assert_eq!(choose(&view(), &load), Some(split));
 }
 
 #[test]
 fn nothing_is_split_below_a_limit() {
-    let view = view(AUTOMATIC_SPLIT_VERSION);
+    let view = view();
     assert!(choose(&view, &load()).is_some());
     let changes: [fn(&mut ClusterLoad); 5] = [
         |load| load.own.machine_percent -= 1,
@@ -137,25 +136,20 @@ fn hosts_on_one_machine_split_nothing() {
             machines: BTreeMap::from([(2, percent), (3, percent)]),
             ..load()
         };
-        assert_eq!(
-            choose(&view(AUTOMATIC_SPLIT_VERSION), &load),
-            None,
-            "{percent} %"
-        );
+        assert_eq!(choose(&view(), &load), None, "{percent} %");
     }
 }
 
 #[test]
-fn splits_wait_for_old_hosts_and_for_each_other() {
-    assert_eq!(choose(&view(AUTOMATIC_SPLIT_VERSION - 1), &load()), None);
-    let mut splitting = view(AUTOMATIC_SPLIT_VERSION);
+fn splits_wait_for_each_other() {
+    let mut splitting = view();
     splitting.grids[0].partitions[3].next_log = 18;
     assert_eq!(choose(&splitting, &load()), None);
 }
 
 #[test]
 fn new_log_goes_to_a_live_host_with_no_more_logs() {
-    let mut view = view(AUTOMATIC_SPLIT_VERSION);
+    let mut view = view();
     let led_by_3 = |group| PartitionInfo {
         group,
         desired_nodes: vec![3, 1, 2],
@@ -180,7 +174,7 @@ fn new_log_goes_to_a_live_host_with_no_more_logs() {
 
 #[test]
 fn busiest_log_of_the_host_is_split() {
-    let mut view = view(AUTOMATIC_SPLIT_VERSION);
+    let mut view = view();
     view.grids[0].partitions[2..]
         .iter_mut()
         .for_each(|info| info.log = 18);
@@ -204,7 +198,7 @@ fn moved_by_size(view: &CatalogView, sizes: &StoredSizes) -> Option<Vec<u64>> {
 
 #[test]
 fn log_is_split_into_equal_halves_one_byte_past_the_limit() {
-    let view = view(AUTOMATIC_SPLIT_VERSION);
+    let view = view();
     assert_eq!(moved_by_size(&view, &sizes([100, 400, 300, 200])), None);
     let split = SplitLogCommand {
         log: 17,
@@ -222,7 +216,7 @@ fn log_is_split_into_equal_halves_one_byte_past_the_limit() {
 
 #[test]
 fn large_partition_gets_a_log_of_its_own_and_is_not_split_further() {
-    let mut view = view(AUTOMATIC_SPLIT_VERSION);
+    let mut view = view();
     assert_eq!(
         moved_by_size(&view, &sizes([0, 0, 5_000, 0])),
         Some(vec![3])
@@ -234,15 +228,14 @@ fn large_partition_gets_a_log_of_its_own_and_is_not_split_further() {
 }
 
 #[test]
-fn large_log_waits_for_old_hosts_lost_hosts_moves_and_other_splits() {
-    let changes: [fn(&mut CatalogView, &mut StoredSizes); 4] = [
-        |view, _| view.nodes[2].log_version -= 1,
+fn large_log_waits_for_lost_hosts_moves_and_other_splits() {
+    let changes: [fn(&mut CatalogView, &mut StoredSizes); 3] = [
         |_, sizes| sizes.live_hosts.retain(|node| node.0 != 3),
         |view, _| view.grids[0].partitions[0].current_nodes.push(4),
         |view, _| view.grids[0].partitions[3].next_log = 18,
     ];
     for (nth, change) in changes.into_iter().enumerate() {
-        let mut view = view(AUTOMATIC_SPLIT_VERSION);
+        let mut view = view();
         let mut sizes = sizes([1_000; 4]);
         assert!(moved_by_size(&view, &sizes).is_some());
         change(&mut view, &mut sizes);

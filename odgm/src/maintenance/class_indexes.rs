@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use oprc_types::catalog::{ClassList, INDEXES_VERSION, Index};
+use oprc_types::catalog::{ClassList, Index};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::ObjectEntry;
 use prost::Message as _;
@@ -85,9 +85,6 @@ fn follow_catalog(
     catalog: &SharedCatalog,
 ) {
     let view = catalog.view();
-    if view.log_version() < INDEXES_VERSION {
-        return;
-    }
     let Some(grid) = view.grid_of(partition.group()) else {
         return;
     };

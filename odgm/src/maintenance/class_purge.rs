@@ -21,12 +21,6 @@ use crate::state_machine::messaging::{
 use crate::storage::PageRange;
 use crate::storage::records::{PurgeClass, PurgeState};
 
-/// The version of log entries that purges need; see [`crate::raft::LOG_VERSION`].
-const PURGE_LOG_VERSION: u32 = 1;
-/// The log version from which on the last entry of a purge deletes all objects once more.
-const REPEATED_DELETION_VERSION: u32 = 8;
-/// The log version from which on a purge makes dead letters of the messages of held turns.
-const HELD_MESSAGES_VERSION: u32 = 8;
 /// Interval at which the leader searches again. A turn that began before the purge may have committed since.
 const INTERVAL: Duration = Duration::from_mins(1);
 /// Pause after a failure, and while parked timers wait for room in an outbox.
@@ -120,13 +114,10 @@ async fn delete_dead_letters(
 /// Deletes all other data of purged classes.
 async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
-    let mut is_reported = false;
     let mut waiting = BTreeSet::new();
-    // A search examines each class of the partition, so other changes of the catalog must not cause one.
-    let cause = |view: &CatalogView| (catalog.purged_count(), view.log_version());
     loop {
-        let before = cause(&catalog.view());
-        let pause = match purge_all(partition, catalog, &mut is_reported, &mut waiting).await {
+        let before = catalog.purged_count();
+        let pause = match purge_all(partition, catalog, &mut waiting).await {
             Ok(()) if waiting.is_empty() => INTERVAL,
             Ok(()) => RETRY,
             Err(problem) => {
@@ -134,7 +125,8 @@ async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
                 RETRY
             }
         };
-        let has_cause = views.wait_for(|view| cause(view) != before);
+        // A search examines each class of the partition, so other changes of the catalog must not cause one.
+        let has_cause = views.wait_for(|_| catalog.purged_count() != before);
         let _ = tokio::time::timeout(pause, has_cause).await;
     }
 }
@@ -144,7 +136,6 @@ async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
 async fn purge_all(
     partition: &Partition,
     catalog: &SharedCatalog,
-    is_reported: &mut bool,
     waiting: &mut BTreeSet<u64>,
 ) -> Result<(), Problem> {
     let state = partition.state();
@@ -155,17 +146,6 @@ async fn purge_all(
     let classes = pending_classes(partition, catalog).await?;
     let view = catalog.view();
     if classes.is_empty() {
-        return Ok(());
-    }
-    if view.log_version() < PURGE_LOG_VERSION {
-        if !std::mem::replace(is_reported, true) {
-            let group = partition.group();
-            tracing::info!(
-                group,
-                ?classes,
-                "purged classes keep their data until all hosts run this version"
-            );
-        }
         return Ok(());
     }
     begin_purges(partition, &classes, &view).await?;
@@ -192,7 +172,6 @@ async fn purge_all(
     for &class in searched.difference(waiting) {
         let last = PurgeClass {
             is_last: true,
-            repeats_deletion: view.log_version() >= REPEATED_DELETION_VERSION,
             ..empty_step(class, &view)
         };
         partition.run_command(Command::Purge(last.into())).await?;
@@ -271,7 +250,6 @@ async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Res
         }
         let step = PurgeClass {
             held,
-            settles_messages: view.log_version() >= HELD_MESSAGES_VERSION,
             ..empty_step(class, view)
         };
         partition.run_command(Command::Purge(step.into())).await?;

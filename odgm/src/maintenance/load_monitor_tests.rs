@@ -8,7 +8,6 @@ use super::*;
 use crate::load_statistics::ProcessorLoad;
 use crate::maintenance::verification_tests::{Cluster, until};
 use crate::node::Odgm;
-use crate::raft::LOG_VERSION;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader() {
@@ -16,11 +15,7 @@ async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader()
     let catalog = cluster.hosts[0].catalog.clone();
     until("all hosts know that the cluster is settled", || {
         let mut views = cluster.hosts.iter().map(|host| host.catalog.view());
-        views.all(|view| {
-            view.log_version() == LOG_VERSION
-                && !view.grids.is_empty()
-                && view.partitions().all(PartitionInfo::is_settled)
-        })
+        views.all(|view| !view.grids.is_empty() && view.partitions().all(PartitionInfo::is_settled))
     })
     .await;
     let view = catalog.view();

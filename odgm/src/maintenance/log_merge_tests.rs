@@ -41,7 +41,6 @@ async fn host_with_closed_logs(config: &OdgmConfig) -> Arc<Odgm> {
         let batch = CommitBatch {
             commits: vec![put],
             now_ms: 0,
-            log_version: 1,
         };
         run_command(&group, Command::Commits(Arc::new(batch)))
             .await

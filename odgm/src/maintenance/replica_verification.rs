@@ -17,8 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::CatalogView;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
     ChecksumRead, PeerOperation, PeerResult, ReadChecksum, ReplicaChecksum, TrustedReplica,
@@ -30,14 +29,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::replica_repair::{end_quarantine_of_last_replica, repair};
 use super::verification_schedule::{ScheduledGroup, is_due, next_groups};
-use crate::catalog::SharedCatalog;
 use crate::partition::group_command::run_command;
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{BegunVerification, ChecksumState, Command, Group};
 use crate::storage::records::VerifyReplicas;
 
-/// The version of log entries that verifications need; see [`crate::raft::LOG_VERSION`].
-pub(super) const VERIFY_LOG_VERSION: u32 = 4;
 /// Interval at which the groups are examined.
 const ROUND: Duration = Duration::from_secs(1);
 /// A host begins one scheduled verification in this time, so that they do not all run at once.
@@ -55,7 +51,6 @@ pub(crate) struct ReplicaVerification<G> {
     /// Lists the running groups on this host, including the catalog's.
     pub(crate) groups: G,
     pub(crate) peers: PeerClient,
-    pub(crate) catalog: Arc<SharedCatalog>,
     /// See [`crate::OdgmConfig::verify_interval`].
     pub(crate) interval: Duration,
 }
@@ -110,9 +105,6 @@ impl<G: Fn() -> Vec<Arc<Group>>> ReplicaVerification<G> {
         running: &BTreeMap<u64, AbortHandle>,
         is_scheduled: bool,
     ) -> Vec<Arc<Group>> {
-        if self.catalog.view().log_version() < VERIFY_LOG_VERSION {
-            return Vec::new();
-        }
         let led: Vec<_> = groups
             .into_iter()
             .filter(|group| can_verify(group))
@@ -158,19 +150,12 @@ impl<G: Fn() -> Vec<Arc<Group>>> ReplicaVerification<G> {
 /// is this host.
 ///
 /// # Errors
-/// `conflict` if a host of the cluster runs a version that does not know verifications; a verification with a trusted
-/// replica cannot begin.
+/// A verification with a trusted replica cannot begin.
 pub(crate) async fn begin_verification(
     groups: Vec<Arc<Group>>,
-    view: &CatalogView,
     trusted: Option<TrustedReplica>,
     me: NodeId,
 ) -> Result<Vec<ReadChecksum>, Problem> {
-    if view.log_version() < VERIFY_LOG_VERSION {
-        let detail = "a host of the cluster runs a version that cannot verify replicas";
-        let conflict = Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun);
-        return Err(conflict.hint("upgrade all hosts, and remove those that no longer exist"));
-    }
     let mut items = Vec::new();
     if let Some(TrustedReplica { group, node }) = trusted {
         if let Some(group) = groups.iter().find(|running| running.id() == group) {

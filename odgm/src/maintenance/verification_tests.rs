@@ -17,7 +17,6 @@ use rocksdb::WriteBatch;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::replica_verification::VERIFY_LOG_VERSION;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::node::Odgm;
@@ -88,14 +87,11 @@ impl Cluster {
         // A host can be ready before the catalog has placed the partitions.
         let is_complete = |host: &Arc<Odgm>| {
             let view = host.catalog.view();
-            view.log_version() >= VERIFY_LOG_VERSION
-                && view.partitions().count() > 0
-                && view.partitions().count() == host.partitions().len()
+            view.partitions().count() > 0 && view.partitions().count() == host.partitions().len()
         };
-        until(
-            "all hosts know verifications and have their replicas",
-            || cluster.hosts.iter().all(is_complete),
-        )
+        until("all hosts have their replicas", || {
+            cluster.hosts.iter().all(is_complete)
+        })
         .await;
         cluster
     }

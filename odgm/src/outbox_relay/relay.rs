@@ -34,8 +34,6 @@ const DELIVER_MS: u64 = 5_000;
 const TRIM_MAX: usize = 1_024;
 /// Receivers whose leader a partition remembers. Beyond it, the partition forgets the oldest group.
 const LEADERS_MAX: usize = 1_024;
-/// The log version from which on a partition passes over messages that it has lost and the sender has deleted.
-const LOST_MESSAGES_VERSION: u32 = 8;
 /// Pause after the first failed delivery. It doubles with each further failure.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -161,13 +159,12 @@ impl OutboxRelay<'_> {
             let messages = self.read_batch(&numbers)?;
             failpoint("before-deliver");
             let before = accepted;
-            let passes_over = self.context.catalog.view().log_version() >= LOST_MESSAGES_VERSION;
             let deliver = Deliver {
                 from_group: self.partition.group(),
                 to_group: self.to_group,
                 first_number: before + 1,
                 messages,
-                trimmed: if passes_over { trimmed } else { 0 },
+                trimmed,
             };
             let partition = self.partition;
             let to_group = self.to_group;

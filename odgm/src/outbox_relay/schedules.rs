@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{CatalogView, Class, SCHEDULES_VERSION, Schedule};
+use oprc_types::catalog::{CatalogView, Class, Schedule};
 use oprc_types::error::Problem;
 use oprc_types::limits::SCHEDULE_RUNS_WAITING_MAX;
 use oprc_types::schedules::{ScheduleDecision, Timetable, decide};
@@ -29,11 +29,9 @@ pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog
     let mut agenda = ScheduleAgenda::default();
     loop {
         let view = views.borrow_and_update().clone();
-        if view.log_version() >= SCHEDULES_VERSION {
-            agenda.update(&view.classes, |class, schedule| {
-                is_run_by(partition.group(), &view, class, schedule)
-            });
-        }
+        agenda.update(&view.classes, |class, schedule| {
+            is_run_by(partition.group(), &view, class, schedule)
+        });
         loop {
             let pause = run_due(partition, &mut agenda).await;
             tokio::select! {
@@ -163,7 +161,7 @@ async fn run(
         ScheduleDecision::Wait(next_ms) => return Ok(NextDecision::At(next_ms)),
         ScheduleDecision::Run(through_ms) => {
             let mut message = message(class, schedule);
-            partition.bind_to_class(&mut message, class.id);
+            message.class_number = Some(class.id);
             (through_ms, Some(message))
         }
         ScheduleDecision::Skip(through_ms) => (through_ms, None),

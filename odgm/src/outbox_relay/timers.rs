@@ -14,8 +14,6 @@ use crate::partition::handle::Partition;
 use crate::state_machine::messaging::{FireListedTimers, FireTimers, MessageOperation, ReadyKey};
 use crate::storage::{GroupState, bytes_read, read_within};
 
-/// The log version from which on an entry can list the timers to fire.
-const LISTED_TIMERS_VERSION: u32 = 8;
 /// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per second for each team.
 const FULL_ENTRY_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failure.
@@ -70,8 +68,7 @@ pub(crate) async fn fire_timers(partition: &Partition, catalog: &SharedCatalog) 
     let mut has_rounds = false;
     loop {
         // With teams, all timers fire in rounds, which respect their windows. Timers outlast the purge of the last team.
-        has_rounds |=
-            !catalog.teams().is_empty() && catalog.view().log_version() >= LISTED_TIMERS_VERSION;
+        has_rounds |= !catalog.teams().is_empty();
         let pause = match fire_due(partition, catalog, &mut search, has_rounds).await {
             Ok(pause) => pause,
             Err(error) => {

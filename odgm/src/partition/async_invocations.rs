@@ -1,7 +1,5 @@
 //! The asynchronous calls of a partition, from their acceptance to their stored outcome.
 
-use std::sync::atomic::Ordering;
-
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::TeamStorage;
@@ -26,10 +24,6 @@ use crate::storage::sender_accounts::account_of_call;
 
 /// Attempts to settle a call while the class is deployed again and again.
 const ATTEMPTS_MAX: usize = 16;
-/// The log version from which on a stored call names its caller's team.
-const CALL_TEAM_VERSION: u32 = 13;
-/// The log version from which on a stored call says whether it is from an outside caller.
-const OUTSIDE_CALLER_VERSION: u32 = 14;
 
 impl Partition {
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
@@ -40,17 +34,11 @@ impl Partition {
     /// `disk-full`; `overloaded`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn enqueue_invocation(
         &self,
-        mut message: Message,
+        message: Message,
         is_from_team: bool,
         calls_max: u64,
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
-        if is_from_team {
-            // Also here, because during an upgrade the entry does not name the team.
-            let quotas = &self.state().db().teams;
-            quotas.has_team_calls.store(true, Ordering::Relaxed);
-        }
-        adapt_to_log_version(&mut message, self.log.catalog.view().log_version());
         self.check_space_for_call(&message, is_from_team)?;
         let bytes = message.bytes();
         if let Some(team) = self.team_of_call(&message) {
@@ -254,17 +242,6 @@ impl Partition {
     }
 }
 
-/// Removes the team of a call while older replicas exist. They would store the call without it, and so differ from the others.
-fn adapt_to_log_version(message: &mut Message, log_version: u32) {
-    let Some(call) = &mut message.async_invocation else {
-        return;
-    };
-    if log_version < CALL_TEAM_VERSION {
-        call.team = None;
-    }
-    call.is_from_outside &= log_version >= OUTSIDE_CALLER_VERSION;
-}
-
 /// Keeps the last quarter of a team's quota for its own writes. Its code cannot refuse an asynchronous call, or the stored result.
 fn check_room_for_outside_call(storage: &TeamStorage) -> Result<(), Problem> {
     if storage.used_bytes <= storage.quota_bytes / 4 * 3 {
@@ -329,20 +306,15 @@ mod tests {
     }
 
     #[test]
-    fn call_counts_for_the_total_until_all_replicas_store_its_team() {
-        let counts_for_total = |log_version: u32| {
-            let call = AsyncInvocation {
-                team: Some(ClassPatterns::new(ClassPattern::parse("Shop*"))),
-                ..AsyncInvocation::default()
-            };
-            let mut message = Message {
-                async_invocation: Some(call),
-                ..Message::default()
-            };
-            adapt_to_log_version(&mut message, log_version);
-            account_of_call(&message) == unowned_names()
+    fn call_of_a_team_counts_for_the_account_of_the_team() {
+        let call = AsyncInvocation {
+            team: Some(ClassPatterns::new(ClassPattern::parse("Shop*"))),
+            ..AsyncInvocation::default()
         };
-        assert!(counts_for_total(CALL_TEAM_VERSION - 1));
-        assert!(!counts_for_total(CALL_TEAM_VERSION));
+        let message = Message {
+            async_invocation: Some(call),
+            ..Message::default()
+        };
+        assert_ne!(account_of_call(&message), unowned_names());
     }
 }

@@ -22,7 +22,7 @@ use super::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pend
 use super::work_shares::{QueuedWork, TeamPermit, WorkShare};
 use crate::catalog::SharedCatalog;
 use crate::commit::ENTRY_COMMITS_MAX;
-use crate::raft::{Command, Group, LOG_VERSION, ProposalError, Reply};
+use crate::raft::{Command, Group, ProposalError, Reply};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{CommitRecord, SharedEntry, SharedOperation};
 
@@ -56,7 +56,7 @@ pub(super) struct QueuedCommit {
 pub(crate) struct Proposer {
     group: Arc<Group>,
     poison: Poison,
-    /// Says which log versions all hosts read, and which teams the classes have.
+    /// Says which teams the classes have.
     catalog: Arc<SharedCatalog>,
     queue: mpsc::Receiver<QueuedCommit>,
     /// Commits for the next entries.
@@ -213,9 +213,8 @@ impl Proposer {
     }
 
     async fn propose(&self, entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
-        let log_version = self.catalog.view().log_version().min(LOG_VERSION);
         let teams = self.catalog.teams();
-        let mut builder = EntryBuilder::new(self.group.now_ms(), log_version, &teams);
+        let mut builder = EntryBuilder::new(self.group.now_ms(), &teams);
         let mut callers = Vec::with_capacity(entry.len());
         let mut positions = Vec::with_capacity(entry.len());
         let mut shares = Vec::new();

@@ -8,7 +8,6 @@ use oprc_types::wire::FieldWrite;
 
 use super::*;
 use crate::partition::work_shares::TEAM_QUEUED_BYTES_MAX;
-use crate::raft::LOG_VERSION;
 use crate::state_machine::holds::BeginHold;
 use crate::state_machine::messaging::{
     OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send,
@@ -48,7 +47,6 @@ fn commit_counts_with_the_timers_that_it_removes() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
     message_entry(&group, 1, 1_000, |messages| {
-        messages.log_version = LOG_VERSION;
         for name in ["a", "b", "c", "d"] {
             send(messages, 1, &timer(name, HALF)).unwrap();
         }

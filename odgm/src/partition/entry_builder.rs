@@ -8,30 +8,19 @@ use crate::storage::records::{
     SharedCommits,
 };
 
-/// The log version from which on the state has the failures of pending asynchronous calls.
-const RETRY_PROBLEM_VERSION: u32 = 8;
-/// The log version from which on dead letters list the effects of released turns.
-const RELEASED_TURNS_VERSION: u32 = 8;
-/// The log version from which on stored outcomes and held turns are counted by team.
-const TEAM_SHARES_VERSION: u32 = 8;
-/// The log version from which on a queued asynchronous call is marked as cancelled.
-const CANCELLED_MARK_VERSION: u32 = 11;
-
 /// The commits of the next entry.
 pub(super) struct EntryBuilder<'t> {
     commits: SharedCommits,
     now_ms: u64,
-    log_version: u32,
     teams: &'t ClassTeams,
 }
 
 impl<'t> EntryBuilder<'t> {
     /// An entry without commits. [`CommitBatch`] describes the numbers.
-    pub(super) fn new(now_ms: u64, log_version: u32, teams: &'t ClassTeams) -> Self {
+    pub(super) fn new(now_ms: u64, teams: &'t ClassTeams) -> Self {
         Self {
             commits: SharedCommits::default(),
             now_ms,
-            log_version,
             teams,
         }
     }
@@ -57,7 +46,7 @@ impl<'t> EntryBuilder<'t> {
     }
 
     fn add_part(&mut self, partition: u64, mut commit: CommitRecord) -> CommitPosition {
-        self.adapt_to_log_version(&mut commit);
+        commit.set_teams(&|class| self.teams.of(class).map_or(0, Team::number));
         let partitions = &mut self.commits.partitions;
         let known = partitions
             .iter()
@@ -66,7 +55,6 @@ impl<'t> EntryBuilder<'t> {
             let batch = CommitBatch {
                 commits: Vec::new(),
                 now_ms: self.now_ms,
-                log_version: self.log_version,
             };
             partitions.push(PartitionCommits { partition, batch });
             partitions.len() - 1
@@ -78,23 +66,6 @@ impl<'t> EntryBuilder<'t> {
         };
         commits.push(commit);
         position
-    }
-
-    fn adapt_to_log_version(&self, commit: &mut CommitRecord) {
-        if self.log_version < RETRY_PROBLEM_VERSION
-            && let Some(settle) = &mut commit.settle
-        {
-            settle.omit_retry_problem();
-        }
-        if self.log_version < RELEASED_TURNS_VERSION {
-            commit.omit_released_turn();
-        }
-        if self.log_version < CANCELLED_MARK_VERSION {
-            commit.cancels_invocation = false;
-        }
-        if self.log_version >= TEAM_SHARES_VERSION {
-            commit.set_teams(&|class| self.teams.of(class).map_or(0, Team::number));
-        }
     }
 
     /// The indexes of these commits among the replies of the entry, which has one for each commit, batch after batch.
@@ -126,7 +97,7 @@ mod tests {
             ..CommitRecord::default()
         };
         let teams = ClassTeams::default();
-        let mut builder = EntryBuilder::new(0, 9, &teams);
+        let mut builder = EntryBuilder::new(0, &teams);
         let positions = [
             builder.add(7, named("a"), Vec::new()),
             builder.add(3, named("b"), vec![(7, named("b7")), (5, named("b5"))]),

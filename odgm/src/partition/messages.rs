@@ -29,8 +29,6 @@ use crate::storage::{NamedTimer, PageRange, ReadyEntry, ReadyMessage, RecordPage
 
 /// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be larger.
 const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
-/// The log version that has [`Message::class_number`]. An older replica would store the message without it.
-const CLASS_NUMBER_VERSION: u32 = 10;
 
 impl Partition {
     /// Whether the outbox has messages for partitions of other grids.
@@ -54,15 +52,7 @@ impl Partition {
             let catalog = &self.log.catalog;
             catalog.with(|state| state.class_number(&message.class))
         };
-        if let Some(class) = class {
-            self.bind_to_class(message, class);
-        }
-    }
-
-    /// Sets [`Message::class_number`] of a new message, if all hosts can store it.
-    pub fn bind_to_class(&self, message: &mut Message, class: u64) {
-        let is_supported = self.log.catalog.view().log_version() >= CLASS_NUMBER_VERSION;
-        message.class_number = is_supported.then_some(class);
+        message.class_number = class.or(message.class_number);
     }
 
     /// Waits until there may be new messages to run.

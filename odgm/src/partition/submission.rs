@@ -17,7 +17,6 @@ use super::work_shares::QueuedWork;
 use super::write_rates::WriteKind;
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
-use crate::raft::CROSS_PARTITION_VERSION;
 use crate::state_machine::ObjectWrite;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
@@ -140,11 +139,9 @@ impl Partition {
             .await
     }
 
-    /// Whether commits to this partition and to `other` can take effect together: they share a log, and all hosts read such
-    /// entries.
+    /// Whether commits to this partition and to `other` can take effect together: they share a log.
     pub fn can_commit_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.log, &other.log)
-            && self.log.catalog.view().log_version() >= CROSS_PARTITION_VERSION
     }
 
     /// Like [`Self::submit`], together with commits to other objects. All take effect with one log entry, or none does. Each is

@@ -8,7 +8,7 @@ use openraft::EntryPayload;
 use oprc_types::wire::Tag;
 
 use super::entry_applier::EntryApplier;
-use super::log_codec::{LOG_VERSION, log_id};
+use super::log_codec::log_id;
 use super::shared_log_tests::{LOG, checksum, flush, open, split, three_partitions, value};
 use super::types::{Command, RaftEntry, Reply};
 use crate::commit::{Change, CommitOutcome, CommitReply, Rejection};
@@ -48,11 +48,7 @@ fn entry(batches: [Vec<CommitRecord>; 3], together: &[&[(u32, u32)]]) -> SharedC
         .zip(batches)
         .map(|(partition, commits)| PartitionCommits {
             partition,
-            batch: CommitBatch {
-                commits,
-                now_ms: 0,
-                log_version: LOG_VERSION,
-            },
+            batch: CommitBatch { commits, now_ms: 0 },
         });
     let cross_partition = together.iter().map(|parts| CrossPartitionCommit {
         parts: parts

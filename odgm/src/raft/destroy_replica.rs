@@ -12,6 +12,7 @@
 //! After a crash, the next start continues from step 2, before it starts any group. So a log without its
 //! state, or a state without its log, is never taken for a replica.
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message as _;
 
 use super::group_context::GroupContext;
@@ -19,7 +20,7 @@ use super::log_codec;
 use crate::error::OdgmError;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::{FORMAT, LogIdRecord, TombstoneRecord};
+use crate::storage::records::{LogIdRecord, TombstoneRecord};
 use crate::storage::{GroupState, Store};
 
 /// Whether this host stores a replica of the group, and not only its promises.
@@ -107,7 +108,7 @@ async fn write_tombstone(
     state_deleted: bool,
 ) -> Result<(), OdgmError> {
     let tombstone = TombstoneRecord {
-        format: FORMAT,
+        format: CLUSTER_VERSION,
         last,
         state_deleted,
     }

@@ -304,10 +304,9 @@ impl EntryApplier {
         let outcome = catalog.decide(change, numbers(&at).position)?;
         if let Some(record) = outcome.audit_record {
             let usage = &mut self.audit_usage;
-            let by_caller = change.limits_callers();
             let rejection = self
                 .group
-                .append_audit_record(&mut batch, usage, record, by_caller)?;
+                .append_audit_record(&mut batch, usage, record, true)?;
             if let Some(problem) = rejection {
                 self.write(batch, at)?;
                 return Ok(Reply::Catalog(Err(problem)));

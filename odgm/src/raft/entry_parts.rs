@@ -8,9 +8,7 @@ use bytes::Bytes;
 use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 
-use super::rpc_messages::{
-    Append, AppendParts, Body, DISK_FULL, EntryPart, Received, UNKNOWN_REQUEST,
-};
+use super::rpc_messages::{Append, AppendParts, Body, DISK_FULL, EntryPart, Received};
 
 const PART_BYTES: usize = MIB;
 /// Entries up to this size are sent in one message. This includes all entries with several commits.
@@ -43,12 +41,9 @@ pub(super) async fn send<Reply: Future<Output = Result<Body, String>>>(
             data: entry.slice(range.clone()),
             needs_room: append.needs_room(),
         };
-        let received = match exchange(part).await {
-            Ok(Body::Received(received)) => usize::try_from(received.bytes).unwrap_or(usize::MAX),
-            Ok(other) => return Err(format!("unexpected reply {other:?}")),
-            // The follower has an older build.
-            Err(reason) if reason.ends_with(UNKNOWN_REQUEST) => return Ok(Body::Append(append)),
-            Err(reason) => return Err(reason),
+        let received = match exchange(part).await? {
+            Body::Received(received) => usize::try_from(received.bytes).unwrap_or(usize::MAX),
+            other => return Err(format!("unexpected reply {other:?}")),
         };
         if !(range.end..=entry.len()).contains(&received) {
             let Append { first, .. } = append;
@@ -247,13 +242,6 @@ mod tests {
             let exchange = |_| ready(Ok(Body::Received(Received { bytes })));
             assert!(send(append(LARGE_BYTES), exchange).await.is_err());
         }
-    }
-
-    #[tokio::test]
-    async fn older_build_gets_the_whole_entry() {
-        let reason = format!("the request of host 1 is rejected: {UNKNOWN_REQUEST}");
-        let request = send(append(LARGE_BYTES), |_| ready(Err(reason.clone()))).await;
-        assert!(request == Ok(Body::Append(append(LARGE_BYTES))));
     }
 
     #[tokio::test]

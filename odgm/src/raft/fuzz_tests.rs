@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_types::catalog::CLUSTER_VERSION;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message as _;
@@ -35,7 +36,7 @@ fn number() -> impl Strategy<Value = u64> {
 fn vote() -> impl Strategy<Value = VoteRecord> {
     let fields = (number(), number(), any::<bool>());
     fields.prop_map(|(term, node, committed)| VoteRecord {
-        format: 1,
+        format: CLUSTER_VERSION,
         term,
         node,
         committed,

@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message as _;
 
 use super::*;
 use crate::storage::StoredEntry;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::{FORMAT, PurgedRecord};
+use crate::storage::records::PurgedRecord;
 use crate::testing::TestDataDir;
 
 /// A log of entries `first..end`, purged up to `purged`.
@@ -27,7 +28,7 @@ async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u6
     if let Some(index) = purged {
         let last = LogIdRecord { term: 1, index };
         let purged = PurgedRecord {
-            format: FORMAT,
+            format: CLUSTER_VERSION,
             last,
         }
         .encode_to_vec();
@@ -47,7 +48,7 @@ async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u6
 fn state(applied: Option<u64>, from_snapshot: bool) -> AppliedRecord {
     let last_applied = applied.map(|index| LogIdRecord { term: 1, index });
     AppliedRecord {
-        format: FORMAT,
+        format: CLUSTER_VERSION,
         last_applied,
         from_snapshot,
         ..AppliedRecord::default()

@@ -7,12 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use oprc_types::catalog::{ConfigEntry, ConfigValue, EncryptedSecret, Node};
+use oprc_types::catalog::{CLUSTER_VERSION, ConfigEntry, ConfigValue, EncryptedSecret, Node};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, ReplicaChecksum, Tag, Verification};
 
-use super::log_codec::{
-    LOG_VERSION, decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record,
-};
+use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record};
 use super::types::{Command, Membership, RaftEntry};
 use crate::commit::Change;
 use crate::storage::records::{
@@ -28,7 +26,6 @@ fn cross_partition_commit() -> Command {
         batch: CommitBatch {
             commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
             now_ms: 7,
-            log_version: 9,
         },
     };
     let parts = [1, 0]
@@ -62,7 +59,6 @@ pub(super) fn entries() -> Vec<RaftEntry> {
     let node = CatalogCommand::SetNode(Node {
         id: 9,
         zone: "north".into(),
-        log_version: 1,
         ..Node::default()
     });
     let replicas = vec![ReplicaChecksum {
@@ -103,13 +99,11 @@ pub(super) fn entries() -> Vec<RaftEntry> {
         EntryPayload::Normal(Command::Commits(Arc::new(CommitBatch {
             commits,
             now_ms: 7,
-            log_version: 1,
         }))),
         EntryPayload::Normal(Command::Catalog(Arc::new(node.into()))),
         EntryPayload::Normal(Command::Commits(Arc::new(CommitBatch {
             commits: vec![linked],
             now_ms: 7,
-            log_version: 2,
         }))),
         EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {
             result,
@@ -119,16 +113,9 @@ pub(super) fn entries() -> Vec<RaftEntry> {
             result: None,
             trusted: Some(1),
         }))),
-        EntryPayload::Normal(Command::Catalog(Arc::new(CatalogChange {
-            log_version: 7,
-            ..audited.clone()
-        }))),
+        EntryPayload::Normal(Command::Catalog(Arc::new(audited))),
         EntryPayload::Normal(Command::Shared(Arc::new(SharedEntry {
             operation: Some(split),
-        }))),
-        EntryPayload::Normal(Command::Catalog(Arc::new(CatalogChange {
-            log_version: 8,
-            ..audited
         }))),
         EntryPayload::Normal(Command::Indexes(Arc::new(indexes))),
         EntryPayload::Normal(cross_partition_commit()),
@@ -158,7 +145,7 @@ fn entries_round_trip() {
 #[test]
 fn votes_round_trip() {
     let record = VoteRecord {
-        format: 1,
+        format: CLUSTER_VERSION,
         term: 4,
         node: 9,
         committed: true,
@@ -167,53 +154,7 @@ fn votes_round_trip() {
 }
 
 #[test]
-fn entries_that_name_a_newer_log_version_are_rejected() {
-    for log_version in [LOG_VERSION, LOG_VERSION + 1] {
-        let batch = |log_version| CommitBatch {
-            log_version,
-            ..CommitBatch::default()
-        };
-        let commits = |(partition, log_version)| PartitionCommits {
-            partition,
-            batch: batch(log_version),
-        };
-        let partitions = [(4, log_version), (5, 1)].map(commits).into();
-        let shared = SharedEntry {
-            operation: Some(SharedOperation::Commits(SharedCommits {
-                partitions,
-                cross_partition: Vec::new(),
-            })),
-        };
-        let change = CatalogChange::from(CatalogCommand::SetNode(Node::default()));
-        for command in [
-            Command::Commits(Arc::new(batch(log_version))),
-            Command::Shared(Arc::new(shared)),
-            Command::Catalog(Arc::new(CatalogChange {
-                log_version,
-                ..change
-            })),
-        ] {
-            let log_id = log_id(LogIdRecord { term: 7, index: 3 });
-            let entry = RaftEntry {
-                log_id,
-                payload: EntryPayload::Normal(command),
-            };
-            match decode_entry(3, &encode_entry(&entry).bytes.into()) {
-                Ok(decoded) => assert_eq!((decoded, log_version), (entry, LOG_VERSION)),
-                Err(error) => {
-                    let expected = format!("log version {}; this build supports", LOG_VERSION + 1);
-                    assert!(
-                        log_version > LOG_VERSION && error.to_string().contains(&expected),
-                        "{error}"
-                    );
-                }
-            }
-        }
-    }
-}
-
-#[test]
-fn newer_format_unknown_kind_and_damage_are_rejected() {
+fn other_version_unknown_kind_and_damage_are_rejected() {
     for entry in entries() {
         let bytes = encode_entry(&entry).bytes;
         let with = |at: usize, byte: u8| {
@@ -221,7 +162,13 @@ fn newer_format_unknown_kind_and_damage_are_rejected() {
             changed[at] = byte;
             decode_entry(3, &changed.into()).unwrap_err().to_string()
         };
-        assert!(with(0, 2).contains("format version 2"), "{}", with(0, 2));
+        for version in [1, CLUSTER_VERSION as u8 + 1] {
+            let error = with(0, version);
+            assert!(
+                error.contains(&format!("has cluster version {version},")),
+                "{error}"
+            );
+        }
         assert!(with(1, 200).contains("kind 200"), "{}", with(1, 200));
         assert!(decode_entry(3, &bytes[..9].to_vec().into()).is_err());
     }
@@ -241,28 +188,6 @@ fn unknown_catalog_command_is_rejected() {
             .to_string()
             .contains("unknown")
     );
-}
-
-/// A build that does not know linked commits would apply the first one alone.
-#[test]
-fn linked_commits_have_an_entry_kind_of_their_own() {
-    let kinds: Vec<u8> = entries()
-        .iter()
-        .map(|entry| encode_entry(entry).bytes[1])
-        .collect();
-    assert_eq!((kinds[2], kinds[4]), (9, 10));
-    assert_eq!((kinds[8], kinds[11]), (13, 17));
-}
-
-/// A build that does not know the audit log would apply the command without its record. One that does not know the limits
-/// for callers would delete other records.
-#[test]
-fn audited_commands_have_entry_kinds_of_their_own() {
-    let kinds: Vec<u8> = entries()
-        .iter()
-        .map(|entry| encode_entry(entry).bytes[1])
-        .collect();
-    assert_eq!((kinds[3], kinds[7], kinds[9]), (3, 12, 14));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message as _;
 
 use super::group_log::GroupLog;
@@ -15,7 +16,7 @@ use crate::error::OdgmError;
 use crate::storage::LogDb;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{LogOp, LogWriter};
-use crate::storage::records::{AppliedRecord, FORMAT, LogIdRecord, PurgedRecord};
+use crate::storage::records::{AppliedRecord, LogIdRecord, PurgedRecord};
 
 /// One group's log, as openraft uses it.
 pub(super) struct LogStore(Arc<GroupLog>);
@@ -163,7 +164,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             memory.sizes.purge(upto.index);
         }
         let purged = PurgedRecord {
-            format: FORMAT,
+            format: CLUSTER_VERSION,
             last: log_codec::log_id_record(&upto),
         }
         .encode_to_vec();

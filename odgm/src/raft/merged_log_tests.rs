@@ -50,11 +50,7 @@ fn put(object: &str) -> Command {
         Change::Merge,
         &[("x", Some("own"))],
     )];
-    Command::Commits(Arc::new(CommitBatch {
-        commits,
-        now_ms: 0,
-        log_version: 1,
-    }))
+    Command::Commits(Arc::new(CommitBatch { commits, now_ms: 0 }))
 }
 
 /// The log of [`OWN`], with the object `a`. Its last entry is the first one.

@@ -81,8 +81,6 @@ pub(crate) use self::group::Group;
 pub(crate) use self::group_context::GroupContext;
 pub use self::hibernation::AwakeGuard;
 pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch};
-pub(crate) use self::log_codec::CROSS_PARTITION_VERSION;
-pub use self::log_codec::{LOG_VERSION, supported_log_version};
 pub(crate) use self::membership::{Members, MembershipError};
 pub use self::replayed_logs::ReplayedLogs;
 pub(crate) use self::replica_verifier::{BegunVerification, ChecksumState};

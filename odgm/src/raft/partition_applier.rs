@@ -149,10 +149,9 @@ impl PartitionApplier {
         purge_schedules(&mut messages, purge.class)?;
         for object in &purge.held {
             send_parked_timers(&mut messages, purge.class, object)?;
-            if purge.settles_messages
-                && let Some(message) = state
-                    .hold_header(purge.class, object)
-                    .and_then(|held| held.message)
+            if let Some(message) = state
+                .hold_header(purge.class, object)
+                .and_then(|held| held.message)
             {
                 settle_purged(&mut messages, message)?;
             }
@@ -199,14 +198,8 @@ pub(super) fn begin_commits<'s, 'a>(
     commits: &'a CommitBatch,
     at: &LogId,
 ) -> Result<PartitionBatch<'s, 'a, GroupState>, OdgmError> {
-    let mut messages = begin_messages(state, at, commits.now_ms);
-    let applier = BatchApplier::new(
-        state,
-        &mut messages,
-        commits,
-        at.leader_id.term,
-        numbers(at).position,
-    )?;
+    let messages = begin_messages(state, at, commits.now_ms);
+    let applier = BatchApplier::new(state, commits, at.leader_id.term, numbers(at).position)?;
     Ok(PartitionBatch { applier, messages })
 }
 

@@ -96,7 +96,6 @@ impl Host {
         Command::Commits(Arc::new(CommitBatch {
             commits: vec![commit],
             now_ms: 0,
-            log_version: 1,
         }))
     }
 

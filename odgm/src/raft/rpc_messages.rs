@@ -13,7 +13,7 @@ const TERM_END: u64 = 1 << 62;
 /// Why a replica rejects data. The other replicas go on without this one, and it catches up later.
 pub(super) const DISK_FULL: &str = "the disk of this host is full";
 
-/// Why a host rejects a request that its build does not know. Newer builds compare the text, so it never changes.
+/// Why a host rejects a request that its build does not know.
 pub(super) const UNKNOWN_REQUEST: &str = "this host does not know this kind of request";
 
 /// One request or reply.
@@ -27,7 +27,6 @@ pub(super) struct GroupMessage {
     /// The number of the request, which its reply repeats; 0 if no reply is expected.
     #[prost(uint64, tag = "3")]
     pub(super) number: u64,
-    /// Absent for a build from before this field.
     #[prost(message, optional, tag = "4")]
     pub(super) writes: Option<WriteReport>,
     /// `None` if this build does not know it. Then the request is rejected, and its sender considers this
@@ -79,7 +78,6 @@ pub(super) enum Body {
     Alive(Heartbeat),
     #[prost(message, tag = "17")]
     Part(EntryPart),
-    /// Not a field of [`Append`], because an older build would take it for a heartbeat, and acknowledge it.
     #[prost(message, tag = "18")]
     AppendParts(AppendParts),
     #[prost(message, tag = "20")]

@@ -73,11 +73,7 @@ pub(super) fn create(
         )];
         PartitionCommits {
             partition: *partition,
-            batch: CommitBatch {
-                commits,
-                now_ms: 0,
-                log_version: 1,
-            },
+            batch: CommitBatch { commits, now_ms: 0 },
         }
     };
     let partitions = partitions.iter().map(commits).collect();

@@ -29,11 +29,7 @@ fn open(dir: &TestDataDir, group: u64) -> EntryApplier {
 }
 
 async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<CommitRecord>) {
-    let command = Command::Commits(Arc::new(CommitBatch {
-        commits,
-        now_ms: 0,
-        log_version: 1,
-    }));
+    let command = Command::Commits(Arc::new(CommitBatch { commits, now_ms: 0 }));
     let entry = RaftEntry {
         log_id: log_id(LogIdRecord { term: 1, index }),
         payload: EntryPayload::Normal(command),

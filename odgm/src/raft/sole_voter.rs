@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
+use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message as _;
 
 use super::group_context::GroupContext;
@@ -21,7 +22,7 @@ use super::types::{Command, Membership, RaftEntry};
 use crate::error::OdgmError;
 use crate::state_machine::term_after_recovery;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::{CatalogChange, FORMAT, LogIdRecord, PurgedRecord, VoteRecord};
+use crate::storage::records::{CatalogChange, LogIdRecord, PurgedRecord, VoteRecord};
 use crate::storage::{GroupState, Store};
 
 /// Returns the groups whose replica on this host has entries.
@@ -98,7 +99,7 @@ pub(crate) async fn become_sole_voter(
         // The state is an installed snapshot. Entries before its end would leave a gap in the log.
         let first = store.log.first_index(group)?.unwrap_or(last.index + 1);
         let purged = PurgedRecord {
-            format: FORMAT,
+            format: CLUSTER_VERSION,
             last: log_codec::log_id_record(&last),
         }
         .encode_to_vec();
@@ -118,7 +119,7 @@ pub(crate) async fn become_sole_voter(
             .max(last.leader_id.term),
     );
     let vote = VoteRecord {
-        format: FORMAT,
+        format: CLUSTER_VERSION,
         term,
         node,
         committed: false,

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::NodeId;
 use prost::Message as _;
 
 use crate::error::OdgmError;
 use crate::storage::log_writer::{LogOp, LogWriter};
-use crate::storage::records::{FORMAT, VoteRecord};
+use crate::storage::records::VoteRecord;
 use crate::storage::{GroupState, LogDb};
 
 /// Makes a new log ready to start on the host `node`. Returns `false` if the log is not new.
@@ -41,7 +42,7 @@ pub(super) async fn prepare(
         return Ok(false); // A leader has sent a snapshot, or this host had a replica before.
     }
     let vote = VoteRecord {
-        format: FORMAT,
+        format: CLUSTER_VERSION,
         term: last.term,
         node: node.0,
         committed: false,

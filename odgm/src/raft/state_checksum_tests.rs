@@ -192,7 +192,6 @@ async fn replicas_with_different_histories_have_the_same_checksum() {
         log.push(CommitBatch {
             commits,
             now_ms: 1_000 * index,
-            log_version: 1,
         });
         steady.apply(index, &log[index as usize - 1]).await;
         match rng.random_range(0..12) {
@@ -245,7 +244,6 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             &CommitBatch {
                 commits: vec![kept, deleted],
                 now_ms: 1,
-                log_version: 1,
             },
         )
         .await;
@@ -257,7 +255,6 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             &CommitBatch {
                 commits: vec![delete],
                 now_ms: 2,
-                log_version: 1,
             },
         )
         .await;

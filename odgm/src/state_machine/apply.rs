@@ -34,24 +34,15 @@ use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
-/// What the fences need to know of the log entry of a commit.
-#[derive(Clone, Copy)]
-pub(super) struct EntryHeader {
-    /// The term in which the entry was appended.
-    pub(super) term: u64,
-    /// See [`crate::storage::records::CommitBatch::log_version`].
-    pub(super) log_version: u32,
-}
-
 /// Checks the fences of a commit and its linked ones. `has_outcome_room` says whether its outcome can be stored.
 pub(super) fn check_commit(
     state: &(impl CommittedState + HeldTurns),
     messages: &MessageTransaction<'_>,
     commit: &CommitRecord,
     has_outcome_room: bool,
-    entry: EntryHeader,
+    term: u64,
 ) -> Result<Fences, OdgmError> {
-    let target = match check_fences(state, messages, commit, entry)? {
+    let target = match check_fences(state, messages, commit, term)? {
         Fences::Passed(_) if !has_outcome_room => {
             return Ok(Fences::Stopped(CommitReply::Rejected(
                 Rejection::TooManyOutcomes,
@@ -61,7 +52,7 @@ pub(super) fn check_commit(
         stopped @ Fences::Stopped(_) => return Ok(stopped),
     };
     for linked in &commit.linked {
-        if let stopped @ Fences::Stopped(_) = check_fences(state, messages, linked, entry)? {
+        if let stopped @ Fences::Stopped(_) = check_fences(state, messages, linked, term)? {
             return Ok(stopped);
         }
     }
@@ -140,7 +131,7 @@ fn check_fences(
     state: &(impl CommittedState + HeldTurns),
     messages: &MessageTransaction<'_>,
     commit: &CommitRecord,
-    entry: EntryHeader,
+    term: u64,
 ) -> Result<Fences, OdgmError> {
     let begins_hold = matches!(commit.hold, Some(HoldChange::Begin(_)));
     if (commit.outcome.is_some() || begins_hold)
@@ -151,12 +142,10 @@ fn check_fences(
     }
     let change = change_of(commit)?;
     let rejected = |rejection| Ok(Fences::Stopped(CommitReply::Rejected(rejection)));
-    if commit.term != entry.term {
-        return rejected(Rejection::Term {
-            current: entry.term,
-        });
+    if commit.term != term {
+        return rejected(Rejection::Term { current: term });
     }
-    if let Some(rejection) = check_hold(state, commit, entry.log_version) {
+    if let Some(rejection) = check_hold(state, commit) {
         return rejected(rejection);
     }
     if let Some(key) = message_of(commit)

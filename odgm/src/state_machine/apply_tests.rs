@@ -7,9 +7,9 @@ use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::apply::{EntryHeader, Fences, apply_to, check_commit};
+use super::apply::{Fences, apply_to, check_commit};
 use super::batch_applier::apply_batch;
-use super::events::old_values_bytes_max;
+use super::events::OLD_VALUES_BYTES_MAX;
 use super::holds::{BeginHold, HoldChange, NewInputs};
 use super::messaging::MessageTransaction;
 use super::state_write::StateWrite;
@@ -342,13 +342,12 @@ proptest! {
         let mut whole = Model::default();
         let replies = whole.apply(&commits, 0);
         let mut single = Model::default();
-        let entry = EntryHeader { term: 1, log_version: 0 };
         for (position, commit) in (0..).zip(&commits) {
             let before = single.clone();
             let mut messages = MessageTransaction::new(&NoMessages, 1, position, 0);
             let mut writes = Vec::new();
             let mut old_values_bytes = usize::MAX;
-            let reply = match check_commit(&before, &messages, commit, true, entry).unwrap() {
+            let reply = match check_commit(&before, &messages, commit, true, 1).unwrap() {
                 Fences::Passed(target) => {
                     let after = apply_to(&before, &mut messages, commit, target, &mut old_values_bytes, position, &mut writes);
                     CommitReply::Committed(after.unwrap().map(|head| head.tag))
@@ -385,15 +384,11 @@ proptest! {
 
 #[test]
 fn events_stop_listing_fields_at_the_limit_of_old_values() {
-    let half = "v".repeat(old_values_bytes_max(8) / 2);
+    let half = "v".repeat(OLD_VALUES_BYTES_MAX / 2);
     assert_eq!(half.len(), 16 * MIB, "part of the log's meaning");
     let mut model = Model::default();
-    let entry = |model: &Model, log_version, commits| {
-        let batch = CommitBatch {
-            commits,
-            now_ms: 0,
-            log_version,
-        };
+    let entry = |model: &Model, commits| {
+        let batch = CommitBatch { commits, now_ms: 0 };
         let mut messages = MessageTransaction::new(&NoMessages, 1, 1, 0);
         let (writes, replies) = apply_batch(model, &mut messages, &batch, 1, 1).unwrap();
         let unlisted = writes.iter().filter_map(|write| match write {
@@ -445,8 +440,7 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
             ..change("a")
         }]
     };
-    assert_eq!(entry(&model, 8, linked("c")), [0, 0]);
-    assert_eq!(entry(&model, 8, linked("b")), [0, 1]);
-    assert_eq!(entry(&model, 7, linked("b")), [0, 0]);
-    assert_eq!(entry(&model, 8, vec![change("a"), change("b")]), [0, 0]);
+    assert_eq!(entry(&model, linked("c")), [0, 0]);
+    assert_eq!(entry(&model, linked("b")), [0, 1]);
+    assert_eq!(entry(&model, vec![change("a"), change("b")]), [0, 0]);
 }

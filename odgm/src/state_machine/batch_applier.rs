@@ -1,9 +1,9 @@
 //! Applies the commits that one log entry has for one partition, in order. Each of them sees the writes of the earlier ones.
 
-use super::apply::{EntryHeader, Fences, Target, apply_to, check_commit, target};
+use super::apply::{Fences, Target, apply_to, check_commit, target};
 use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
-use super::events::old_values_bytes_max;
+use super::events::OLD_VALUES_BYTES_MAX;
 use super::holds::HeldTurns;
 use super::messaging::MessageTransaction;
 use super::outcome_retention::{OutcomeRetention, RetainedOutcomes};
@@ -25,13 +25,13 @@ pub(crate) fn apply_batch<'a>(
     term: u64,
     index: u64,
 ) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
-    BatchApplier::new(committed, messages, batch, term, index)?.finish(messages)
+    BatchApplier::new(committed, batch, term, index)?.finish(messages)
 }
 
 /// A batch whose first commits are applied. All methods fail like [`apply_batch`].
 pub(crate) struct BatchApplier<'s, 'a, S> {
     batch: &'a CommitBatch,
-    entry: EntryHeader,
+    term: u64,
     state: EntryState<'s, 'a, S>,
     retention: OutcomeRetention<'s, S>,
     writes: Vec<StateWrite<'a>>,
@@ -47,16 +47,13 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
     /// Begins the batch of the entry with this term and log position.
     pub(crate) fn new(
         committed: &'s S,
-        messages: &mut MessageTransaction<'_>,
         batch: &'a CommitBatch,
         term: u64,
         index: u64,
     ) -> Result<Self, OdgmError> {
-        let log_version = batch.log_version;
-        messages.log_version = log_version;
         Ok(Self {
             batch,
-            entry: EntryHeader { term, log_version },
+            term,
             state: EntryState::new(committed),
             retention: OutcomeRetention::new(committed, batch)?,
             writes: Vec::with_capacity(batch.commits.len() * 5 + 1),
@@ -73,7 +70,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
     ) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
         let commits = self.batch.commits.len();
         self.apply_before(messages, commits)?;
-        self.writes.extend(self.retention.finish(commits)?);
+        self.writes.extend(self.retention.finish());
         Ok((self.writes, self.replies))
     }
 
@@ -86,18 +83,13 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
         for nth in self.replies.len()..end {
             match self.check(messages, nth)? {
                 Fences::Passed(passed) => {
-                    let mut old_values_bytes = self.old_values_bytes_max();
+                    let mut old_values_bytes = OLD_VALUES_BYTES_MAX;
                     self.apply(messages, nth, passed, &mut old_values_bytes)?;
                 }
                 Fences::Stopped(reply) => self.skip(nth, reply)?,
             }
         }
         Ok(())
-    }
-
-    /// Size of the old values that the events of one commit may read.
-    pub(super) fn old_values_bytes_max(&self) -> usize {
-        old_values_bytes_max(self.entry.log_version)
     }
 
     /// Checks the fences of the next commit, whose index is `nth`. [`Self::apply`] or [`Self::skip`] must follow.
@@ -109,7 +101,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
         let commit = self.next_commit(nth)?;
         self.show_writes();
         let has_outcome_room = self.retention.has_room(commit)?;
-        check_commit(&self.state, messages, commit, has_outcome_room, self.entry)
+        check_commit(&self.state, messages, commit, has_outcome_room, self.term)
     }
 
     /// Applies the next commit and its linked ones. They have passed the fences.

@@ -7,6 +7,7 @@
 use super::apply::Fences;
 use super::batch_applier::BatchApplier;
 use super::committed_state::CommittedState;
+use super::events::OLD_VALUES_BYTES_MAX;
 use super::holds::HeldTurns;
 use super::messaging::MessageTransaction;
 use super::outcome_retention::RetainedOutcomes;
@@ -56,11 +57,15 @@ pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + HeldT
         return Ok(false);
     }
     // One limit for all parts, so that the entry costs no more than with a single partition.
-    let mut old_values_bytes = None;
+    let mut old_values_bytes = OLD_VALUES_BYTES_MAX;
     for (part, target) in commit.parts.iter().zip(targets) {
         if let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? {
-            let bytes = old_values_bytes.get_or_insert_with(|| applier.old_values_bytes_max());
-            applier.apply(messages, part.commit as usize, target, bytes)?;
+            applier.apply(
+                messages,
+                part.commit as usize,
+                target,
+                &mut old_values_bytes,
+            )?;
         }
     }
     Ok(true)

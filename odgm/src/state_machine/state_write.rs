@@ -66,8 +66,8 @@ pub(crate) enum StateWrite<'a> {
         place: ResultPlace,
         /// The object's version after the call.
         tag: Option<Tag>,
-        /// The time for listings. `None` in entries of older log versions, whose replicas must all store the same.
-        stored_ms: Option<u64>,
+        /// The time for listings.
+        stored_ms: u64,
         expiry: Expiry,
     },
     /// Deletes an outcome with its result and its expiry.

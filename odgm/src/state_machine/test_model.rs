@@ -259,7 +259,6 @@ impl Model {
             &CommitBatch {
                 commits: commits.to_vec(),
                 now_ms,
-                ..CommitBatch::default()
             },
             index,
         )

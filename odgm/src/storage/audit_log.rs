@@ -29,7 +29,7 @@ const RECORD: &str = "a record of the audit log";
 
 /// Whether a log with this number and size of records must delete one.
 ///
-/// The limits decide what replicas store, so a change of them needs a new log version.
+/// The limits decide what replicas store, so a change of them needs a new cluster version.
 fn is_too_large(records: u64, bytes: u64) -> bool {
     records > AUDIT_RECORDS_MAX || (records > 1 && bytes > AUDIT_LOG_BYTES_MAX)
 }

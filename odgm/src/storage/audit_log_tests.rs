@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use oprc_types::catalog::CLUSTER_VERSION;
+
 use super::*;
 use crate::storage::records::AppliedRecord;
 use crate::testing::TestDataDir;
@@ -42,7 +44,7 @@ impl TestLog {
             .write(
                 batch,
                 &AppliedRecord {
-                    format: 1,
+                    format: CLUSTER_VERSION,
                     ..AppliedRecord::default()
                 },
             )

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::wire::Tag;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -216,7 +217,7 @@ fn objects_of_a_replaced_state_are_not_found() {
         .activate(
             to,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )
@@ -248,7 +249,7 @@ fn objects_of_a_purged_class_are_not_found() {
         .write(
             batch,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )

@@ -31,8 +31,8 @@ pub struct RecordPage<T> {
 pub struct ListedOutcome {
     /// The outcome, as it remains after a large result is dropped.
     pub stored: StoredOutcome,
-    /// When it was stored, by the partition's clock. `None` if an entry of an older log version stored it.
-    pub stored_ms: Option<u64>,
+    /// When it was stored, by the partition's clock.
+    pub stored_ms: u64,
 }
 
 /// How many of the first items have up to `bytes_max` together. The first one counts even if it is larger.

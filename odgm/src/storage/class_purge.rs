@@ -64,7 +64,8 @@ impl GroupState {
         let class = purge.class;
         let key = space.class_revision(class);
         let before: ClassRevisionRecord = get(&self.db, &key, CLASS_REVISION)?.unwrap_or_default();
-        if before.purge() == PurgeState::None || purge.repeats_deletion {
+        // The last entry deletes all objects once more, because a held turn may have ended since the first.
+        if before.purge() == PurgeState::None || purge.is_last {
             for prefix in [
                 space.class_prefix(class),
                 space.class_orphans_prefix(class),

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::wire::Tag;
 
 use super::*;
@@ -27,7 +28,7 @@ fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
         .write(
             batch,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 last_applied,
                 ..AppliedRecord::default()
             },
@@ -130,7 +131,6 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         4,
         &PurgeClass {
             is_last: true,
-            repeats_deletion: true,
             ..step
         },
     );
@@ -223,7 +223,6 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
         applied(&group, class, create(class, "a"));
     }
     message_entry(&group, 3, 1_000, |messages| {
-        messages.log_version = crate::raft::LOG_VERSION;
         send(messages, 2, &OutgoingMessage::expiry("C", "a", 1, 9_000)).unwrap();
     });
     let counted = || [1, 2, 3].map(|class| group.has_counted_records(class).unwrap());
@@ -279,7 +278,6 @@ fn held_turns_of_one_entry_have_a_limited_size_with_their_timers() {
     let count = |bytes| group.held_objects(1, 9, bytes).unwrap().len();
     assert_eq!([300, 299, 1].map(count), [3, 2, 1]);
     message_entry(&group, 4, 1_000, |messages| {
-        messages.log_version = crate::raft::LOG_VERSION;
         send(messages, 1, &OutgoingMessage::expiry("C", "c", 1, 9_000)).unwrap();
     });
     assert_eq!(count(300), 2);

@@ -1,8 +1,8 @@
-//! The data directory: its lock, format version, node id and cluster, and the check that none of its parts is
+//! The data directory: its lock, cluster version, node id and cluster, and the check that none of its parts is
 //! missing.
 //!
-//! Files: `lock`, `format`, `node-id`, `cluster`, `enlisted` (the founder that this host is pledged to),
-//! `starts` (their number), `log-version` ([`StoredLogVersion`]), and the directories `log` and `state`. `restoring` exists while
+//! Files: `lock`, `format` (the cluster version), `node-id`, `cluster`, `enlisted` (the founder that this host is pledged to),
+//! `starts` (their number), and the directories `log` and `state`. `restoring` exists while
 //! a backup is restored, and `start-writes` while a start is unconfirmed or refused ([`DataDir::pin_writes`]).
 
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -12,10 +12,9 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use oprc_types::catalog::HostStart;
+use oprc_types::catalog::{CLUSTER_VERSION, HostStart};
 use oprc_types::id::NodeId;
 
-use super::records::FORMAT;
 use crate::error::OdgmError;
 
 /// The directories of the two databases.
@@ -26,7 +25,6 @@ const PLEDGE: &str = "enlisted";
 const NODE_ID: &str = "node-id";
 const STARTS: &str = "starts";
 const START_WRITES: &str = "start-writes";
-const LOG_VERSION: &str = "log-version";
 pub(super) const RESTORING: &str = "restoring";
 pub(super) const LOCK: &str = "lock";
 /// The end of the names of files that are being written.
@@ -81,48 +79,19 @@ pub(crate) struct FounderPledge {
     pub(crate) attempt: u64,
 }
 
-/// The newest version of log entries that the logs of a data directory can have.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StoredLogVersion {
-    pub(crate) version: u32,
-    /// The release of oprc that has stored the version, such as `0.1.0`. It reads these entries.
-    pub(crate) release: String,
-}
-
-impl StoredLogVersion {
-    /// Reads the version without locking the directory; `None` if the directory has none yet.
-    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, OdgmError> {
-        let path = dir.join(LOG_VERSION);
-        let Some(text) = read(&path)? else {
-            return Ok(None);
-        };
-        let (version, release) = text.trim().split_once(' ').unwrap_or_default();
-        match version.parse() {
-            Ok(version) => Ok(Some(Self {
-                version,
-                release: release.to_owned(),
-            })),
-            Err(_) => Err(OdgmError::corrupt(
-                path.display().to_string(),
-                "not a log version and a release",
-            )),
-        }
-    }
-}
-
 impl DataDir {
     /// Locks the directory, and checks its format and that its databases are there. Creates it if it does not
     /// exist.
     ///
     /// # Errors
-    /// It cannot be written, another process uses it, it has a newer format, a database is missing, or a restore was
+    /// It cannot be written, another process uses it, it has another cluster version, a database is missing, or a restore was
     /// interrupted.
     pub(crate) fn open(path: &Path) -> Result<Self, OdgmError> {
         create_with_parents(path).map_err(OdgmError::io("create", path))?;
         let lock = lock(path)?;
         warn_if_accessible(path)?;
         if stored_format(path)?.is_none() {
-            write_durably(path, "format", &FORMAT.to_string())?;
+            write_durably(path, "format", &CLUSTER_VERSION.to_string())?;
         }
         if path.join(RESTORING).exists() {
             return Err(OdgmError::InterruptedRestore {
@@ -177,15 +146,6 @@ impl DataDir {
             );
         }
         remove_durably(&self.path, PLEDGE)
-    }
-
-    /// Stores durably which entries the logs can have from now on.
-    pub(crate) fn store_log_version(&self, stored: &StoredLogVersion) -> Result<(), OdgmError> {
-        write_durably(
-            &self.path,
-            LOG_VERSION,
-            &format!("{} {}", stored.version, stored.release),
-        )
     }
 
     /// Marks the directory as incomplete, so that it cannot be opened, until [`Self::end_restore`].
@@ -301,8 +261,7 @@ fn create_with_parents(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Logs a warning if other users of the machine can access the directory. An operator or an older version of oprc may have
-/// created it.
+/// Logs a warning if other users of the machine can access the directory. An operator may have created it.
 fn warn_if_accessible(path: &Path) -> Result<(), OdgmError> {
     let mode = fs::metadata(path)
         .map_err(OdgmError::io("read the metadata of", path))?
@@ -355,7 +314,7 @@ fn lock(dir: &Path) -> Result<DirLock, OdgmError> {
     }
 }
 
-/// The format version of a directory; `None` if it is new.
+/// The cluster version of a directory; `None` if it is new.
 ///
 /// # Errors
 /// This build does not support the version.
@@ -368,11 +327,11 @@ pub(super) fn stored_format(dir: &Path) -> Result<Option<u32>, OdgmError> {
         .trim()
         .parse::<u32>()
         .map_err(|error| OdgmError::corrupt(path.display().to_string(), error))?;
-    if found > FORMAT {
+    if found != CLUSTER_VERSION {
         return Err(OdgmError::Format {
             path: dir.to_owned(),
             found,
-            supported: FORMAT,
+            supported: CLUSTER_VERSION,
         });
     }
     Ok(Some(found))

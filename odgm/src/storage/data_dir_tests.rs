@@ -147,22 +147,17 @@ fn other_users_cannot_access_a_new_directory() {
 }
 
 #[test]
-fn newer_format_is_rejected() {
+fn other_cluster_version_is_rejected() {
     let temp = tempfile::tempdir().unwrap();
     drop(DataDir::open(temp.path()).unwrap());
-    fs::write(temp.path().join("format"), "2\n").unwrap();
-    let error = DataDir::open(temp.path()).err().unwrap();
-    assert!(
-        matches!(
-            error,
-            OdgmError::Format {
-                found: 2,
-                supported: 1,
-                ..
-            }
-        ),
-        "{error}"
-    );
+    for version in [1, CLUSTER_VERSION + 1] {
+        fs::write(temp.path().join("format"), version.to_string()).unwrap();
+        let error = DataDir::open(temp.path()).err().unwrap();
+        assert!(
+            matches!(error, OdgmError::Format { found, .. } if found == version),
+            "{error}"
+        );
+    }
 }
 
 #[test]
@@ -219,7 +214,6 @@ mod fuzz_tests {
         fn damaged_file_is_rejected_or_read(text in text()) {
             let temp = tempfile::tempdir().unwrap();
             let write = |name: &str, text: &str| fs::write(temp.path().join(name), text).unwrap();
-            write("format", "1");
             let dir = DataDir::open(temp.path()).unwrap();
             for name in [CLUSTER, PLEDGE, STARTS] {
                 write(name, &text);
@@ -228,8 +222,6 @@ mod fuzz_tests {
             let next = text.trim().parse::<u64>().ok().and_then(|starts| starts.checked_add(1));
             prop_assert_eq!(dir.count_start().ok().map(|start| start.number), next);
             drop(dir);
-            write(LOG_VERSION, &text);
-            let _ = StoredLogVersion::read(temp.path());
             for name in [NODE_ID, "format"] {
                 write(name, &text);
                 let _ = DataDir::open(temp.path());

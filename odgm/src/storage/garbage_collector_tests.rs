@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{Class, ClassSettings};
+use oprc_types::catalog::{CLUSTER_VERSION, Class, ClassSettings};
 use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 
@@ -193,7 +193,7 @@ fn state_that_a_snapshot_has_replaced_is_deleted() {
         .activate(
             current,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use parking_lot::Mutex;
 use prost::Message;
 use rocksdb::WriteBatch;
@@ -21,7 +22,7 @@ use super::hold_index::HoldIndex;
 use super::key_encoding::prefix_end;
 use super::key_layout::KeySpace;
 use super::message_notify::MessageNotify;
-use super::records::{AppliedRecord, FORMAT, GenerationRecord, LogPartitions, NumberRecord};
+use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecord};
 use super::state_db::{StateDb, scan_through, total_order};
 use super::state_key::StateKey;
 use super::unpurged_classes::UnpurgedClasses;
@@ -334,14 +335,14 @@ const APPLIED_STATE: &str = "the last applied entry of a group";
 
 fn checked(applied: Option<AppliedRecord>) -> Result<AppliedRecord, OdgmError> {
     let applied = applied.unwrap_or(AppliedRecord {
-        format: FORMAT,
+        format: CLUSTER_VERSION,
         ..AppliedRecord::default()
     });
     match applied.format {
-        1..=FORMAT => Ok(applied),
+        CLUSTER_VERSION => Ok(applied),
         other => Err(OdgmError::corrupt(
             APPLIED_STATE,
-            format!("format version {other}"),
+            format!("unknown cluster version {other}"),
         )),
     }
 }

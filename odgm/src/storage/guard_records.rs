@@ -18,8 +18,6 @@ use oprc_types::limits::KIB;
 use prost::encoding::decode_varint;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, Error, ReadOptions, Snapshot, WriteBatch};
 
-/// The log version from which on builds hide guard records. Older ones must not open a database that has some.
-pub(crate) const GUARD_RECORDS_VERSION: u32 = 10;
 /// Larger values get guard records.
 pub(super) const UNGUARDED_BYTES_MAX: usize = 16 * KIB;
 /// The end of the key of each guard record. No other key ends like this: UTF-8 has no such byte, and the numbers at the end of a

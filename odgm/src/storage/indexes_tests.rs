@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
-use oprc_types::catalog::Index;
+use oprc_types::catalog::{CLUSTER_VERSION, Index};
 use oprc_types::indexes::parse_condition;
 use oprc_types::limits::{
     COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
@@ -43,7 +43,7 @@ fn write(group: &GroupState, index: u64, batch: WriteBatch) {
         .write(
             batch,
             &AppliedRecord {
-                format: 1,
+                format: CLUSTER_VERSION,
                 last_applied,
                 ..AppliedRecord::default()
             },

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use rocksdb::{
     DB, Direction, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions,
 };
 
 use super::data_dir::DirLock;
 use super::log_keys::{self, LOG_INDEX_END, LogKey};
-use super::records::{FORMAT, PurgedRecord, TombstoneRecord, VoteRecord};
+use super::records::{PurgedRecord, TombstoneRecord, VoteRecord};
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use crate::error::{OdgmError, RECOVERY};
 
@@ -165,8 +166,11 @@ impl LogDb {
         };
         let record = R::decode(&*bytes).map_err(|error| OdgmError::corrupt(what, error))?;
         match format(&record) {
-            1..=FORMAT => Ok(Some(record)),
-            other => Err(OdgmError::corrupt(what, format!("format version {other}"))),
+            CLUSTER_VERSION => Ok(Some(record)),
+            other => Err(OdgmError::corrupt(
+                what,
+                format!("unknown cluster version {other}"),
+            )),
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
@@ -12,8 +13,8 @@ use super::group_state::{FIRST_GENERATION, GroupState, get};
 use super::key_layout::KeySpace;
 use super::partition_states::put_generation;
 use super::records::{
-    AppliedRecord, ClosedLog, FORMAT, GenerationRecord, LogIdRecord, LogPartitions,
-    MembershipRecord, MergePlan, NumberRecord, VoterSet,
+    AppliedRecord, ClosedLog, GenerationRecord, LogIdRecord, LogPartitions, MembershipRecord,
+    MergePlan, NumberRecord, VoterSet,
 };
 use super::state_db::StateDb;
 use super::store::Store;
@@ -121,7 +122,7 @@ impl MergedLog {
     fn applied(&self) -> AppliedRecord {
         let nodes = self.plan.voters.clone();
         AppliedRecord {
-            format: FORMAT,
+            format: CLUSTER_VERSION,
             last_applied: Some(self.last),
             membership_log_id: Some(self.last),
             membership: Some(MembershipRecord {

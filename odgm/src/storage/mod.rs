@@ -84,7 +84,7 @@ mod verification_state;
 pub use self::async_invocations::PendingInvocation;
 pub(crate) use self::audit_retention::AuditUsage;
 pub use self::call_pages::{ListedOutcome, PageRange, RecordPage};
-pub(crate) use self::data_dir::{DataDir, StoredLogVersion, random_id};
+pub(crate) use self::data_dir::random_id;
 pub use self::data_dir_report::{DataDirReport, HostIdentity};
 pub(crate) use self::database_snapshot::DatabaseSnapshot;
 pub use self::disk_space::FreeSpace;

@@ -43,7 +43,6 @@ fn purge(group: &GroupState, class: u64) {
             class,
             revision: 1_000,
             is_last,
-            repeats_deletion: is_last,
             ..PurgeClass::default()
         };
         write(group, |batch| group.put_purge(batch, &step).unwrap());

@@ -98,7 +98,7 @@ pub(super) fn account_of_class(classes: &ClassTeams, class: u64) -> Option<Team>
     }
 }
 
-/// The account for an asynchronous call of a team. During an upgrade, a call may not name its team. The total then limits it.
+/// The account for an asynchronous call of a team. The total limits a call that names no team.
 pub(crate) fn account_of_call(message: &Message) -> Team {
     let call = message.async_invocation.as_ref();
     let team = call.and_then(|call| call.team.as_ref());

@@ -132,8 +132,7 @@ impl StateDb {
         self.has_guard_records.load(Ordering::Relaxed)
     }
 
-    /// Gives all further large values blocks of their own and [guard records](guard_records), also after a restart. The data directory
-    /// must already need [`guard_records::GUARD_RECORDS_VERSION`]. Blocks.
+    /// Gives all further large values blocks of their own and [guard records](guard_records), also after a restart. Blocks.
     pub(crate) fn guard_large_values(&self) -> Result<(), OdgmError> {
         self.separate_large_values()?;
         // Not synced: if a crash loses the file, the host creates it again when it notices its teams.

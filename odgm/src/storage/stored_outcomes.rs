@@ -64,7 +64,7 @@ impl GroupState {
                     let result = ResultRecord {
                         stored_ms,
                         result: outcome.result.clone(),
-                        team: expiry.record.result_team,
+                        team: expiry.record.team,
                         is_excess: expiry.record.is_result_excess,
                     };
                     batch.put(result_key(space, share, number), result.encode_to_vec());

@@ -39,24 +39,21 @@ fn call(invocation: &str) -> CommitRecord {
     }
 }
 
-/// Replicas of older builds store no time, and all replicas must store the same.
 #[test]
-fn outcome_has_its_time_from_log_version_8_on() {
+fn outcome_has_its_time() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    for (index, log_version) in [(1, 7), (2, 8)] {
-        let entry = CommitBatch {
-            commits: vec![call(&index.to_string())],
-            now_ms: 5_000,
-            log_version,
-        };
-        let mut messages = MessageTransaction::new(&*group, 1, index, 0);
-        let (writes, _) = apply_batch(&*group, &mut messages, &entry, 1, index).unwrap();
-        let mut batch = WriteBatch::default();
-        group.put(&mut batch, &writes);
-        group.db.write(batch).unwrap();
-        group.publish_changes();
-    }
+    let index = 1;
+    let entry = CommitBatch {
+        commits: vec![call(&index.to_string())],
+        now_ms: 5_000,
+    };
+    let mut messages = MessageTransaction::new(&*group, 1, index, 0);
+    let (writes, _) = apply_batch(&*group, &mut messages, &entry, 1, index).unwrap();
+    let mut batch = WriteBatch::default();
+    group.put(&mut batch, &writes);
+    group.db.write(batch).unwrap();
+    group.publish_changes();
     let page = group
         .outcome_page(
             1,
@@ -73,7 +70,7 @@ fn outcome_has_its_time_from_log_version_8_on() {
         .iter()
         .map(|(_, outcome)| outcome.stored_ms)
         .collect();
-    assert_eq!(times, [None, Some(5_000)]);
+    assert_eq!(times, [5_000]);
 }
 
 fn results(group: &GroupState) -> usize {

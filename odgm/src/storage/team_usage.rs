@@ -228,7 +228,6 @@ mod tests {
     use oprc_types::limits::MIB_U64;
 
     use super::*;
-    use crate::raft::LOG_VERSION;
     use crate::state_machine::messaging::{OutgoingMessage, send};
     use crate::testing::{TestDataDir, message_entry};
 
@@ -257,7 +256,6 @@ mod tests {
     /// Stores the messages in a table file, each as one of the class with its number.
     fn store(group: &GroupState, sent: &[(u64, OutgoingMessage)]) {
         message_entry(group, 1, 1_000, |messages| {
-            messages.log_version = LOG_VERSION;
             for (class, outgoing) in sent {
                 send(messages, *class, outgoing).unwrap();
             }

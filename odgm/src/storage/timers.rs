@@ -338,29 +338,26 @@ mod tests {
     }
 
     #[test]
-    fn size_of_a_large_timer_is_known_without_its_record_from_log_version_12_on() {
+    fn size_of_a_large_timer_is_known_without_its_record() {
         let dir = TestDataDir::new();
-        for (number, log_version) in [(1, 11), (2, 12)] {
-            let group = dir.group(number);
-            let mut timer = outgoing("o", 9_000, Some("k"));
-            timer.message.payload = vec![0; 5_000].into();
-            message_entry(&group, 1, 1_000, |messages| {
-                messages.log_version = log_version;
-                send(messages, 1, &timer).unwrap();
-            });
-            let all = ReadyKey::default()..ReadyKey::END;
-            let stored = group.first_timer_in(all).unwrap().unwrap();
-            let size = || group.timer_size(1, "o", "k").unwrap();
-            assert_eq!(size(), stored.bytes);
-            let mut batch = rocksdb::WriteBatch::default();
-            batch.delete(
-                group
-                    .space()
-                    .message_record(&message_keys::timer(stored.key)),
-            );
-            group.db().write(batch).unwrap();
-            assert_eq!(size() == stored.bytes, log_version == 12);
-        }
+        let group = dir.group(1);
+        let mut timer = outgoing("o", 9_000, Some("k"));
+        timer.message.payload = vec![0; 5_000].into();
+        message_entry(&group, 1, 1_000, |messages| {
+            send(messages, 1, &timer).unwrap();
+        });
+        let all = ReadyKey::default()..ReadyKey::END;
+        let stored = group.first_timer_in(all).unwrap().unwrap();
+        let size = || group.timer_size(1, "o", "k").unwrap();
+        assert_eq!(size(), stored.bytes);
+        let mut batch = rocksdb::WriteBatch::default();
+        batch.delete(
+            group
+                .space()
+                .message_record(&message_keys::timer(stored.key)),
+        );
+        group.db().write(batch).unwrap();
+        assert_eq!(size(), stored.bytes);
     }
 
     #[test]

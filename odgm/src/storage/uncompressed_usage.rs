@@ -164,7 +164,6 @@ mod tests {
     use oprc_types::limits::MIB_U64;
 
     use super::*;
-    use crate::raft::LOG_VERSION;
     use crate::state_machine::messaging::{OutgoingMessage, send};
     use crate::testing::{TestDataDir, message_entry};
 
@@ -173,7 +172,6 @@ mod tests {
         let dir = TestDataDir::new();
         let group = dir.group(5);
         message_entry(&group, 1, 1_000, |messages| {
-            messages.log_version = LOG_VERSION;
             // More than one iterator reads.
             for from in ["Red", "Red", "Blue"].repeat(6) {
                 let message = Message {

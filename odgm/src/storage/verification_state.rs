@@ -131,7 +131,7 @@ mod tests {
         assert!(is_independent());
         let last_applied = Some(LogIdRecord { term: 1, index: 7 });
         let applied = AppliedRecord {
-            format: 1,
+            format: oprc_types::catalog::CLUSTER_VERSION,
             last_applied,
             ..AppliedRecord::default()
         };
@@ -167,7 +167,7 @@ mod tests {
             .activate(
                 to,
                 &AppliedRecord {
-                    format: 1,
+                    format: oprc_types::catalog::CLUSTER_VERSION,
                     ..AppliedRecord::default()
                 },
             )

@@ -121,7 +121,7 @@ async fn read_pieces(host: &Odgm, log: u64) -> Vec<Bytes> {
 }
 
 async fn restore(dir: &Path, states: Vec<(KeptState, Vec<Bytes>)>) {
-    let mut cluster = RestoredCluster::begin(OdgmConfig::new(dir), 0, Duration::ZERO)
+    let mut cluster = RestoredCluster::begin(OdgmConfig::new(dir), Duration::ZERO)
         .await
         .unwrap();
     for (state, pieces) in states {
@@ -195,14 +195,10 @@ async fn no_message_is_lost_or_repeated_by_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_needs_an_empty_directory_and_a_build_that_knows_the_backup() {
+async fn restore_needs_an_empty_directory() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).await.shutdown().await;
-    let begin = |log_version| {
-        RestoredCluster::begin(OdgmConfig::new(dir.path()), log_version, Duration::ZERO)
-    };
-    let newer = begin(u32::MAX).await.err().unwrap();
-    assert!(newer.to_string().contains("newer version"), "{newer}");
-    let error = begin(0).await.err().unwrap();
+    let begun = RestoredCluster::begin(OdgmConfig::new(dir.path()), Duration::ZERO).await;
+    let error = begun.err().unwrap();
     assert!(matches!(error, OdgmError::NotEmpty { .. }), "{error}");
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, LOG_VERSION, Message,
-    NewInputs, NewRevision, Odgm, OdgmConfig, OutgoingMessage, Partition, ReadyKey, SettleAction,
+    AsyncInvocation, BeginHold, Change, Commit, HoldChange, JoinConfig, Message, NewInputs,
+    NewRevision, Odgm, OdgmConfig, OutgoingMessage, Partition, ReadyKey, SettleAction,
     SettleMessage,
 };
 use oprc_types::access::{ClassPattern, ClassPatterns};
@@ -149,12 +149,6 @@ async fn messages_and_calls_for_a_name_without_a_team_count_for_their_sender() {
         class,
         ..with(&partition, "s", sending(vec![large.clone()]))
     };
-    let upgraded = async {
-        while host.catalog().view().log_version() < LOG_VERSION {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIMEOUT, upgraded).await.unwrap();
     // Each call has another subject.
     let call = async |team: &str, invocation: &str| {
         let call = AsyncInvocation {
@@ -211,9 +205,6 @@ async fn purge_frees_the_quota_of_a_team_but_not_its_account() {
         };
         host.catalog().deploy(class, &operation()).await.unwrap();
     }
-    let mut views = host.catalog().watch();
-    let counts_timers = views.wait_for(|view| view.log_version() == LOG_VERSION);
-    timeout(TIMEOUT, counts_timers).await.unwrap().unwrap();
     let random = |number: u32| Digest::of(&number.to_be_bytes()).as_bytes().to_vec();
     let payload: Vec<u8> = (0..12_800).flat_map(random).collect();
     let mut large = outgoing("s", "r", partition.group(), "");

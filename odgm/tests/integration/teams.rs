@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    BeginHold, Change, Commit, CommitReply, HoldChange, LOG_VERSION, NewInputs, NewRevision, Odgm,
+    BeginHold, Change, Commit, CommitReply, HoldChange, NewInputs, NewRevision, Odgm,
     OutgoingMessage, Partition, ReadyEntry, ReadyKey,
 };
 use oprc_types::catalog::{Class, ClassSettings};
@@ -104,7 +104,6 @@ async fn wait_until(condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn team_cannot_fill_an_outbox_with_due_or_parked_timers() {
     let (_dir, host, partition) = start().await;
-    wait_until(|| host.catalog().view().log_version() == LOG_VERSION).await;
     let red = deploy(&host, "Red", "Red*").await;
     let blue = deploy(&host, "Blue", "Blue*").await;
     let timers = |class: &Class, object: &str| {
@@ -196,7 +195,6 @@ async fn team_cannot_fill_an_outbox_with_the_ends_of_holds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn purge_does_not_fill_an_outbox_with_parked_timers_or_delay_other_purges() {
     let (_dir, host, partition) = start().await;
-    wait_until(|| host.catalog().view().log_version() == LOG_VERSION).await;
     let red = deploy(&host, "Red", "Red*").await;
     let blue = deploy(&host, "Blue", "Blue*").await;
     // The outbox stays empty, so each window is renewed at once.

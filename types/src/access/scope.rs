@@ -13,7 +13,7 @@ pub const SCOPES_MAX: usize = 64;
 const HTTP: &str = "http";
 const METRICS: &str = "metrics";
 
-/// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a new log version.
+/// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a new cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
     /// Read classes, objects, fields and events.
@@ -240,19 +240,6 @@ impl Scopes {
     /// Whether the host names of these origins may lead to addresses in a non-public network.
     pub fn allow_network(&self, network: Network) -> bool {
         self.allow(Action::Deploy, None) || self.egress().any(|scope| scope.covers_network(network))
-    }
-
-    /// Also permits the metadata services of clouds in the networks of these scopes, as builds before log version 9 do.
-    #[must_use]
-    pub fn with_metadata_services(mut self) -> Self {
-        let mut services = Vec::new();
-        for scope in self.egress() {
-            if let EgressScope::Network(network) = scope {
-                services.extend(network.metadata_services().map(EgressScope::Network));
-            }
-        }
-        self.0.extend(services.into_iter().map(Scope::Http));
-        self
     }
 
     fn egress(&self) -> impl Iterator<Item = &EgressScope> {

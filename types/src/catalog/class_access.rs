@@ -42,21 +42,12 @@ impl ClassUse {
 }
 
 impl ClassAccess {
-    /// Whether it differs from the default, which older hosts assume.
+    /// Whether it differs from the default.
     pub const fn has_rules(&self) -> bool {
         self.classes.is_some()
             || self.callers.is_some()
             || self.reach.is_some()
             || self.atomic_callers.is_some()
-    }
-
-    /// Whether it has rules that hosts below [`super::ATOMIC_CALLERS_VERSION`] do not know.
-    pub(super) fn limits_atomic_calls(&self) -> bool {
-        self.atomic_callers.is_some()
-            || self
-                .reach
-                .as_ref()
-                .is_some_and(|reach| reach.deployable.is_some())
     }
 
     /// Whether `own`, whose access this is, has the same owner as `other`: the key that deployed `own` can deploy `other` too, and
@@ -209,9 +200,9 @@ mod tests {
         };
         let team = deployed_by(Some(patterns(&["Shop*"])));
         assert!(team.has_same_owner("Shop", "ShopOrder") && !team.has_same_owner("Shop", "Kv"));
-        let by_older_version = deployed_by(None);
-        assert!(by_older_version.has_same_owner("Shop", "Shop"));
-        assert!(!by_older_version.has_same_owner("Shop", "ShopOrder"));
+        let without_patterns = deployed_by(None);
+        assert!(without_patterns.has_same_owner("Shop", "Shop"));
+        assert!(!without_patterns.has_same_owner("Shop", "ShopOrder"));
         assert!(
             ClassAccess::default().has_same_owner("Shop", "Kv"),
             "it has no limits"

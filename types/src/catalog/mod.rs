@@ -16,7 +16,6 @@ mod redundancy;
 mod settings;
 mod state_schema;
 mod state_shape;
-mod supported_settings;
 mod suspension;
 mod view;
 mod view_encoding;
@@ -28,20 +27,14 @@ pub use class_config::{
 };
 pub use class_list::{ClassChanges, ClassList};
 pub use deployment_limits::MissingScope;
-pub use partition_logs::{MERGED_LOGS_VERSION, SHARED_LOGS_VERSION};
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, MethodNames, MissedRuns,
     OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
 };
 pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
-pub use supported_settings::{
-    ATOMIC_CALLERS_VERSION, CLASS_ACCESS_VERSION, CLASS_CONFIG_VERSION, DETERMINISTIC_VERSION,
-    INDEXES_VERSION, LINKED_COMMITS_VERSION, OBJECT_EXPIRY_VERSION, SCHEDULES_VERSION,
-    SOCKETS_VERSION, SUSPENSIONS_VERSION,
-};
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
-    AUDIT_LOG_VERSION, CATALOG_GROUP, CatalogView, Founding, Grid, HostStart, LogMerge, Node,
+    CATALOG_GROUP, CLUSTER_VERSION, CatalogView, Founding, Grid, HostStart, LogMerge, Node,
     NodeState, PartitionInfo, Suspension,
 };

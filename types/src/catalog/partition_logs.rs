@@ -6,11 +6,6 @@ use std::collections::BTreeMap;
 
 use super::view::{CatalogView, PartitionInfo};
 
-/// The version of log entries that has logs of several partitions; see [`CatalogView::log_version`].
-pub const SHARED_LOGS_VERSION: u32 = 7;
-/// The version of log entries that can merge logs.
-pub const MERGED_LOGS_VERSION: u32 = 8;
-
 impl PartitionInfo {
     /// The number of the partition's log.
     pub fn log_number(&self) -> u64 {

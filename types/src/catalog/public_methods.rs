@@ -5,7 +5,6 @@
 
 use super::class::Class;
 use super::class_access::ClassAccess;
-use super::supported_settings::PUBLIC_METHODS_VERSION;
 use super::view::CatalogView;
 use crate::canary::CallTarget;
 use crate::error::{Code, Execution, Problem};
@@ -34,9 +33,9 @@ impl CatalogView {
                 None => !settings.is_for_sockets(method.as_str()),
             }
         } else {
-            // The id of the call chooses the version. During an upgrade, no manifest can list a function yet.
+            // The id of the call chooses the version.
             let lists = |version: &Class| is_in(&version.settings.public_functions);
-            deployed.variants().all(lists) || self.log_version() < PUBLIC_METHODS_VERSION
+            deployed.variants().all(lists)
         };
         if is_public {
             return Ok(());
@@ -74,7 +73,7 @@ impl CatalogView {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::catalog::{Canary, Node};
+    use crate::catalog::Canary;
     use crate::manifest::Manifest;
 
     fn class(allow: &str) -> Class {
@@ -87,13 +86,9 @@ mod tests {
     }
 
     /// Whether `m` is public as a method, and as a function.
-    fn is_public(class: Class, log_version: u32) -> [bool; 2] {
+    fn is_public(class: Class) -> [bool; 2] {
         let view = CatalogView {
             classes: [class].into_iter().collect(),
-            nodes: vec![Node {
-                log_version,
-                ..Node::default()
-            }],
             ..CatalogView::default()
         };
         let class = ClassName::parse("A").unwrap();
@@ -111,10 +106,9 @@ mod tests {
             ("methods = []\nfunctions = ['m']", [false, true]),
             ("methods = ['n']\nfunctions = ['n']", [false, false]),
         ] {
-            let actual = is_public(class(allow), PUBLIC_METHODS_VERSION);
+            let actual = is_public(class(allow));
             assert_eq!(actual, expected, "{allow}");
         }
-        assert_eq!(is_public(class(""), PUBLIC_METHODS_VERSION - 1), [true; 2]);
     }
 
     #[test]
@@ -124,6 +118,6 @@ mod tests {
             percent: 1,
             class: class(""),
         }));
-        assert_eq!(is_public(main, PUBLIC_METHODS_VERSION), [true, false]);
+        assert_eq!(is_public(main), [true, false]);
     }
 }

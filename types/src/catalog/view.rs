@@ -6,8 +6,11 @@ use super::settings::Schedule;
 use crate::access::ApiKey;
 use crate::id::{ClassName, NodeId, ObjectId, function_call_slot};
 
-/// The version of log entries that has records of the audit log.
-pub const AUDIT_LOG_VERSION: u32 = 6;
+/// The version of everything that hosts store and replicate: data directories, log entries and how they are applied, snapshots,
+/// backups and archives. A program refuses data and hosts of any other version.
+///
+/// Unreleased builds have used the lower numbers.
+pub const CLUSTER_VERSION: u32 = 15;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: u64 = 0;
@@ -76,10 +79,10 @@ pub struct Node {
     /// The desired state.
     #[prost(enumeration = "NodeState", tag = "3")]
     pub state: i32,
-    /// The newest version of log entries that its build reads; 0 for a build from before this field.
+    /// The [`CLUSTER_VERSION`] of its build.
     #[prost(uint32, tag = "4")]
-    pub log_version: u32,
-    /// Its latest start; absent for a build from before this field.
+    pub cluster_version: u32,
+    /// Its latest start; absent until a restored host has started.
     #[prost(message, optional, tag = "5")]
     pub start: Option<HostStart>,
 }
@@ -204,17 +207,6 @@ impl CatalogView {
             .binary_search_by_key(&id.0, |node| node.id)
             .ok()
             .map(|at| &self.nodes[at])
-    }
-
-    /// The newest version of log entries that every host reads. Removed hosts do not count; 0 without hosts.
-    ///
-    /// A replica that cannot read an entry halts, so nothing newer may be proposed.
-    pub fn log_version(&self) -> u32 {
-        let hosts = self
-            .nodes
-            .iter()
-            .filter(|node| node.state() != NodeState::Removed);
-        hosts.map(|node| node.log_version).min().unwrap_or(0)
     }
 
     /// All partitions of all grids.

@@ -103,7 +103,7 @@ mod tests {
     use crate::access::ApiKey;
     use crate::catalog::{Founding, Grid, Node, Suspension};
 
-    /// The form that older hosts derive.
+    /// The form that prost derives.
     #[derive(Clone, PartialEq, prost::Message)]
     struct DerivedView {
         #[prost(uint64, tag = "1")]

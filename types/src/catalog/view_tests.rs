@@ -1,4 +1,4 @@
-//! Lookups in the catalog: owners of slots, replicas, log versions and signatures.
+//! Lookups in the catalog: owners of slots, replicas and signatures.
 
 use super::*;
 use crate::catalog::{ClassSettings, Colocation, Method, Param};
@@ -92,30 +92,6 @@ fn partition_is_settled_when_exactly_the_desired_hosts_have_replicas() {
     assert!(!at(&[3, 1, 2], &[1, 2, 3], false));
     assert!(!at(&[3, 1, 2], &[1, 2, 3, 4], true));
     assert!(!at(&[3, 1, 4], &[1, 2, 3], true));
-}
-
-#[test]
-fn log_version_is_the_lowest_of_all_hosts_that_are_not_removed() {
-    let version = |nodes: &[(NodeState, u32)]| {
-        let node = |(state, log_version): &(NodeState, u32)| Node {
-            state: *state as i32,
-            log_version: *log_version,
-            ..Node::default()
-        };
-        CatalogView {
-            nodes: nodes.iter().map(node).collect(),
-            ..CatalogView::default()
-        }
-        .log_version()
-    };
-    assert_eq!(version(&[]), 0);
-    assert_eq!(version(&[(NodeState::Live, 2), (NodeState::Live, 1)]), 1);
-    assert_eq!(
-        version(&[(NodeState::Live, 2), (NodeState::Down, 0)]),
-        0,
-        "it may return"
-    );
-    assert_eq!(version(&[(NodeState::Live, 2), (NodeState::Removed, 0)]), 2);
 }
 
 #[test]

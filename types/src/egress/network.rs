@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::ip_classification::{CLOUD_METADATA, canonical, is_cloud_metadata};
+use super::ip_classification::{canonical, is_cloud_metadata};
 
 /// Shortest prefix of an IPv4 network. Shorter ones would allow large parts of the Internet.
 const BITS_V4_MIN: u8 = 8;
@@ -75,14 +75,6 @@ impl Network {
     /// Whether the network allows the address. The metadata service of a cloud needs a network of its single address.
     pub(super) fn allows(self, address: IpAddr) -> bool {
         self.is_single_address(address) || (self.contains(address) && !is_cloud_metadata(address))
-    }
-
-    /// The metadata services of clouds in the network, each as a network of its single address.
-    pub(crate) fn metadata_services(self) -> impl Iterator<Item = Self> {
-        let addresses = CLOUD_METADATA.iter().copied();
-        addresses
-            .filter(move |address| self.contains(*address))
-            .map(|address| Self(address.into()))
     }
 
     /// Whether the network allows all addresses that `other` allows.

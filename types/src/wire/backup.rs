@@ -121,10 +121,10 @@ pub struct KeptCatalog {
     /// The digests of all components.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub components: Vec<Bytes>,
-    /// The log version of the host's build. An older build may not read the states.
+    /// The cluster version of the host, which is the format of the states.
     #[prost(uint32, tag = "3")]
-    pub log_version: u32,
-    /// The id of the cluster; 0 if the host's build cannot archive.
+    pub cluster_version: u32,
+    /// The id of the cluster.
     #[prost(uint64, tag = "4")]
     pub cluster: u64,
     /// The host's clock at the end of its pause, in milliseconds since the Unix epoch.

@@ -109,7 +109,7 @@ pub struct AwaitObject {
     /// How often the turn has given way. From the second time on, the object is reserved for its next run.
     #[prost(uint32, tag = "4")]
     pub yields: u32,
-    /// The [share number](crate::catalog::Class::share_number) of the turn's class; 0 from an older host.
+    /// The [share number](crate::catalog::Class::share_number) of the turn's class.
     #[prost(fixed64, tag = "5")]
     pub share: u64,
     /// The turn can be postponed. If a turn that could not be finished holds the object, the answer is `conflict` at once.
@@ -135,7 +135,7 @@ pub struct WithdrawCall {
     /// See [`Invoke::revision`].
     #[prost(uint64, tag = "5")]
     pub revision: u64,
-    /// The [`WaitingCaller::shareholder`] of the call; absent from an older host.
+    /// The [`WaitingCaller::shareholder`] of the call.
     #[prost(message, optional, tag = "6")]
     pub caller: Option<WaitingCaller>,
 }
@@ -178,7 +178,7 @@ pub struct WaitingCaller {
     /// The number of the class's [team](crate::access::Team); 0 if it has none.
     #[prost(fixed64, tag = "3")]
     pub team: u64,
-    /// It is the rerun of a held turn. Older hosts do not set this.
+    /// It is the rerun of a held turn.
     #[prost(bool, tag = "4")]
     pub is_rerun: bool,
 }

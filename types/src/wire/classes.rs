@@ -63,7 +63,7 @@ pub struct Deploy {
     /// The classes that the caller can deploy; absent for all. There is a limit for them.
     #[prost(message, optional, tag = "5")]
     pub deployable: Option<ClassPatterns>,
-    /// Answer with the state of the deployment instead of waiting for its end. A host of an older version waits.
+    /// Answer with the state of the deployment instead of waiting for its end.
     #[prost(bool, tag = "6")]
     pub respond_async: bool,
 }

@@ -17,7 +17,7 @@ pub struct PeerRequest {
     /// The start of the requesting host. If it is outdated, the request is rejected.
     #[prost(message, optional, tag = "3")]
     pub start: Option<HostStart>,
-    /// The write count of its log at this start; absent for a build from before this field. If an earlier start has reported a
+    /// The write count of its log at this start. If an earlier start has reported a
     /// higher one, the request is rejected.
     #[prost(uint64, optional, tag = "4")]
     pub writes_at_start: Option<u64>,
@@ -54,7 +54,7 @@ pub enum PeerOperation {
     /// answered by [`SendState`] when the transfer has begun.
     #[prost(message, tag = "16")]
     SendState(SendState),
-    /// Replace the last report of the requesting host. A build from before this operation answers with `invalid`.
+    /// Replace the last report of the requesting host.
     #[prost(message, tag = "17")]
     ReportUsage(UsageReport),
 }

@@ -96,10 +96,10 @@ pub struct ReadResponse {
     /// Waits for the [`HttpResponse`] to an upload instead.
     #[prost(bool, tag = "2")]
     pub wants_head: bool,
-    /// The class of the handler, for whose shares the request counts; empty from an older gateway.
+    /// The class of the handler, for whose shares the request counts.
     #[prost(string, tag = "3")]
     pub class: String,
-    /// Ends the handler instead. An older host ignores this, and reads a piece.
+    /// Ends the handler instead.
     #[prost(bool, tag = "4")]
     pub cancels: bool,
 }
@@ -116,7 +116,7 @@ pub struct WriteUpload {
     /// The state of the upload after this piece.
     #[prost(enumeration = "UploadState", tag = "3")]
     pub state: i32,
-    /// The class of the handler, for whose shares the request counts; empty from an older gateway.
+    /// The class of the handler, for whose shares the request counts.
     #[prost(string, tag = "4")]
     pub class: String,
 }

@@ -16,7 +16,7 @@ pub struct Submit {
     /// The caller belongs to a team, or has only the scope `call`. The storage quota then also limits calls of a class without a team.
     #[prost(bool, tag = "2")]
     pub is_from_team: bool,
-    /// With `is_from_team`: the classes that the caller can deploy, or else its name. Older gateways leave it out.
+    /// With `is_from_team`: the classes that the caller can deploy, or else its name.
     #[prost(message, optional, tag = "3")]
     pub team: Option<ClassPatterns>,
 }

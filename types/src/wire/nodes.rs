@@ -8,7 +8,7 @@ use crate::catalog::{CatalogView, ClassList, NodeState};
 /// Reads the catalog and the leaders.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReadCatalog {
-    /// The revision that the reader has; 0 for none. Older hosts ignore it.
+    /// The revision that the reader has; 0 for none.
     #[prost(uint64, tag = "1")]
     pub known_revision: u64,
     /// The answer may leave out the classes that have not changed since that revision.
@@ -52,7 +52,6 @@ pub struct CatalogRead {
     #[prost(fixed64, optional, tag = "3")]
     pub classes_checksum: Option<u64>,
     /// With the checksum: the ids of all classes, in the order of their names. The reader removes its other classes.
-    /// Older hosts send none, and older readers ignore them.
     #[prost(uint64, repeated, tag = "4")]
     pub class_ids: Vec<u64>,
     /// The host has not caught up with the catalog since its start, so a class that the answer lacks may be deployed.
@@ -62,7 +61,7 @@ pub struct CatalogRead {
 
 impl CatalogRead {
     /// The catalog with all classes. `known` is the catalog whose revision the request named. Returns `None` if the reader must
-    /// read all classes, for example because an older host cannot report a removal.
+    /// read all classes, because the checksum differs.
     pub fn whole_catalog(&self, known: &CatalogView) -> Option<CatalogView> {
         let mut catalog = self.catalog.clone();
         let Some(expected) = self.classes_checksum else {
@@ -71,8 +70,7 @@ impl CatalogRead {
         catalog.classes = known.classes.clone();
         catalog.classes.extend(self.catalog.classes.iter().cloned());
         // A chosen name can have the hash 0, so the checksum alone can miss a removal.
-        let has_no_removal =
-            self.class_ids.is_empty() || self.class_ids.len() == catalog.classes.len();
+        let has_no_removal = self.class_ids.len() == catalog.classes.len();
         if has_no_removal && checksum(&catalog.classes) == expected {
             return Some(catalog);
         }
@@ -151,7 +149,7 @@ pub struct LeaderAnnouncement {
     /// The leader.
     #[prost(uint64, tag = "3")]
     pub node: u64,
-    /// The cluster of the group; 0 if the sender's build does not name it.
+    /// The cluster of the group; 0 if the sender does not know it yet.
     #[prost(uint64, tag = "4")]
     pub cluster: u64,
     /// The hosts whose replicas of the group do not catch up. While there are any, the leader repeats the announcement.
@@ -208,7 +206,7 @@ pub struct NodeStatus {
     /// The teams that exceed their storage quota on it.
     #[prost(message, repeated, tag = "28")]
     pub exceeded_teams: Vec<TeamStorage>,
-    /// Its release of oprc, such as `0.1.0`; empty for a build from before this field.
+    /// Its release of oprc, such as `0.1.0`.
     #[prost(string, tag = "40")]
     pub version: String,
     /// The replicas that do not catch up, in the groups that it leads.
@@ -265,7 +263,7 @@ pub struct ReplicaStatus {
     /// The commits that it applied in the last minute.
     #[prost(uint64, tag = "6")]
     pub commits_per_minute: u64,
-    /// An estimate of its disk space; absent until it is measured, and for a build from before this field.
+    /// An estimate of its disk space; absent until it is measured.
     #[prost(uint64, optional, tag = "7")]
     pub size_bytes: Option<u64>,
 }
@@ -323,13 +321,6 @@ mod tests {
             let whole = read.select(later).whole_catalog(&known);
             assert_eq!(whole.as_ref(), Some(later));
         }
-        let from_older_host = |later: &CatalogView| {
-            let mut answer = read.select(later);
-            answer.class_ids.clear();
-            answer.whole_catalog(&known)
-        };
-        assert_eq!(from_older_host(&deployed).as_ref(), Some(&deployed));
-        assert_eq!(from_older_host(&removed), None);
         let mut hidden_removal = read.select(&view(7, &[("A", 4), ("B", 5)]));
         hidden_removal.classes_checksum = Some(checksum(&known.classes));
         assert_eq!(hidden_removal.whole_catalog(&known), None);

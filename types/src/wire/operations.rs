@@ -107,8 +107,7 @@ pub enum Op {
     /// Deploy an earlier version of a class again; answered like [`Op::Deploy`].
     #[prost(message, tag = "70")]
     RollBack(Rollback),
-    /// Deploy a component as the canary of a class; answered like [`Op::Deploy`]. It is an operation of its
-    /// own, so that a host of an older version cannot mistake it for a deployment.
+    /// Deploy a component as the canary of a class; answered like [`Op::Deploy`].
     #[prost(message, tag = "71")]
     DeployCanary(Box<DeployCanary>),
     /// Replace a class by its canary; answered like [`Op::Deploy`].
@@ -177,8 +176,7 @@ pub enum Op {
     /// Read the next piece of an HTTP handler's response.
     #[prost(message, tag = "100")]
     ReadResponse(ReadResponse),
-    /// Check a deployment without deploying anything; answered like [`Op::Deploy`], with the class as it would be. It is an
-    /// operation of its own, so that a host of an older version cannot mistake it for a deployment.
+    /// Check a deployment without deploying anything; answered like [`Op::Deploy`], with the class as it would be.
     #[prost(message, tag = "102")]
     PreviewDeployment(Box<PreviewDeployment>),
     /// Read what this host has measured of the calls of a class.
@@ -193,8 +191,7 @@ pub enum Op {
     /// Read the state of a deployment that this host runs.
     #[prost(message, tag = "160")]
     ReadDeployment(ReadDeployment),
-    /// Start the HTTP handler of a class for a body that follows in pieces; answered like [`Op::HandleHttp`]. It is an operation
-    /// of its own, so that a host of an older version cannot mistake the body for an empty one.
+    /// Start the HTTP handler of a class for a body that follows in pieces; answered like [`Op::HandleHttp`].
     #[prost(message, tag = "130")]
     BeginUpload(HandleHttp),
     /// Give the next piece of an upload to its handler.

@@ -38,7 +38,7 @@ pub struct Transaction {
     /// The longest time that the method can still run, in milliseconds.
     #[prost(uint64, tag = "5")]
     pub left_ms: u64,
-    /// The [share number](crate::catalog::Class::share_number) of the method's class; 0 from an older host.
+    /// The [share number](crate::catalog::Class::share_number) of the method's class.
     #[prost(fixed64, tag = "6")]
     pub share: u64,
 }
@@ -96,7 +96,7 @@ pub struct Branch {
     /// Number of objects.
     #[prost(uint32, tag = "4")]
     pub objects: u32,
-    /// Number of fields, timers, messages and events that calls have changed in the classes of teams. Older hosts do not set this.
+    /// Number of fields, timers, messages and events that calls have changed in the classes of teams.
     #[prost(uint32, tag = "5")]
     pub team_items: u32,
 }

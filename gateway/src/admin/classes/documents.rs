@@ -210,8 +210,7 @@ struct ReachDocument<'a> {
     callable: &'a [String],
     /// Classes whose objects the class may read.
     readable: &'a [String],
-    /// Classes that the deployer can deploy too, so that they have the same owner; absent if an older version of oprc deployed
-    /// the class.
+    /// Classes that the deployer can deploy too, so that they have the same owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     deployable: Option<&'a [String]>,
 }

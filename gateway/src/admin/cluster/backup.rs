@@ -59,8 +59,8 @@ pub(crate) struct MarkDocument {
     cluster: String,
     /// The time, by the clock of the host that leads the catalog, in milliseconds since the Unix epoch.
     time_ms: u64,
-    /// The version of log entries that the hosts know. An older build cannot restore the backup.
-    log_version: u32,
+    /// The cluster version of the hosts. Only a program with this version can restore the backup.
+    cluster_version: u32,
     /// One state for each log. All are of the same time.
     logs: Vec<LogDocument>,
     /// The SHA-256 digests of all components.
@@ -153,7 +153,7 @@ pub(super) async fn take_states(
     Ok(MarkDocument {
         cluster: format!("{:016x}", catalog.cluster),
         time_ms: catalog.time_ms,
-        log_version: catalog.log_version,
+        cluster_version: catalog.cluster_version,
         logs: logs.into_values().collect(),
         components: catalog.components.iter().map(|bytes| hex(bytes)).collect(),
     })

@@ -70,8 +70,8 @@ struct NodeDocument {
     /// Its release of oprc, such as `0.1.0`; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    /// The newest version of log entries that its build knows. Builds with the same number understand each other.
-    log_version: u32,
+    /// The version of the formats that it stores and replicates.
+    cluster_version: u32,
     /// Why the host failed or is refused, why it leads nothing, or why it accepts only deletions.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
@@ -367,7 +367,7 @@ fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> No
         holds: status.map(|status| status.replicas.len()),
         processor_percent: status.and_then(|status| status.processor_percent),
         version: status.and_then(|status| non_empty(status.version.clone())),
-        log_version: node.log_version,
+        cluster_version: node.cluster_version,
         reason: failure.or_else(|| wrong_clock(status?)).or(disk_shortage),
         work,
     }

@@ -371,7 +371,6 @@ impl FakeHost {
                     rest: None,
                 })
             }
-            // as a host of an older version
             Op::BeginUpload(_) | Op::WriteUpload(_) => {
                 return Err(Problem::new(
                     Code::Invalid,

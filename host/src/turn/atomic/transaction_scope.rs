@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use oprc_types::catalog::{CatalogView, LINKED_COMMITS_VERSION};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
@@ -97,20 +96,10 @@ impl TransactionScope {
     }
 
     /// To be called before each call of the run leaves.
-    ///
-    /// # Errors
-    /// `unavailable` if a host of the cluster cannot read the log entries of transactions.
-    pub(crate) fn before_call(&self, catalog: &CatalogView) -> Result<(), Problem> {
+    pub(crate) fn before_call(&self) {
         let Some(method) = &self.method else {
-            return Ok(());
+            return;
         };
-        if catalog.log_version() < LINKED_COMMITS_VERSION {
-            let detail =
-                "some hosts of the cluster are too old for atomic methods that call others";
-            return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun).hint(
-                "upgrade all hosts, and remove those that will not return (oprc node drain, then remove)",
-            ));
-        }
         method
             .registration
             .get_or_init(|| method.running.begin(&self.transaction.id));
@@ -120,7 +109,6 @@ impl TransactionScope {
             .pipeline()
             .calling_turn
             .set(0, self.transaction.age, true);
-        Ok(())
     }
 
     /// Keeps the transaction running until the result of its commit is certain.

@@ -57,7 +57,7 @@ pub(in crate::turn) fn add_dead_letter_of_call(
         ..Message::default()
     };
     let location = &snapshot.location;
-    location.partition.bind_to_class(&mut call, location.class);
+    call.class_number = Some(location.class);
     messages.released = Some(Box::new(ReleasedCall {
         call,
         problem: shortened_problem(problem),

@@ -9,16 +9,10 @@ use oprc_types::wire::{Invoke, Transaction, TurnAge};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use crate::configuration::ClassConfig;
 use crate::journal::Journal;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::turn::trigger_depth::TriggerDepth;
 use crate::wasm::CallContext;
-
-/// The log version from which on the calls of each turn have ids of their own.
-const CALL_SEED_VERSION: u32 = 8;
-/// The log version from which on each host that may finish a turn knows [`HeldCall::key_salt`].
-const KEY_SALT_VERSION: u32 = 11;
 
 /// The stored form of a turn.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -38,34 +32,9 @@ pub(crate) struct HeldCall {
     /// The object is not held for a turn that runs again, but for the transaction of an atomic method.
     #[prost(oneof = "TransactionRecord", tags = "5, 6")]
     pub(crate) transaction: Option<TransactionRecord>,
-    /// The ids of the turn's calls depend on `seed`. Older builds did not store this.
-    #[prost(bool, tag = "7")]
-    pub(super) seeds_calls: bool,
-    // Tag 8 had a copy of the configuration.
-    /// The secrets that the turn may still read if its code is replaced. Older builds did not store this.
-    #[prost(message, optional, tag = "9")]
-    pub(super) secrets: Option<HeldSecrets>,
-    /// The limits of teams on answers and on the depth of calls apply. A turn of an older build may have exceeded them.
-    #[prost(bool, tag = "10")]
-    pub(super) has_team_limits: bool,
-    /// The idempotency keys of the turn's HTTP requests depend on [`Self::key_salt`]. Older builds did not store this.
-    #[prost(bool, tag = "11")]
-    pub(super) salts_keys: bool,
-}
-
-/// The secrets that a class had while the code of a turn was deployed. Copies would take up to 64 KiB in each hold.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct HeldSecrets {
-    #[prost(fixed64, repeated, tag = "1")]
-    pub(super) ids: Vec<u64>,
-}
-
-impl HeldSecrets {
-    pub(super) fn of(config: &ClassConfig) -> Self {
-        Self {
-            ids: config.secret_ids(),
-        }
-    }
+    /// The secrets that the turn may still read if its code is replaced. Copies would take up to 64 KiB in each hold.
+    #[prost(fixed64, repeated, tag = "7")]
+    pub(super) secret_ids: Vec<u64>,
 }
 
 /// What a partition stores for a transaction between its phases.
@@ -109,13 +78,12 @@ pub(super) struct HeldDelivery {
     revived: Option<u32>,
     #[prost(uint32, tag = "4")]
     triggers: u32,
-    /// From log version 9 on.
     #[prost(uint32, tag = "5")]
     restarts: u32,
-    /// Only for asynchronous invocations. Older builds did not store this.
+    /// Only for asynchronous invocations.
     #[prost(uint64, tag = "6")]
     accepted_ms: u64,
-    /// Only for asynchronous invocations. From log version 14 on.
+    /// Only for asynchronous invocations.
     #[prost(bool, tag = "7")]
     is_from_outside: bool,
 }
@@ -155,19 +123,7 @@ impl HeldCall {
             seed,
             delivery: HeldDelivery::of(source),
             transaction: None,
-            seeds_calls: false,
-            secrets: Some(HeldSecrets::of(&call.config)),
-            has_team_limits: true,
-            salts_keys: false,
-        }
-    }
-
-    /// Enables the derivations of ids that all hosts with this log version know. Any of them may have to finish the turn.
-    pub(super) fn for_version(self, log_version: u32) -> Self {
-        Self {
-            seeds_calls: log_version >= CALL_SEED_VERSION,
-            salts_keys: log_version >= KEY_SALT_VERSION,
-            ..self
+            secret_ids: call.config.secret_ids(),
         }
     }
 
@@ -177,12 +133,12 @@ impl HeldCall {
     /// success for a new turn. A retry needs no equal salt: no request leaves before the hold, whose end stores the outcome.
     pub(super) fn key_salt(&self) -> Bytes {
         match self.source() {
-            TurnSource::Caller if self.salts_keys => self.seed.clone(),
+            TurnSource::Caller => self.seed.clone(),
             // Not the seed: a dead letter has no outcome, and its retry must keep the keys.
-            TurnSource::AsyncInvocation { accepted_ms, .. } if self.salts_keys => {
+            TurnSource::AsyncInvocation { accepted_ms, .. } => {
                 Bytes::copy_from_slice(&accepted_ms.to_le_bytes())
             }
-            _ => Bytes::new(), // the id of a message is unique
+            TurnSource::Message { .. } => Bytes::new(), // the id of a message is unique
         }
     }
 
@@ -202,10 +158,7 @@ impl HeldCall {
             seed: Bytes::new(),
             delivery: None,
             transaction: Some(record),
-            seeds_calls: false,
-            secrets: None,
-            has_team_limits: false,
-            salts_keys: false,
+            secret_ids: Vec::new(),
         }
     }
 
@@ -243,11 +196,7 @@ impl HeldCall {
     pub(super) fn journal(&self, inputs: &[Bytes]) -> Result<Journal, Problem> {
         let seed = self.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
         let journal = Journal::replay(seed, inputs)?;
-        Ok(if self.has_team_limits {
-            journal.for_class(&self.class.settings)
-        } else {
-            journal
-        })
+        Ok(journal.for_class(&self.class.settings))
     }
 
     /// Why the turn runs.
@@ -366,13 +315,13 @@ mod tests {
     }
 
     #[test]
-    fn key_salt_differs_only_between_calls_and_only_if_all_hosts_know_it() {
-        let salt = |source, seed, log_version| {
+    fn key_salt_differs_only_between_calls() {
+        let salt = |source, seed| {
             let object = ObjectId::parse("o").unwrap();
             let context = call("C", "m").unwrap();
             let age = TurnAge::default();
             let held = HeldCall::new(&Class::default(), &object, &context, source, age, &[seed]);
-            let stored = held.for_version(log_version).encode_to_vec();
+            let stored = held.encode_to_vec();
             HeldCall::read(&stored.into()).unwrap().key_salt()
         };
         let accepted = |accepted_ms, revived| TurnSource::AsyncInvocation {
@@ -381,22 +330,18 @@ mod tests {
             accepted_ms,
             is_from_outside: true,
         };
-        let new = |source, seed| salt(source, seed, KEY_SALT_VERSION);
-        assert_ne!(new(TurnSource::Caller, 1), new(TurnSource::Caller, 2));
-        assert_ne!(new(accepted(1, 0), 1), new(accepted(2, 0), 1));
-        assert_eq!(new(accepted(1, 0), 1), new(accepted(1, 1), 2));
-        for source in [TurnSource::Caller, accepted(1, 0)] {
-            assert!(salt(source, 1, KEY_SALT_VERSION - 1).is_empty());
-        }
+        assert_ne!(salt(TurnSource::Caller, 1), salt(TurnSource::Caller, 2));
+        assert_ne!(salt(accepted(1, 0), 1), salt(accepted(2, 0), 1));
+        assert_eq!(salt(accepted(1, 0), 1), salt(accepted(1, 1), 2));
     }
 
     #[test]
-    fn turn_of_an_older_build_keeps_its_limit_on_answers() {
+    fn replayed_turn_of_a_team_keeps_its_limit_on_answers() {
         let class = Class {
             settings: ClassSettings::of_team("C*"),
             ..Class::default()
         };
-        let new = HeldCall::new(
+        let stored = HeldCall::new(
             &class,
             &ObjectId::parse("o").unwrap(),
             &call("C", "m").unwrap(),
@@ -404,19 +349,12 @@ mod tests {
             TurnAge::default(),
             &[1],
         );
-        let old = HeldCall {
-            class,
-            ..HeldCall::default()
+        let journal = stored.journal(&[]).unwrap();
+        let Asked::New(question) = journal.ask(&[b"q"]).unwrap() else {
+            panic!("an answer is recorded")
         };
-        let records_too_much = |stored: &HeldCall| {
-            let journal = stored.journal(&[]).unwrap();
-            let Asked::New(question) = journal.ask(&[b"q"]).unwrap() else {
-                panic!("an answer is recorded")
-            };
-            let answer = Answer::Returned(vec![0; TEAM_TURN_ANSWERS_BYTES_MAX + 1].into());
-            journal.record(question, answer).is_ok()
-        };
-        assert!(records_too_much(&old) && !records_too_much(&new));
+        let answer = Answer::Returned(vec![0; TEAM_TURN_ANSWERS_BYTES_MAX + 1].into());
+        assert!(journal.record(question, answer).is_err());
     }
 
     #[test]

@@ -13,7 +13,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::given_up_turn::{give_up, request_and_snapshot};
-use super::held_call::{HeldCall, HeldSecrets, TransactionRecord};
+use super::held_call::{HeldCall, TransactionRecord};
 use super::recovery::is_too_old;
 use super::unfinished_turns::HeldObjectKey;
 use crate::components::class_registry::LoadedClass;
@@ -230,7 +230,7 @@ fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem
     }
     Ok(HeldCall {
         class: class.class.without_methods(),
-        secrets: Some(HeldSecrets::of(&class.config)),
+        secret_ids: class.config.secret_ids(),
         ..call
     })
 }

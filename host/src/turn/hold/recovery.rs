@@ -332,10 +332,9 @@ async fn load_and_run(
     } else {
         runs.foreign_wait
     };
-    let secret_ids = call.secrets.as_ref().map(|secrets| &secrets.ids[..]);
     let class = turns
         .classes
-        .load_revision(&key.name, &call.class, secret_ids, held.begun_ms)
+        .load_revision(&key.name, &call.class, &call.secret_ids)
         .await?;
     let journal = {
         let load = pin!(load_journal(turns, partition, unfinished, &held, &call));

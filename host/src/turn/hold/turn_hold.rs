@@ -9,7 +9,7 @@ use oprc_odgm::{
     BeginHold, Commit, CommitReply, HeldTurn, HoldChange, MessageEffects, NewInputs, Partition,
     PlannedOutcome, ReadyKey, Rejection,
 };
-use oprc_types::catalog::{Class, LINKED_COMMITS_VERSION};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Tag, TurnAge};
@@ -34,9 +34,6 @@ use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::wasm::CallContext;
-
-/// The version of log entries that has holds: see `oprc_types::catalog::CatalogView::log_version`.
-const LOG_VERSION: u32 = 1;
 
 /// The changes of a hold that are not known to be committed. A guest that gives up a request cancels their commit at any point.
 #[derive(Default)]
@@ -63,14 +60,8 @@ pub(crate) struct TurnHold {
     turn: Bytes,
     outcome: Option<PlannedOutcome>,
     journal: Arc<Journal>,
-    /// The newest version of log entries that all hosts read.
-    log_version: u32,
-    /// The ids of the turn's calls depend on its seed.
-    seeds_calls: bool,
     /// See [`HeldCall::key_salt`].
     pub(in crate::turn) key_salt: Bytes,
-    /// See [`HeldCall::has_team_limits`].
-    pub(in crate::turn) has_team_limits: bool,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
     /// `None` for a rerun.
@@ -104,9 +95,7 @@ impl TurnHold {
         journal: Arc<Journal>,
     ) -> Self {
         let seed = journal.seed();
-        let catalog = snapshot.location.catalog();
-        let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &seed)
-            .for_version(catalog.log_version());
+        let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &seed);
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();
         let mut new = Self::with(
@@ -118,9 +107,9 @@ impl TurnHold {
             turn,
             journal,
         );
+        let catalog = snapshot.location.catalog();
         let arrival = Arrival::new(message.is_some(), &held_call.invoke.sending_class, &catalog);
         new.admission = Some(context.backlog.admission(new.key.group, call, arrival));
-        new.seeds_calls = held_call.seeds_calls;
         new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {
             new.outcome = planned_outcome(&held_call.invoke, &snapshot.location.limits);
@@ -147,9 +136,7 @@ impl TurnHold {
         } = held;
         let age = call.invoke.age.unwrap_or_default();
         let mut new = Self::with(context, snapshot, age, invocation, message, turn, journal);
-        new.seeds_calls = call.seeds_calls;
         new.key_salt = call.key_salt();
-        new.has_team_limits = call.has_team_limits;
         new.id = AtomicU64::new(id);
         new.is_resumed = true;
         new.slow_runs = slow_runs;
@@ -186,10 +173,7 @@ impl TurnHold {
             turn,
             outcome: None,
             journal,
-            log_version: location.catalog().log_version(),
-            seeds_calls: false,
             key_salt: Bytes::new(),
-            has_team_limits: true,
             is_resumed: false,
             admission: None,
             slow_runs: 0,
@@ -221,19 +205,14 @@ impl TurnHold {
         self.is_resumed
     }
 
-    /// Makes the ids of the turn's calls different from those of any other turn. `None` for a turn of an older build.
-    pub(in crate::turn) fn call_seed(&self) -> Option<[u8; 32]> {
-        self.seeds_calls.then(|| self.journal.seed())
-    }
-
-    /// Whether the cluster has hosts that cannot read holds. Then the turn has its effects without one.
-    fn is_unsupported(&self) -> bool {
-        self.log_version < LOG_VERSION
+    /// Makes the ids of the turn's calls different from those of any other turn.
+    pub(in crate::turn) fn call_seed(&self) -> [u8; 32] {
+        self.journal.seed()
     }
 
     /// Whether the turn can run again from its beginning, because nothing that it did has taken effect.
     pub(in crate::turn) fn can_yield(&self) -> bool {
-        !self.is_resumed && !self.is_unsupported() && self.effects.load(Ordering::Acquire) == 0
+        !self.is_resumed && self.effects.load(Ordering::Acquire) == 0
     }
 
     /// Whether something that the turn did outside its object may stand if it fails.
@@ -280,9 +259,6 @@ impl TurnHold {
         can_yield: bool,
         until: Instant,
     ) -> Result<(), Problem> {
-        if self.is_unsupported() {
-            return self.gate.clone().pass(until).await;
-        }
         let mut changes = self.changes.lock().await;
         self.journal.before_effect(until).await?;
         let change = if let Some(id) = self.id() {
@@ -384,10 +360,8 @@ impl TurnHold {
         if let Some(admission) = &self.admission {
             admission.admit(&change).inspect_err(|_| self.forget())?;
         }
-        // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects. Older hosts
-        // would cancel the timers here, instead of checking that they exist.
-        let checks_timers = begins && self.log_version >= LINKED_COMMITS_VERSION;
-        let cancels = if checks_timers {
+        // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
+        let cancels = if begins {
             self.journal.found_timers()
         } else {
             Vec::new()

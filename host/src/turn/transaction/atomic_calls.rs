@@ -27,7 +27,7 @@ pub(super) async fn call(
     until: Instant,
     scope: &TransactionScope,
 ) -> Result<CallOutcome, Problem> {
-    scope.before_call(&client.catalog())?;
+    scope.before_call();
     if !outgoing.has_same_owner {
         scope.add_foreign_call(outgoing.callee.class.as_str());
     }

@@ -35,9 +35,6 @@ use crate::wasm::{CallOutcome, Callee};
 /// How long a turn tries to withdraw a call that gave no answer.
 const WITHDRAWAL_MAX: Duration = Duration::from_secs(5);
 
-/// The log version from which on each host that may finish a turn knows [`Answer::Digest`].
-const ANSWER_DIGEST_VERSION: u32 = 11;
-
 /// Identifies a call in the journal of its turn.
 pub(super) struct CallQuestion {
     callee: String,
@@ -100,7 +97,7 @@ pub(super) async fn call(
             .begin(subject, &replaced.invoke.invocation)
             .set_state(state_of(&outcome));
         if !replaced.is_trusted {
-            record_foreign(&client, hold, question, &outcome)?;
+            record_foreign(hold, question, &outcome)?;
         }
         return Ok(outcome);
     }
@@ -138,7 +135,7 @@ pub(super) async fn call(
         let outcome = send(client, with_age(outgoing, hold, false), until).await?;
         record(hold, question, limited(outcome))?
     } else {
-        let outcome = call_method(client.clone(), outgoing, until, hold).await?;
+        let outcome = call_method(client, outgoing, until, hold).await?;
         // The callee stores the outcome of a run. It does not store why there was none, such as wrong arguments.
         let is_stored = match &outcome {
             CallOutcome::Returned(_) => true,
@@ -146,7 +143,7 @@ pub(super) async fn call(
         };
         if is_stored {
             if other_owner.is_some() {
-                record_foreign(&client, hold, question, &outcome)?;
+                record_foreign(hold, question, &outcome)?;
             }
             outcome
         } else {
@@ -390,7 +387,6 @@ fn record(
 /// # Errors
 /// Those of [`crate::journal::Journal::record`].
 fn record_foreign(
-    client: &ObjectClient,
     hold: &TurnHold,
     question: Question,
     outcome: &CallOutcome,
@@ -399,10 +395,8 @@ fn record_foreign(
     let answer = answer_of(outcome);
     if journal.has_room_for_outcome(&answer) {
         journal.record(question, answer)
-    } else if client.catalog().log_version() >= ANSWER_DIGEST_VERSION {
-        journal.record(question, Answer::Digest(answer.digest()))
     } else {
-        Ok(())
+        journal.record(question, Answer::Digest(answer.digest()))
     }
 }
 

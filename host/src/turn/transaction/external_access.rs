@@ -19,9 +19,7 @@ use tokio::time::Instant;
 use super::durable_calls::CallQuestion;
 use super::external_effects::ExternalEffects;
 use super::guest_reads::GuestReads;
-use super::nested_calls::{
-    ARGUMENTS_DIGEST_VERSION, CallPlan, CallingRun, OutgoingCall, arguments_digest, send,
-};
+use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, arguments_digest, send};
 use super::remote_objects::ObjectClient;
 use super::{atomic_calls, durable_calls};
 use crate::journal::Journal;
@@ -117,10 +115,10 @@ impl ExternalAccess {
         let replaced = hold
             .as_ref()
             .and_then(|hold| self.replaced_call(call, object, &callee, hold));
-        let seed = hold.as_ref().and_then(|hold| hold.call_seed());
+        let seed = hold.as_ref().map(|hold| hold.call_seed());
         let arguments = self.function_arguments(call, object);
         let plan = self
-            .plan(call, object, callee, false, hold.as_deref())
+            .plan(call, object, callee, false)
             .map(|plan| plan.of_turn(seed).of_function(arguments));
         let outcome = async move {
             let outcome = match (plan?, hold.zip(question)) {
@@ -145,7 +143,7 @@ impl ExternalAccess {
     ) -> Option<u128> {
         let is_of_turn =
             object.is_some() || call.trusted_callers().any(|caller| caller.object.is_some());
-        if is_of_turn || self.client.catalog().log_version() < ARGUMENTS_DIGEST_VERSION {
+        if is_of_turn {
             return None;
         }
         Some(
@@ -166,7 +164,7 @@ impl ExternalAccess {
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
         let foreign = foreign_class(call, &callee);
-        let plan = self.plan(call, object, callee, true, None);
+        let plan = self.plan(call, object, callee, true);
         let outcome = async move {
             let outcome = match plan? {
                 CallPlan::Send(outgoing) => {
@@ -194,7 +192,6 @@ impl ExternalAccess {
             object,
             reads_only: false,
             is_atomic: false,
-            has_team_limits: hold.has_team_limits,
             number: self.calls,
         };
         let call_in = |catalog: &CatalogView| match from.plan(callee.clone(), catalog) {
@@ -215,7 +212,7 @@ impl ExternalAccess {
                 ..CatalogView::default()
             })
             .find_map(|catalog| call_in(&catalog))?;
-        Some(Box::new(outgoing.of_turn(hold.call_seed())))
+        Some(Box::new(outgoing.of_turn(Some(hold.call_seed()))))
     }
 
     /// Decides about the next call.
@@ -225,7 +222,6 @@ impl ExternalAccess {
         object: Option<&ObjectId>,
         callee: Callee,
         is_atomic: bool,
-        hold: Option<&TurnHold>,
     ) -> Result<CallPlan, Problem> {
         let reads_only = self.permission == EffectPermission::ReadOnlyMethod;
         let from = CallingRun {
@@ -233,7 +229,6 @@ impl ExternalAccess {
             object,
             reads_only,
             is_atomic,
-            has_team_limits: hold.is_none_or(|hold| hold.has_team_limits),
             number: self.calls,
         };
         self.calls += 1;

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::answer_memory::{AnswerShare, RequestError, receive_until};
 use super::callee_requests::send_to_callee;
 use super::remote_objects::ObjectClient;
-use crate::turn::idempotency::{ARGUMENTS_SEPARATOR, fingerprint, without_arguments};
+use crate::turn::idempotency::fingerprint;
 use crate::value::is_json;
 use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
 
@@ -29,9 +29,6 @@ use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
 /// A call pauses that long again for each such part of its payload.
 const BYTES_PER_PAUSE: usize = 256 * 1024;
-
-/// The log version from which on all hosts know [`crate::turn::idempotency::IdempotencyKey::older_id`] of a function's call.
-pub(super) const ARGUMENTS_DIGEST_VERSION: u32 = 10;
 
 /// Callers of one team in a row that can wait for a class of another team. So one team cannot use up a chain.
 const TEAM_CALLERS_MAX: u64 = CALL_DEPTH.default;
@@ -47,8 +44,6 @@ pub(super) struct CallingRun<'a> {
     pub(super) reads_only: bool,
     /// The run belongs to the transaction of an atomic method.
     pub(super) is_atomic: bool,
-    /// `false` for a held turn of an older build. Its earlier run may have made a call that the limits between teams reject.
-    pub(super) has_team_limits: bool,
     /// Number of calls that it made before.
     pub(super) number: u64,
 }
@@ -78,7 +73,7 @@ impl CallPlan {
     pub(super) fn of_function(mut self, arguments: Option<u128>) -> Self {
         if let (Self::Send(outgoing), Some(digest)) = (&mut self, arguments) {
             let id = &mut outgoing.invoke.invocation;
-            *id = format!("{id}{ARGUMENTS_SEPARATOR}{digest:032x}");
+            *id = nested_id(&[&digest.to_le_bytes(), id.as_bytes()]);
         }
         self
     }
@@ -170,10 +165,7 @@ impl CallingRun<'_> {
             format!("call_depth = {depth_max}")
         } else if all >= CALL_DEPTH.cap {
             format!("all teams together can make {}", CALL_DEPTH.cap)
-        } else if self.has_team_limits
-            && (own >= TEAM_CALLERS_MAX || all >= ALL_CALLERS_MAX)
-            && leaves_team()
-        {
+        } else if (own >= TEAM_CALLERS_MAX || all >= ALL_CALLERS_MAX) && leaves_team() {
             format!(
                 "a class of another team accepts {ALL_CALLERS_MAX} callers, and {TEAM_CALLERS_MAX} of the calling team"
             )
@@ -267,14 +259,11 @@ impl CallingRun<'_> {
     /// The call's id. It is the same if the run is repeated, unless the run has a [`CallContext::run_id`].
     fn invocation(&self) -> String {
         let call = self.call;
-        // Older builds derive the same id for a nested function. Its own digest covers the one that is left out here.
-        let is_nested_function = self.object.is_none() && !call.chain.is_empty();
-        let older_id = without_arguments(call.effects_id()).filter(|_| is_nested_function);
         nested_id(&[
             call.class.as_str().as_bytes(),
             self.object.map_or("", ObjectId::as_str).as_bytes(),
             call.method.as_str().as_bytes(),
-            older_id.unwrap_or(call.effects_id()).as_bytes(),
+            call.effects_id().as_bytes(),
             &call.attempts.to_le_bytes(),
             &self.number.to_le_bytes(),
         ])

@@ -8,7 +8,6 @@ use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
 use oprc_types::wire::Header;
 
 use super::*;
-use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::run_result::is_undecided;
 use crate::wasm::bench::call as sample;
 
@@ -75,7 +74,6 @@ fn planned(call: &CallContext, reads_only: bool, callee: Callee) -> Planned {
         object: Some(&object("a")),
         reads_only,
         is_atomic: false,
-        has_team_limits: true,
         number: 0,
     };
     match from.plan(callee, &catalog()) {
@@ -134,22 +132,19 @@ fn arguments_beyond_the_limit_of_the_callee_are_not_sent() {
 }
 
 #[test]
-fn held_turn_of_an_older_build_keeps_its_depth_for_other_teams() {
+fn long_chain_cannot_call_another_team() {
     let mut call = call_with_callers(usize::try_from(ALL_CALLERS_MAX).unwrap());
     call.team = ClassSettings::of_team("Red*").team();
     call.limits.call_depth = CALL_DEPTH.cap;
-    for has_team_limits in [false, true] {
-        let from = CallingRun {
-            call: &call,
-            object: None,
-            reads_only: false,
-            is_atomic: false,
-            has_team_limits,
-            number: 0,
-        };
-        let plan = from.plan(callee(None, "f"), &catalog()).unwrap();
-        assert_eq!(matches!(plan, CallPlan::Reject(_)), has_team_limits);
-    }
+    let from = CallingRun {
+        call: &call,
+        object: None,
+        reads_only: false,
+        is_atomic: false,
+        number: 0,
+    };
+    let plan = from.plan(callee(None, "f"), &catalog()).unwrap();
+    assert!(matches!(plan, CallPlan::Reject(_)));
 }
 
 #[test]
@@ -231,7 +226,6 @@ fn atomic_method_calls_another_owner_only_with_consent() {
             object: None,
             reads_only: false,
             is_atomic,
-            has_team_limits: true,
             number: 0,
         };
         from.plan(callee(Some("b"), "value"), &catalog()).unwrap()
@@ -268,7 +262,6 @@ fn headers_of_the_client_reach_no_class_of_another_team() {
             object: None,
             reads_only: false,
             is_atomic: false,
-            has_team_limits: true,
             number: 0,
         };
         let outgoing = from.outgoing(callee(None, "f"), class, false);
@@ -320,7 +313,6 @@ fn call_has_the_same_id_in_each_run_and_no_other_call_has_it() {
             object: of.as_ref(),
             reads_only: false,
             is_atomic: false,
-            has_team_limits: true,
             number,
         }
         .invocation()
@@ -370,7 +362,6 @@ fn turns_with_the_same_key_make_different_calls() {
             object: None,
             reads_only: false,
             is_atomic: false,
-            has_team_limits: true,
             number: 0,
         };
         let Ok(CallPlan::Send(outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {
@@ -382,51 +373,46 @@ fn turns_with_the_same_key_make_different_calls() {
     assert!(id(Some([1; 32])) != id(Some([2; 32])) && id(Some([1; 32])) != id(None));
 }
 
-/// The first call of a function, with or without the digest of its arguments.
-fn call_of_function(call: &CallContext, has_digest: bool) -> Invoke {
+/// The first call of a function.
+fn call_of_function(call: &CallContext) -> Invoke {
     let from = CallingRun {
         call,
         object: None,
         reads_only: false,
         is_atomic: false,
-        has_team_limits: true,
         number: 0,
     };
     let plan = from.plan(callee(Some("b"), "m"), &catalog()).unwrap();
-    let CallPlan::Send(outgoing) = plan.of_function(has_digest.then(|| arguments_digest(call)))
-    else {
+    let CallPlan::Send(outgoing) = plan.of_function(Some(arguments_digest(call))) else {
         panic!("the call was not sent")
     };
     outgoing.invoke
 }
 
 #[test]
-fn calls_of_functions_depend_on_the_outer_arguments_and_name_their_older_ids() {
+fn calls_of_functions_depend_on_the_outer_arguments() {
     // The calls of the outer function, and of a function that it calls without arguments.
-    let calls = |payload: &'static str, form, has_digest| {
+    let calls = |payload: &'static str, form| {
         let outer = CallContext {
             invocation: "a/b".into(),
             payload: payload.into(),
             form,
             ..call_with_callers(0)
         };
-        let first = call_of_function(&outer, has_digest);
+        let first = call_of_function(&outer);
         let inner = CallContext {
             invocation: first.invocation.clone(),
             chain: first.chain.clone(),
             ..call_with_callers(0)
         };
-        [first, call_of_function(&inner, has_digest)]
+        [first, call_of_function(&inner)]
     };
     for depth in 0..2 {
-        let id =
-            |payload, form, has_digest| calls(payload, form, has_digest)[depth].invocation.clone();
-        let call = &calls("1", PayloadForm::Json, true)[depth];
-        assert_eq!(call.invocation, id("1", PayloadForm::Json, true));
-        assert_ne!(call.invocation, id("2", PayloadForm::Json, true));
-        assert_ne!(call.invocation, id("1", PayloadForm::Raw, true));
-        let key = IdempotencyKey::of_call(call, Instant::now()).unwrap();
-        assert_eq!(key.older_id().unwrap(), id("1", PayloadForm::Json, false));
+        let id = |payload, form| calls(payload, form)[depth].invocation.clone();
+        let call = &calls("1", PayloadForm::Json)[depth];
+        assert_eq!(call.invocation, id("1", PayloadForm::Json));
+        assert_ne!(call.invocation, id("2", PayloadForm::Json));
+        assert_ne!(call.invocation, id("1", PayloadForm::Raw));
     }
 }
 

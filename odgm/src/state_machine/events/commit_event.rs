@@ -10,18 +10,7 @@ use crate::storage::records::CommitRecord;
 
 /// Size of the old values that a commit and its linked ones read for their events: the database reads a value even to find
 /// its key. The events only count further fields. This number is part of the log's meaning.
-const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
-/// The log version from which on [`OLD_VALUES_BYTES_MAX`] applies.
-const OLD_VALUES_VERSION: u32 = 8;
-
-/// Size of the old values that a commit and its linked ones may read in an entry of this log version.
-pub(crate) fn old_values_bytes_max(log_version: u32) -> usize {
-    if log_version < OLD_VALUES_VERSION {
-        usize::MAX
-    } else {
-        OLD_VALUES_BYTES_MAX
-    }
-}
+pub(crate) const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
 
 /// A commit that takes effect.
 #[derive(Clone, Copy)]

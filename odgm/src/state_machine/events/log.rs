@@ -22,7 +22,7 @@ pub(crate) struct EventLogLimits {
     pub(super) block_bytes: u64,
 }
 
-/// The limits of every partition. They decide what replicas store, so a change needs a new format version.
+/// The limits of every partition. They decide what replicas store, so a change needs a new cluster version.
 pub(crate) const EVENT_LOG_LIMITS: EventLogLimits = EventLogLimits {
     events_max: EVENT_LOG_EVENTS_MAX,
     bytes_max: EVENT_LOG_BYTES_MAX,

@@ -13,6 +13,6 @@ mod log;
 mod log_tests;
 mod records;
 
-pub(crate) use self::commit_event::{AppliedCommit, commit_event, old_values_bytes_max};
+pub(crate) use self::commit_event::{AppliedCommit, OLD_VALUES_BYTES_MAX, commit_event};
 pub(crate) use self::log::{EVENT_LOG_LIMITS, LogChange, append};
 pub(crate) use self::records::{BlockRecord, BoundsRecord, StoredEvent, class_of, decode};

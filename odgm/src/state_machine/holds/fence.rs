@@ -5,19 +5,13 @@ use super::records::{HoldChange, share_number};
 use crate::commit::{Change, Rejection};
 use crate::storage::records::CommitRecord;
 
-/// The log version from which on each team, and each class without one, has a share of the room.
-/// Before, one class could use all of it.
-const CLASS_SHARE_VERSION: u32 = 8;
-/// The log version from which on the timers of a held object cannot be cancelled from outside.
-const HELD_TIMERS_VERSION: u32 = 8;
 /// The room divided by this is reserved for each share: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
 
-/// Returns why a commit may not take effect because of a hold. `None` if it may. `log_version` is that of its entry.
+/// Returns why a commit may not take effect because of a hold. `None` if it may.
 pub(in crate::state_machine) fn check_hold(
     state: &impl HeldTurns,
     commit: &CommitRecord,
-    log_version: u32,
 ) -> Option<Rejection> {
     let held = state.hold_header(commit.class, &commit.object);
     let continued = commit.hold.as_ref().and_then(HoldChange::continued);
@@ -26,9 +20,7 @@ pub(in crate::state_machine) fn check_hold(
             .is_none_or(|held| held.id != id)
             .then_some(Rejection::HoldEnded);
     }
-    if held.is_some_and(|held| {
-        !leaves_object(commit, log_version) || held.invocation == commit.invocation
-    }) {
+    if held.is_some_and(|held| !leaves_object(commit) || held.invocation == commit.invocation) {
         return Some(Rejection::Held);
     }
     if commit
@@ -40,22 +32,18 @@ pub(in crate::state_machine) fn check_hold(
     }
     let begins = matches!(commit.hold, Some(HoldChange::Begin(_)));
     let share = share_number(commit.class, commit.team);
-    (begins && !has_room(state, share, log_version)).then_some(Rejection::TooManyHolds)
+    (begins && !has_room(state, share)).then_some(Rejection::TooManyHolds)
 }
 
 /// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
 /// withdrawn. The holder may have been told that a timer exists, so no other commit may cancel it.
-fn leaves_object(commit: &CommitRecord, log_version: u32) -> bool {
-    let cancels_timers = !commit.cancels.is_empty() && log_version >= HELD_TIMERS_VERSION;
-    commit.change == Change::Keep as i32 && commit.ignores_version && !cancels_timers
+fn leaves_object(commit: &CommitRecord) -> bool {
+    commit.change == Change::Keep as i32 && commit.ignores_version && commit.cancels.is_empty()
 }
 
 /// Whether a team or class may begin another hold. A hold that began may still grow: its turn must be finished.
-fn has_room(state: &impl HeldTurns, share: u64, log_version: u32) -> bool {
+fn has_room(state: &impl HeldTurns, share: u64) -> bool {
     let all = state.hold_totals();
-    if log_version < CLASS_SHARE_VERSION {
-        return all.turns < HOLDS_MAX && all.bytes < HOLD_BYTES_MAX;
-    }
     let own = state.share_hold_totals(share);
     is_in_share(own.turns, all.turns, HOLDS_MAX)
         && is_in_share(own.bytes, all.bytes, HOLD_BYTES_MAX)

@@ -39,7 +39,7 @@ pub struct BeginHold {
     /// The inputs that the turn was given so far, in the host's encoding.
     #[prost(bytes = "bytes", tag = "4")]
     pub inputs: Bytes,
-    /// What the turn stores when it ends. The hold begins only if there is room for it. From log version 8 on.
+    /// What the turn stores when it ends. The hold begins only if there is room for it.
     #[prost(message, optional, tag = "5")]
     pub outcome: Option<PlannedOutcome>,
 }
@@ -102,7 +102,7 @@ pub struct HeldTurn {
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
     /// The number of the team that it counts for; 0 if it counts for its class. The decision of a transaction has the
-    /// share number of its atomic method's class. From log version 8 on.
+    /// share number of its atomic method's class.
     #[prost(fixed64, tag = "8")]
     pub team: u64,
 }

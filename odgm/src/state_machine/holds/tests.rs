@@ -10,7 +10,7 @@ use super::{BeginHold, HeldTurn, HoldChange, NewInputs, ReplaceTurn};
 use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredResult};
 use crate::state_machine::messaging::{ReadyKey, SettleMessage};
 use crate::state_machine::test_model::Model;
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 
 const ABSENT: Tag = Tag {
@@ -299,22 +299,6 @@ fn message_of_a_held_turn_is_settled_by_that_turn_only() {
     );
 }
 
-/// Applies commits as an entry of this log version.
-fn apply_version(
-    model: &mut Model,
-    log_version: u32,
-    commits: &[CommitRecord],
-) -> Vec<CommitReply> {
-    model.apply_batch(
-        &CommitBatch {
-            commits: commits.to_vec(),
-            now_ms: 0,
-            log_version,
-        },
-        1,
-    )
-}
-
 /// The holder was told that the timer exists. Without it, the commit that ends the hold would be rejected forever.
 #[test]
 fn timer_of_a_held_object_is_not_cancelled_from_outside() {
@@ -327,20 +311,12 @@ fn timer_of_a_held_object_is_not_cancelled_from_outside() {
     let mut model = Model::default();
     let no_timer = Some(Rejection::Base { current: ABSENT });
     assert_eq!(
-        rejected(&apply_version(&mut model, 8, cancel)),
+        rejected(&model.apply(cancel, 1)),
         no_timer,
         "this model has no timers"
     );
     model.apply(&[hold_change(ABSENT, begin(7))], 1);
-    assert_eq!(
-        rejected(&apply_version(&mut model, 8, cancel)),
-        Some(Rejection::Held)
-    );
-    assert_eq!(
-        rejected(&apply_version(&mut model, 7, cancel)),
-        no_timer,
-        "as older builds apply the entry"
-    );
+    assert_eq!(rejected(&model.apply(cancel, 1)), Some(Rejection::Held));
 }
 
 /// Class 1 holds an object, and uses `bytes` of the room for that.
@@ -364,28 +340,11 @@ fn begin_in(class: u64, object: &str) -> CommitRecord {
 }
 
 #[test]
-fn entries_before_version_8_let_one_class_use_all_the_room() {
-    let mut model = Model::default();
-    insert_hold(&mut model, HOLD_BYTES_MAX - 1);
-    let replies = apply_version(&mut model.clone(), 7, &[begin_in(1, "a")]);
-    assert!(matches!(replies[..], [CommitReply::Committed(_)]));
-    insert_hold(&mut model, HOLD_BYTES_MAX);
-    for class in [1, 2] {
-        let replies = apply_version(&mut model, 7, &[begin_in(class, "a")]);
-        assert_eq!(rejected(&replies), Some(Rejection::TooManyHolds));
-    }
-}
-
-#[test]
 fn class_at_its_share_begins_no_hold_and_others_do() {
     let mut model = Model::default();
     insert_hold(&mut model, HOLD_BYTES_MAX / 2 - 1);
     // The second commit sees the hold of the first one.
-    let replies = apply_version(
-        &mut model,
-        8,
-        &[begin_in(1, "a"), begin_in(1, "b"), begin_in(2, "a")],
-    );
+    let replies = model.apply(&[begin_in(1, "a"), begin_in(1, "b"), begin_in(2, "a")], 1);
     assert!(
         matches!(replies[0], CommitReply::Committed(_)),
         "{replies:?}"
@@ -406,12 +365,12 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
             ..hold_change(ABSENT, change)
         };
         assert!(matches!(
-            apply_version(&mut model, 8, &[commit])[..],
+            model.apply(&[commit], 1)[..],
             [CommitReply::Committed(_)]
         ));
     }
     assert!(matches!(
-        apply_version(&mut model, 8, &[begin_in(1, "b")])[..],
+        model.apply(&[begin_in(1, "b")], 1)[..],
         [CommitReply::Committed(_)]
     ));
 }
@@ -431,7 +390,7 @@ fn classes_of_a_team_have_one_share_together() {
     let mut model = Model::default();
     model.held.insert((1, "large".into()), large);
     let commits = [of_team(TEAM, 2), of_team(TEAM, 3), of_team(TEAM - 1, 4)];
-    let replies = apply_version(&mut model, 8, &commits);
+    let replies = model.apply(&commits, 1);
     assert_eq!(
         replies.chunks(1).map(rejected).collect::<Vec<_>>(),
         [None, Some(Rejection::TooManyHolds), None]
@@ -444,11 +403,7 @@ fn number_of_held_turns_of_a_class_is_limited() {
     for n in 1..HOLDS_MAX / 2 {
         model.held.insert((1, n.to_string()), HeldTurn::default());
     }
-    let replies = apply_version(
-        &mut model,
-        8,
-        &[begin_in(1, "a"), begin_in(1, "b"), begin_in(2, "a")],
-    );
+    let replies = model.apply(&[begin_in(1, "a"), begin_in(1, "b"), begin_in(2, "a")], 1);
     assert!(
         matches!(replies[0], CommitReply::Committed(_)),
         "{replies:?}"
@@ -469,12 +424,12 @@ fn linked_commits_begin_all_their_holds_or_none() {
     };
     let mut model = Model::default();
     insert_hold(&mut model, HOLD_BYTES_MAX / 2);
-    let replies = apply_version(&mut model, 8, std::slice::from_ref(&linked));
+    let replies = model.apply(std::slice::from_ref(&linked), 1);
     assert_eq!(rejected(&replies), Some(Rejection::TooManyHolds));
     assert_eq!(model.held.len(), 1);
     insert_hold(&mut model, HOLD_BYTES_MAX / 2 - 1);
     assert!(matches!(
-        apply_version(&mut model, 8, &[linked])[..],
+        model.apply(&[linked], 1)[..],
         [CommitReply::Committed(_)]
     ));
     assert_eq!(model.held.len(), 4);

@@ -272,7 +272,7 @@ fn failure_is_shown_until_the_call_leaves_its_queue() {
     assert_eq!(
         retry(&mut partition, None),
         None,
-        "an older leader does not say why"
+        "the attempt has no problem"
     );
     let failure = retry(&mut partition, Some("it broke")).unwrap();
     assert_eq!((failure.ready, failure.attempts), (first(&partition), 2));
@@ -280,26 +280,6 @@ fn failure_is_shown_until_the_call_leaves_its_queue() {
     assert_eq!(find(&partition, "r", "b").unwrap().failure, None);
     partition.settle(2, &settlement(failure.ready, SettleAction::Consumed));
     assert!(find(&partition, "r", "a").is_none());
-}
-
-#[test]
-fn older_hosts_get_the_problem_of_a_dead_letter_alone() {
-    let problem = |action| {
-        let mut settle = SettleMessage {
-            action: action as i32,
-            ..dead(ReadyKey::default())
-        };
-        settle.omit_retry_problem();
-        settle.problem
-    };
-    assert!(problem(SettleAction::Dead).is_some());
-    assert_eq!(
-        (
-            problem(SettleAction::Retry),
-            problem(SettleAction::Postpone)
-        ),
-        (None, None)
-    );
 }
 
 #[test]

@@ -43,10 +43,10 @@ pub(crate) enum MessageOperation {
     /// Accept a client's asynchronous call.
     #[prost(message, tag = "15")]
     Enqueue(EnqueueInvocation),
-    /// Decide about times of a schedule. Proposed from log version 8 on.
+    /// Decide about times of a schedule.
     #[prost(message, tag = "16")]
     RunSchedule(RunSchedule),
-    /// Send the messages of some due timers. Proposed from log version 8 on.
+    /// Send the messages of some due timers.
     #[prost(message, tag = "17")]
     FireListedTimers(FireListedTimers),
 }
@@ -61,7 +61,7 @@ pub(crate) struct AcceptMessages {
     pub(crate) first: u64,
     #[prost(message, repeated, tag = "3")]
     pub(crate) messages: Vec<Message>,
-    /// The sender has deleted the messages up to this number. 0 before log version 8.
+    /// The sender has deleted the messages up to this number.
     #[prost(uint64, tag = "4")]
     pub(crate) trimmed: u64,
 }

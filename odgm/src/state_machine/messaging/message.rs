@@ -63,7 +63,7 @@ pub struct Message {
     /// The message was sent with a delay, so its turn begins a new trace.
     #[prost(bool, tag = "15")]
     pub delayed: bool,
-    /// How often the chain of triggers passed to another team. From log version 9 on.
+    /// How often the chain of triggers passed to another team.
     #[prost(uint32, tag = "16")]
     pub restarts: u32,
     /// The number that the receiver's class had when the message was sent. Absent if no class had the name. From log
@@ -119,10 +119,10 @@ pub struct AsyncInvocation {
     /// The request headers that the guest may read.
     #[prost(message, repeated, tag = "6")]
     pub headers: Vec<Header>,
-    /// The classes that the caller can deploy, if it belongs to a team. From log version 13 on.
+    /// The classes that the caller can deploy, if it belongs to a team.
     #[prost(message, optional, tag = "7")]
     pub team: Option<ClassPatterns>,
-    /// See [`oprc_types::wire::Invoke::is_from_outside`]. From log version 14 on.
+    /// See [`oprc_types::wire::Invoke::is_from_outside`].
     #[prost(bool, tag = "8")]
     pub is_from_outside: bool,
 }
@@ -251,26 +251,18 @@ pub struct SettleMessage {
     /// When to run it again, for [`SettleAction::Retry`] and [`SettleAction::Postpone`].
     #[prost(uint64, tag = "3")]
     pub retry_at_ms: u64,
-    /// The error of the last attempt, for [`SettleAction::Dead`]. From log version 8 on, also for an asynchronous call that runs
-    /// again.
+    /// The error of the last attempt, for [`SettleAction::Dead`] and for an asynchronous call that runs again.
     #[prost(message, optional, tag = "4")]
     pub problem: Option<Problem>,
     /// The group of the receiver's partition, for [`SettleAction::Forward`].
     #[prost(uint64, tag = "5")]
     pub to_group: u64,
-    /// For [`SettleAction::Dead`], if the message's held turn is released. From log version 8 on.
+    /// For [`SettleAction::Dead`], if the message's held turn is released.
     #[prost(message, optional, tag = "6")]
     pub effects: Option<TurnEffects>,
 }
 
 impl SettleMessage {
-    /// Removes what only hosts with log version 8 store.
-    pub(crate) fn omit_retry_problem(&mut self) {
-        if self.action() != SettleAction::Dead {
-            self.problem = None;
-        }
-    }
-
     /// Cuts long texts of the problem.
     pub(crate) fn shortened(self) -> Self {
         Self {

@@ -28,7 +28,7 @@ pub(crate) struct TimerNameRecord {
     pub(crate) index: u64,
     #[prost(uint32, tag = "3")]
     pub(crate) nth: u32,
-    /// Size of the [`TimerRecord`]. 0 if it is small, or was set before log version 12.
+    /// Size of the [`TimerRecord`]. 0 if it is small.
     #[prost(uint64, tag = "15")]
     pub(crate) bytes: u64,
 }
@@ -173,10 +173,10 @@ pub(crate) struct InvocationRecord {
     /// The class of the dead letter.
     #[prost(string, tag = "5")]
     pub(crate) class: String,
-    /// Set after a failed attempt, from log version 8 on.
+    /// Set after a failed attempt.
     #[prost(message, optional, tag = "6")]
     pub(crate) failure: Option<InvocationFailure>,
-    /// The call must not run, even if its stored outcome has expired. From log version 11 on.
+    /// The call must not run, even if its stored outcome has expired.
     #[prost(bool, tag = "7")]
     pub(crate) is_cancelled: bool,
 }

@@ -54,25 +54,19 @@ fn one_entry_fires_more_timers_than_are_read_at_once() {
 }
 
 #[test]
-fn deleted_object_loses_its_timers_from_log_version_8_on() {
+fn deleted_object_loses_its_timers() {
     let mut partition = TestPartition::new(1);
     for from in ["s", "st"] {
         partition.send(1, &named("a", at(10, outgoing(from, "r", 1, from))));
         partition.send(1, &named("b", at(10, outgoing(from, "r", 1, from))));
     }
     partition.send(1, &at(10, outgoing("s", "r", 1, "without a name")));
-    let delete = |partition: &mut TestPartition, log_version| {
-        partition.entry(2, |messages| {
-            messages.log_version = log_version;
-            // an earlier commit of the same entry has set it
-            send(messages, 1, &named("c", at(10, outgoing("s", "r", 1, "s")))).unwrap();
-            cancel_all_timers(messages, 1, "s").unwrap();
-        });
-        partition.clone().fire_timers(99, 99)
-    };
-    assert_eq!(delete(&mut partition, 7), MessageReply::Done(6));
-    assert_eq!(delete(&mut partition, 8), MessageReply::Done(3));
-    partition.fire_timers(99, 99);
+    partition.entry(2, |messages| {
+        // an earlier commit of the same entry has set it
+        send(messages, 1, &named("c", at(10, outgoing("s", "r", 1, "s")))).unwrap();
+        cancel_all_timers(messages, 1, "s").unwrap();
+    });
+    assert_eq!(partition.fire_timers(99, 99), MessageReply::Done(3));
     assert_eq!(partition.run_all(99), ["st", "without a name", "st"]);
     assert_eq!(partition.record_count(), 0);
 }
@@ -81,7 +75,6 @@ fn deleted_object_loses_its_timers_from_log_version_8_on() {
 fn timers_of_an_object_are_counted_until_they_are_sent_or_cancelled() {
     let mut partition = TestPartition::new(1);
     partition.entry(1, |messages| {
-        messages.log_version = 8;
         for name in ["a", "b"] {
             send(
                 messages,

@@ -12,10 +12,6 @@ use crate::error::OdgmError;
 
 /// Size of the timers that one entry fires. A single timer may be larger.
 const FIRED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The log version from which on a deleted object loses its timers, and the timers of each object are counted.
-const OBJECT_TIMERS_VERSION: u32 = 8;
-/// The log version from which on the name of a large timer has its size. So the leader need not read the timer to count a commit.
-const TIMER_SIZE_VERSION: u32 = 12;
 /// A timer up to this size costs no more to read than its name.
 const SMALL_TIMER_BYTES_MAX: usize = 4 * 1024;
 
@@ -54,7 +50,8 @@ pub(super) fn set(
     let outgoing = &timer.outgoing;
     if let Some(name) = &outgoing.key {
         let bytes = timer.encoded_len();
-        let has_size = messages.log_version >= TIMER_SIZE_VERSION && bytes > SMALL_TIMER_BYTES_MAX;
+        // With the size in its name, the leader need not read a large timer to count a commit.
+        let has_size = bytes > SMALL_TIMER_BYTES_MAX;
         messages.put(
             message_keys::timer_name(class, &outgoing.message.from_object, name),
             &TimerNameRecord {
@@ -68,17 +65,15 @@ pub(super) fn set(
     let queue_timers = message_keys::queue_timers(&message_keys::queue_of(&outgoing.message));
     let count = messages.number(&queue_timers)?;
     messages.put_number(queue_timers, count + 1);
-    if messages.log_version >= OBJECT_TIMERS_VERSION {
-        let key = message_keys::timer_totals(class, &outgoing.message.from_object);
-        let TimerTotals { timers, bytes } = messages.get(&key)?.unwrap_or_default();
-        messages.put(
-            key,
-            &TimerTotals {
-                timers: timers + 1,
-                bytes: bytes + outgoing.bytes() as u64,
-            },
-        );
-    }
+    let key = message_keys::timer_totals(class, &outgoing.message.from_object);
+    let TimerTotals { timers, bytes } = messages.get(&key)?.unwrap_or_default();
+    messages.put(
+        key,
+        &TimerTotals {
+            timers: timers + 1,
+            bytes: bytes + outgoing.bytes() as u64,
+        },
+    );
     messages.put(message_keys::timer(at), &timer);
     messages.wakeups.timers = true;
     Ok(())
@@ -99,15 +94,12 @@ pub(crate) fn cancel(
     )
 }
 
-/// Cancels all timers of an object, because it is deleted. Entries of older log versions keep them.
+/// Cancels all timers of an object, because it is deleted.
 pub(crate) fn cancel_all(
     messages: &mut MessageTransaction<'_>,
     class: u64,
     object: &str,
 ) -> Result<(), OdgmError> {
-    if messages.log_version < OBJECT_TIMERS_VERSION {
-        return Ok(());
-    }
     for key in messages.keys(&message_keys::timer_names_prefix(class, object))? {
         cancel_by_key(messages, class, object, &key)?;
     }
@@ -166,9 +158,7 @@ fn remove(messages: &mut MessageTransaction<'_>, key: Vec<u8>) -> Result<bool, O
     }
     let key = message_keys::timer_totals(class, &outgoing.message.from_object);
     match messages.get(&key)? {
-        // Entries of older log versions did not count it.
-        None => {}
-        Some(TimerTotals { timers: 0 | 1, .. }) => messages.delete(key),
+        None | Some(TimerTotals { timers: 0 | 1, .. }) => messages.delete(key),
         Some(TimerTotals { timers, bytes }) => {
             let bytes = bytes.saturating_sub(outgoing.bytes() as u64);
             messages.put(

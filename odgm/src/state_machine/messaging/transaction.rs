@@ -45,8 +45,6 @@ pub(crate) struct MessageTransaction<'s> {
     index: u64,
     /// Messages to other groups have higher numbers than this. It is 0 until the first recovery.
     pub(crate) sequences_after: u64,
-    /// The log version that the entry's commits name; 0 for other entries.
-    pub(crate) log_version: u32,
     /// Number of keys that the entry has created.
     created_keys: u32,
     /// The proposing leader's clock.
@@ -71,7 +69,6 @@ impl<'s> MessageTransaction<'s> {
             group,
             index,
             sequences_after: 0,
-            log_version: 0,
             created_keys: 0,
             proposed_ms,
             now_ms: None,

@@ -28,7 +28,7 @@
 //! The **results of a team** must leave room for its other classes too, because a class drops only its own results. So a class
 //! and its team together may use four times the space that is free: 2/3 for one class alone, and less than 4/5 for a team.
 //!
-//! Bounds and shares are part of the log's meaning. Another value needs a new log version.
+//! Bounds and shares are part of the log's meaning. Another value needs a new cluster version.
 
 use oprc_types::limits::MIB_U64;
 

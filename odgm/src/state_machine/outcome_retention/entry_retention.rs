@@ -18,23 +18,12 @@ use crate::storage::records::{
     RetentionRecord, SpaceUsage,
 };
 
-/// The log version from which on outcomes are counted by class. See [`OutcomeRetention::delete_early`] for
-/// older ones.
-const BY_CLASS_VERSION: u32 = 1;
-/// The log version from which on an outcome has the time at which it was stored.
-const STORED_TIME_VERSION: u32 = 8;
-/// The log version from which on a hold needs room to begin, and its excess does not count for the partition.
-const HOLD_ROOM_VERSION: u32 = 8;
 /// An entry deletes up to this many outcomes, plus two for each of its commits.
 const DELETED_BASE: usize = 8;
 /// The same while ids use half of their space, so that expired ones do not keep others out.
 const DELETED_MAX: usize = 1_024;
 /// Approximate size of the keys of an outcome and of its expiry, without texts.
 const ID_OVERHEAD_BYTES: usize = 96;
-
-/// Bounds from before outcomes were counted by class: their number and size.
-const EARLY_OUTCOMES_MAX: u64 = 1 << 18;
-const EARLY_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// What an id or a result counts for.
 #[derive(Clone, Copy)]
@@ -49,8 +38,6 @@ struct Account {
 /// The stored outcomes of a partition while one entry is applied.
 pub(in crate::state_machine) struct OutcomeRetention<'s, S> {
     pub(super) stored: &'s S,
-    /// See [`CommitBatch::log_version`].
-    pub(super) log_version: u32,
     before: RetentionRecord,
     pub(super) now: RetentionRecord,
     /// What the classes use whose outcomes the entry has read or changed.
@@ -74,12 +61,10 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         let before = stored.retention()?;
         let now = RetentionRecord {
             now_ms: batch.now_ms.max(before.now_ms),
-            is_by_class: before.is_by_class || batch.log_version >= BY_CLASS_VERSION,
             ..before
         };
         let mut retention = Self {
             stored,
-            log_version: batch.log_version,
             before,
             now,
             classes: BTreeMap::new(),
@@ -89,7 +74,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             read_bytes: 0,
             exhausted: BTreeSet::new(),
         };
-        if now.is_by_class && now.now_ms >= stored.earliest_expiry_ms() {
+        if now.now_ms >= stored.earliest_expiry_ms() {
             retention.delete_expired(batch.commits.len())?;
         }
         Ok(retention)
@@ -107,7 +92,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         {
             return self.has_room_to_hold(commit, planned);
         }
-        let is_bounded = self.now.is_by_class && commit.hold.is_none();
+        let is_bounded = commit.hold.is_none();
         let Some(outcome) = commit.outcome.as_ref().filter(|_| is_bounded) else {
             return Ok(true);
         };
@@ -124,9 +109,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(false);
         }
         match result_bytes.filter(|_| outcome.is_nested) {
-            Some(bytes) => {
-                self.has_room_for_result(bytes, result_share(commit, outcome), commit.team)
-            }
+            Some(bytes) => self.make_room(bytes, result_share(commit, outcome), commit.team),
             None => Ok(true),
         }
     }
@@ -137,9 +120,6 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         commit: &CommitRecord,
         planned: PlannedOutcome,
     ) -> Result<bool, OdgmError> {
-        if self.log_version < HOLD_ROOM_VERSION {
-            return Ok(true);
-        }
         let class = commit.class;
         let share = |space| ClassShare { class, space };
         let ids = share(OutcomeSpace::of_id(planned.retention_ms));
@@ -151,7 +131,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             return Ok(false);
         }
         let results = share(OutcomeSpace::NestedResults);
-        Ok(!planned.is_nested || self.has_room_for_result(1, results, commit.team)?)
+        Ok(!planned.is_nested || self.make_room(1, results, commit.team)?)
     }
 
     /// Stores the outcome of a commit that takes effect, if it has one. `tag` is the object's version after
@@ -175,41 +155,29 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             class: *class,
             object: object.clone(),
             invocation: invocation.clone(),
+            team: commit.team,
             ..ExpiryRecord::default()
         };
-        let mut place = ResultPlace::WithOutcome;
-        if self.now.is_by_class {
-            place = self.store_result(commit, outcome, &mut record)?;
-            let id = match place {
-                ResultPlace::WithOutcome => id_usage(commit, outcome),
-                ResultPlace::Apart | ResultPlace::Dropped => {
-                    id_usage(commit, &without_result(outcome))
-                }
-            };
-            let space = OutcomeSpace::of_id(outcome.retention_ms);
-            record.id_space = space as u32;
-            record.bytes = id.bytes;
-            record.team = commit.team;
-            let share = ClassShare {
-                class: *class,
-                space,
-            };
-            record.is_id_excess = commit.hold.is_some()
-                && self.log_version >= HOLD_ROOM_VERSION
-                && !self.fits(id, share, commit.team)?;
-            self.add(id, Account::of_id(&record, share))?;
-        } else {
-            record.bytes = id_usage(commit, outcome).bytes;
-            self.now.outcomes += 1;
-            self.now.bytes += record.bytes;
-        }
+        let place = self.store_result(commit, outcome, &mut record)?;
+        let id = match place {
+            ResultPlace::WithOutcome => id_usage(commit, outcome),
+            ResultPlace::Apart | ResultPlace::Dropped => id_usage(commit, &without_result(outcome)),
+        };
+        let space = OutcomeSpace::of_id(outcome.retention_ms);
+        record.id_space = space as u32;
+        record.bytes = id.bytes;
+        let share = ClassShare {
+            class: *class,
+            space,
+        };
+        record.is_id_excess = commit.hold.is_some() && !self.fits(id, share, commit.team)?;
+        self.add(id, Account::of_id(&record, share))?;
         let at_ms = self.now.now_ms.saturating_add(outcome.retention_ms);
         let expiry = Expiry {
             at_ms,
             number,
             record,
         };
-        let stored_ms = (self.log_version >= STORED_TIME_VERSION).then_some(self.now.now_ms);
         let class = *class;
         Ok(Some(StateWrite::StoreOutcome {
             class,
@@ -218,19 +186,13 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
             outcome,
             place,
             tag,
-            stored_ms,
+            stored_ms: self.now.now_ms,
             expiry,
         }))
     }
 
-    /// Returns what the entry changes in addition to the outcomes that it stores. `commits` is their number.
-    pub(in crate::state_machine) fn finish(
-        mut self,
-        commits: usize,
-    ) -> Result<Vec<StateWrite<'static>>, OdgmError> {
-        if !self.now.is_by_class {
-            self.delete_early(commits)?;
-        }
+    /// Returns what the entry changes in addition to the outcomes that it stores.
+    pub(in crate::state_machine) fn finish(self) -> Vec<StateWrite<'static>> {
         let mut writes = self.dropped;
         writes.extend(self.deleted.into_iter().map(StateWrite::DeleteOutcome));
         writes.extend(
@@ -239,7 +201,7 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 .map(|(share, record)| StateWrite::SetClassUsage { share, record }),
         );
         writes.extend((self.now != self.before).then_some(StateWrite::SetRetention(self.now)));
-        Ok(writes)
+        writes
     }
 
     /// Decides where the result of an outcome is stored, and drops others to make room for it.
@@ -258,11 +220,10 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 return Ok(ResultPlace::Dropped);
             }
             // It ends a hold (see `has_room`).
-            record.is_result_excess = self.log_version >= HOLD_ROOM_VERSION;
+            record.is_result_excess = true;
         }
         record.result_space = share.space as u32;
         record.result_bytes = bytes;
-        record.result_team = commit.team;
         self.add(
             SpaceUsage { count: 1, bytes },
             Account::of_result(record, share),
@@ -311,9 +272,6 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
                 bytes: record.bytes,
             };
             self.remove(id, Account::of_id(record, share))?;
-        } else {
-            self.now.outcomes = self.now.outcomes.saturating_sub(1);
-            self.now.bytes = self.now.bytes.saturating_sub(record.bytes);
         }
         if let Some(share) = record.result_share() {
             let is_dropped = *number <= self.class(share)?.dropped_through;
@@ -325,25 +283,6 @@ impl<'s, S: RetainedOutcomes> OutcomeRetention<'s, S> {
         }
         self.deleted_numbers.insert(*number);
         self.deleted.push(expiry);
-        Ok(())
-    }
-
-    /// Deletes expired outcomes, and others if there are too many, those that expire first.
-    ///
-    /// This is how builds of log version 0 apply an entry. Replicas of different builds, and a replica that
-    /// applies old entries again, must reach the same state. So it remains until an entry of a later version.
-    fn delete_early(&mut self, commits: usize) -> Result<(), OdgmError> {
-        let is_full = |now: &RetentionRecord| {
-            now.outcomes > EARLY_OUTCOMES_MAX || now.bytes > EARLY_BYTES_MAX
-        };
-        if is_full(&self.now) || self.now.now_ms >= self.stored.earliest_expiry_ms() {
-            for expiry in self.stored.expiring(2 * commits + DELETED_BASE)? {
-                if expiry.at_ms > self.now.now_ms && !is_full(&self.now) {
-                    break;
-                }
-                self.delete(expiry)?;
-            }
-        }
         Ok(())
     }
 
@@ -404,7 +343,7 @@ impl Account {
     fn of_result(record: &ExpiryRecord, share: ClassShare) -> Self {
         Self {
             share,
-            team: record.result_team,
+            team: record.team,
             is_excess: record.is_result_excess,
         }
     }

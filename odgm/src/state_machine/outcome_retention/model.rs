@@ -55,10 +55,7 @@ impl Default for StoredCalls {
             expiries: BTreeMap::new(),
             results: BTreeMap::new(),
             classes: BTreeMap::new(),
-            retention: RetentionRecord {
-                is_by_class: true,
-                ..RetentionRecord::default()
-            },
+            retention: RetentionRecord::default(),
             bounds: OUTCOME_BOUNDS,
         }
     }
@@ -113,7 +110,7 @@ impl StoredCalls {
                     };
                     let stored_ms = expiry.at_ms - outcome.retention_ms;
                     let result = outcome.result.clone().unwrap();
-                    let team = expiry.record.result_team;
+                    let team = expiry.record.team;
                     self.results.insert(
                         (share, number),
                         ModelResult {

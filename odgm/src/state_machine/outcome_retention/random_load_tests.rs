@@ -10,7 +10,6 @@ use proptest::test_runner::TestCaseError;
 
 use super::RESULT_OVERHEAD_BYTES;
 use super::bounds::{NESTED_RESULT_MS_MIN, is_half_full};
-use super::result_drops::PARTIAL_DROPS_VERSION;
 use super::tests::{HOUR, MINUTE, call, small};
 use crate::commit::{CommitOutcome, CommitReply};
 use crate::state_machine::test_model::Model;
@@ -20,7 +19,6 @@ use crate::storage::records::{ClassShare, CommitBatch, CommitRecord, OutcomeSpac
 #[derive(Debug, Clone)]
 struct Entry {
     pause_ms: u64,
-    log_version: u32,
     calls: Vec<CommitRecord>,
 }
 
@@ -41,14 +39,8 @@ fn any_entry() -> impl Strategy<Value = Entry> {
         call
     });
     let pause = prop_oneof![3 => 0..1_000_u64, 1 => 0..HOUR];
-    let version = prop_oneof![Just(0), Just(PARTIAL_DROPS_VERSION)];
-    (pause, version, proptest::collection::vec(any_call, 0..8)).prop_map(
-        |(pause_ms, log_version, calls)| Entry {
-            pause_ms,
-            log_version,
-            calls,
-        },
-    )
+    (pause, proptest::collection::vec(any_call, 0..8))
+        .prop_map(|(pause_ms, calls)| Entry { pause_ms, calls })
 }
 
 /// A call that took effect.
@@ -103,10 +95,9 @@ fn check_replies(
                     is_half_full(&total, model.calls.bounds.of(space))
                 };
                 // A later duplicate in the entry drops results without storing one.
-                let may_be_freed = entry.log_version >= PARTIAL_DROPS_VERSION
-                    && replies
-                        .iter()
-                        .any(|reply| matches!(reply, CommitReply::Duplicate(_)));
+                let may_be_freed = replies
+                    .iter()
+                    .any(|reply| matches!(reply, CommitReply::Duplicate(_)));
                 let is_full = is_used(OutcomeSpace::of_id(outcome.retention_ms))
                     || (outcome.is_nested
                         && (may_be_freed || is_used(OutcomeSpace::NestedResults)));
@@ -134,7 +125,7 @@ fn check_usage(model: &Model) -> Result<(), TestCaseError> {
     for record in calls.expiries.values() {
         add(record.id_share().unwrap(), record.team, 1, record.bytes);
         if let Some(share) = record.result_share() {
-            add(share, record.result_team, 1, 0);
+            add(share, record.team, 1, 0);
         }
     }
     for ((share, _), stored) in &calls.results {
@@ -196,7 +187,6 @@ proptest! {
             let batch = CommitBatch {
                 commits: entry.calls.clone(),
                 now_ms: clock_ms,
-                log_version: entry.log_version,
             };
             let replies = model.apply_batch(&batch, index);
             check_replies(&model, entry, &replies, &mut known)?;

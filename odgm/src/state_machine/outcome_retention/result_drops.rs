@@ -5,14 +5,10 @@
 
 use super::bounds::{NESTED_RESERVE_DIVISOR, NESTED_RESULT_MS_MIN, has_room_for};
 use super::entry_retention::{OutcomeRetention, only_bytes};
-use super::stored_outcomes::{RetainedOutcomes, SeparateResult};
+use super::stored_outcomes::RetainedOutcomes;
 use crate::error::OdgmError;
 use crate::storage::records::{ClassShare, ClassUsageRecord, OutcomeSpace, SpaceUsage};
 
-/// The log version from which on there is a reserve for the results of nested calls.
-const NESTED_RESERVE_VERSION: u32 = 8;
-/// The log version from which on results are dropped one by one, even if that does not make enough room.
-pub(super) const PARTIAL_DROPS_VERSION: u32 = 12;
 /// An entry drops up to this many results.
 pub(super) const DROPPED_MAX: usize = 1_024;
 /// An entry reads no further result after this many bytes.
@@ -27,19 +23,6 @@ enum Room {
 }
 
 impl<S: RetainedOutcomes> OutcomeRetention<'_, S> {
-    /// Whether [`Self::make_room`] will succeed. May drop results already, so that no search is repeated.
-    pub(super) fn has_room_for_result(
-        &mut self,
-        bytes: u64,
-        share: ClassShare,
-        team: u64,
-    ) -> Result<bool, OdgmError> {
-        if self.log_version < PARTIAL_DROPS_VERSION {
-            return Ok(self.sufficient_drops(bytes, share, team)?.is_some());
-        }
-        self.make_room(bytes, share, team)
-    }
-
     /// Drops results of a class, the oldest first. Returns whether there is room for another one of `bytes` then. Results of
     /// other classes remain. `team` is 0 if the class has none.
     pub(super) fn make_room(
@@ -48,15 +31,6 @@ impl<S: RetainedOutcomes> OutcomeRetention<'_, S> {
         share: ClassShare,
         team: u64,
     ) -> Result<bool, OdgmError> {
-        if self.log_version < PARTIAL_DROPS_VERSION {
-            let Some(dropped) = self.sufficient_drops(bytes, share, team)? else {
-                return Ok(false);
-            };
-            for result in dropped {
-                self.drop_result(result, share)?;
-            }
-            return Ok(true);
-        }
         loop {
             match self.room(bytes, share, team)? {
                 Room::Enough => return Ok(true),
@@ -76,8 +50,7 @@ impl<S: RetainedOutcomes> OutcomeRetention<'_, S> {
         let class = self.class(share)?.usage;
         let total = *self.now.spaces.of(share.space);
         let team_bytes = self.team_bytes_with(bytes, share, team)?;
-        let has_reserve = share.space == OutcomeSpace::NestedResults
-            && self.log_version >= NESTED_RESERVE_VERSION;
+        let has_reserve = share.space == OutcomeSpace::NestedResults;
         if has_reserve && team_bytes.max(class.bytes + bytes) <= max.bytes / NESTED_RESERVE_DIVISOR
         {
             return Ok(Room::Enough);
@@ -138,57 +111,5 @@ impl<S: RetainedOutcomes> OutcomeRetention<'_, S> {
         }
         self.drop_result(oldest, share)?;
         Ok(true)
-    }
-
-    /// Returns the results to drop for another one of `bytes`. `None` if there is no room even then.
-    ///
-    /// This is how entries before [`PARTIAL_DROPS_VERSION`] are applied. All replicas must reach the same state, so it remains.
-    fn sufficient_drops(
-        &mut self,
-        bytes: u64,
-        share: ClassShare,
-        team: u64,
-    ) -> Result<Option<Vec<SeparateResult>>, OdgmError> {
-        match self.room(bytes, share, team)? {
-            Room::Enough => return Ok(Some(Vec::new())),
-            Room::TooSmall => return Ok(None),
-            Room::AfterDrops => {}
-        }
-        let new = SpaceUsage { count: 1, bytes };
-        let bounds = self.stored.bounds();
-        let max = bounds.of(share.space);
-        let ClassUsageRecord {
-            usage: mut class,
-            dropped_through,
-            ..
-        } = *self.class(share)?;
-        let mut total = *self.now.spaces.of(share.space);
-        let mut team_bytes = self.team_bytes_with(bytes, share, team)?;
-        let mut after = dropped_through;
-        let mut dropped = Vec::new();
-        while !has_room_for(new, class.plus(only_bytes(team_bytes)), total, max) {
-            let Some(oldest) = self.stored.oldest_result(share, after)? else {
-                return Ok(None);
-            };
-            let is_kept = share.space == OutcomeSpace::NestedResults
-                && self.now.now_ms < oldest.stored_ms.saturating_add(NESTED_RESULT_MS_MIN);
-            if is_kept || self.dropped.len() + dropped.len() >= DROPPED_MAX {
-                return Ok(None);
-            }
-            after = oldest.number;
-            if !self.deleted_numbers.contains(&oldest.number) {
-                let freed = only_bytes(oldest.bytes);
-                class = class.minus(freed);
-                if !oldest.is_excess {
-                    total = total.minus(freed);
-                }
-                // The class may have had another team then.
-                if team != 0 && oldest.team == team {
-                    team_bytes = team_bytes.saturating_sub(oldest.bytes);
-                }
-                dropped.push(oldest);
-            }
-        }
-        Ok(Some(dropped))
     }
 }

@@ -5,7 +5,7 @@
 use super::RESULT_OVERHEAD_BYTES;
 use super::bounds::NESTED_RESULT_MS_MIN;
 use super::model::RESULT_SEARCHES;
-use super::result_drops::{DROPPED_MAX, PARTIAL_DROPS_VERSION, READ_BYTES_MAX};
+use super::result_drops::{DROPPED_MAX, READ_BYTES_MAX};
 use super::tests::{HOUR, MINUTE, call, small};
 use crate::commit::StoredResult;
 use crate::state_machine::test_model::Model;
@@ -17,7 +17,6 @@ const RESULT_BYTES: u64 = 1_000 + 6 + RESULT_OVERHEAD_BYTES;
 /// A partition with one class, and its log.
 struct Log {
     model: Model,
-    version: u32,
     index: u64,
     now_ms: u64,
 }
@@ -27,7 +26,6 @@ impl Log {
     fn with_share(calls: &[CommitRecord], share_bytes: u64) -> Self {
         let mut log = Self {
             model: small(1 << 20, 1 << 30, 1 << 30),
-            version: PARTIAL_DROPS_VERSION,
             index: 0,
             now_ms: 0,
         };
@@ -45,7 +43,6 @@ impl Log {
         let batch = CommitBatch {
             commits: commits.to_vec(),
             now_ms: self.now_ms,
-            log_version: self.version,
         };
         self.index += 1;
         RESULT_SEARCHES.set(0);
@@ -84,14 +81,6 @@ fn next_entry_continues_drops_that_were_not_enough() {
         assert_eq!(log.searches(&[keyed("c")]), 1);
         assert!(log.has_result("c"));
     }
-}
-
-#[test]
-fn older_entry_drops_nothing_if_that_is_not_enough() {
-    let mut log = Log::with_share(&calls(DROPPED_MAX + 1, 1_000), RESULT_BYTES);
-    log.version = PARTIAL_DROPS_VERSION - 1;
-    log.searches(&[keyed("a")]);
-    assert!(log.has_result("0") && !log.has_result("a"));
 }
 
 #[test]

@@ -23,8 +23,7 @@ pub(crate) fn has_room(
     let max = bounds.of(space);
     // The commit itself would delete expired outcomes, and an idle partition has no other occasion.
     // A turn that passes without room has no effect: `apply` rejects its commit, or the begin of its hold.
-    if !retention.is_by_class || !is_half_full(total, max) || stored.earliest_expiry_ms() <= now_ms
-    {
+    if !is_half_full(total, max) || stored.earliest_expiry_ms() <= now_ms {
         return Ok(true);
     }
     let class = stored.class_usage(ClassShare { class, space })?.usage;

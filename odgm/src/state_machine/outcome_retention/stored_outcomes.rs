@@ -24,7 +24,7 @@ pub(crate) struct SeparateResult {
     /// When it was stored, by the partition's clock.
     pub(crate) stored_ms: u64,
     pub(crate) bytes: u64,
-    /// See [`ExpiryRecord::result_team`].
+    /// See [`ExpiryRecord::team`].
     pub(crate) team: u64,
     /// See [`ExpiryRecord::is_result_excess`].
     pub(crate) is_excess: bool,

@@ -6,7 +6,6 @@ use super::RESULT_OVERHEAD_BYTES;
 use super::bounds::NESTED_RESERVE_DIVISOR;
 use super::tests::{HOUR, MINUTE, call, small};
 use crate::commit::{CommitReply, Rejection};
-use crate::raft::LOG_VERSION;
 use crate::state_machine::holds::{BeginHold, HoldChange, PlannedOutcome};
 use crate::state_machine::test_model::Model;
 use crate::storage::records::{CommitBatch, CommitRecord};
@@ -58,25 +57,17 @@ fn busy_class_leaves_room_for_the_other_classes_of_its_team() {
 #[test]
 fn team_has_a_reserve_if_nested_results_of_others_fill_the_space() {
     let bytes_max = NESTED_RESERVE_DIVISOR * RESULT_BYTES;
-    let is_rejected = |log_version| {
-        let mut model = small(1_000, 1 << 20, bytes_max);
-        model.calls.retention.spaces.nested_results.bytes = 2 * bytes_max;
-        let mut commits = vec![of_team(RED, 1, 0), of_team(RED, 2, 0), of_team(BLUE, 3, 0)];
-        for commit in &mut commits {
-            commit.outcome.as_mut().unwrap().is_nested = true;
-        }
-        let batch = CommitBatch {
-            commits,
-            now_ms: 0,
-            log_version,
-        };
-        let replies = model.apply_batch(&batch, 1).into_iter();
-        replies
-            .map(|reply| reply == CommitReply::Rejected(Rejection::TooManyOutcomes))
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(is_rejected(8), [false, true, false]);
-    assert_eq!(is_rejected(7), [true; 3]);
+    let mut model = small(1_000, 1 << 20, bytes_max);
+    model.calls.retention.spaces.nested_results.bytes = 2 * bytes_max;
+    let mut commits = vec![of_team(RED, 1, 0), of_team(RED, 2, 0), of_team(BLUE, 3, 0)];
+    for commit in &mut commits {
+        commit.outcome.as_mut().unwrap().is_nested = true;
+    }
+    let replies = model.apply(&commits, 1).into_iter();
+    let is_rejected: Vec<_> = replies
+        .map(|reply| reply == CommitReply::Rejected(Rejection::TooManyOutcomes))
+        .collect();
+    assert_eq!(is_rejected, [false, true, false]);
 }
 
 /// The last commit of a turn that holds the object with this number.
@@ -111,7 +102,6 @@ fn committed(model: &mut Model, commits: &[CommitRecord], index: u64, now_ms: u6
     let batch = CommitBatch {
         commits: commits.to_vec(),
         now_ms,
-        log_version: LOG_VERSION,
     };
     let mut replies = model.apply_batch(&batch, index);
     replies.retain(|reply| *reply != CommitReply::Rejected(Rejection::TooManyOutcomes));
@@ -192,17 +182,5 @@ fn nested_results_of_held_turns_beyond_the_share_leave_room_for_other_teams() {
     late.outcome.as_mut().unwrap().retention_ms = MINUTE;
     assert_eq!(committed(&mut model, &[late], 6, 30 * MINUTE), 1);
     assert_eq!(stored_results(&model, RED), 200 - 63 + 1);
-    assert_all_space_is_freed(&mut model);
-}
-
-#[test]
-fn result_that_an_older_build_did_not_count_for_its_team_expires() {
-    let mut model = Model::default();
-    committed(&mut model, &[of_team(RED, 1, 0)], 1, 0);
-    let calls = &mut model.calls;
-    let record = calls.expiries.values_mut().next().unwrap();
-    record.result_team = 0;
-    let share = record.result_share().unwrap().of_team(RED).unwrap();
-    calls.classes.remove(&share).unwrap();
     assert_all_space_is_freed(&mut model);
 }

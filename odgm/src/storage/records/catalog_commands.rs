@@ -22,13 +22,7 @@ pub(crate) struct CatalogChange {
     /// For the audit log, if an administrator or deployer has requested the command.
     #[prost(message, optional, tag = "100")]
     pub(crate) audit: Option<AuditEntry>,
-    /// The newest log version that every host read when the entry was proposed. Set together with `audit`.
-    #[prost(uint32, tag = "101")]
-    pub(crate) log_version: u32,
 }
-
-/// The log version from which on [`CatalogChange::limits_callers`] holds.
-const CALLER_LIMITS_VERSION: u32 = 8;
 
 impl CatalogChange {
     /// A command that an administrator or deployer has requested.
@@ -36,14 +30,7 @@ impl CatalogChange {
         Self {
             command: Some(command),
             audit: Some(AuditEntry::new(operation)),
-            log_version: 0,
         }
-    }
-
-    /// Whether there are limits for what one caller uses of the audit log and of the catalog. Builds that do not know
-    /// them must not read such an entry.
-    pub(crate) fn limits_callers(&self) -> bool {
-        self.log_version >= CALLER_LIMITS_VERSION
     }
 
     /// Whether this build knows the command. An unknown command must stop the node, because newer hosts apply
@@ -62,7 +49,6 @@ impl From<CatalogCommand> for CatalogChange {
         Self {
             command: Some(command),
             audit: None,
-            log_version: 0,
         }
     }
 }
@@ -70,7 +56,7 @@ impl From<CatalogCommand> for CatalogChange {
 /// The content of a [`CatalogChange`].
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum CatalogCommand {
-    /// Add a host, or update its zone and log version; `state` is ignored. When the expected number of hosts
+    /// Add a host, or update its zone and start; `state` is ignored. When the expected number of hosts
     /// has joined, the default grid is distributed over them.
     #[prost(message, tag = "1")]
     SetNode(Node),
@@ -245,8 +231,7 @@ pub(crate) struct DeployRecord {
     /// The clock of the deploying host, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "6")]
     pub(crate) deployed_at_ms: u64,
-    /// Reject the deployment if it breaks callers of the previous version. Entries of older builds lack this
-    /// field, and must be applied without the check.
+    /// Reject the deployment if it breaks callers of the previous version.
     #[prost(bool, tag = "7")]
     pub(crate) keep_methods: bool,
     /// The classes that the caller can deploy; absent for all.
@@ -309,11 +294,11 @@ pub(crate) struct RemoveRecord {
     pub(crate) class: String,
     #[prost(bool, tag = "2")]
     pub(crate) purge: bool,
-    /// Refuse to purge a class that has a suspension. Builds without suspensions can ignore this: no class has one while they run.
+    /// Refuse to purge a class that has a suspension.
     #[prost(bool, tag = "3")]
     pub(crate) keeps_suspended: bool,
     /// Refuse to purge a class with its own grid if it was deployed since this revision of the catalog, at which its partitions were
-    /// drained. From log version 11 on.
+    /// drained.
     #[prost(uint64, optional, tag = "4")]
     pub(crate) drained_at: Option<u64>,
 }

@@ -68,7 +68,7 @@ pub(crate) struct ClassRecord {
     /// The methods and functions that do not run, sorted.
     #[prost(string, repeated, tag = "7")]
     pub(crate) quarantined: Vec<String>,
-    /// Absent if the class has not changed since log version 8.
+    /// Absent until a command has changed the code of the class.
     #[prost(message, optional, tag = "8")]
     pub(crate) last_changes: Option<LastChanges>,
 }

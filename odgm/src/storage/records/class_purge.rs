@@ -22,12 +22,6 @@ pub(crate) struct PurgeClass {
     /// Ids of held objects. Their turns are given up.
     #[prost(string, repeated, tag = "5")]
     pub(crate) held: Vec<String>,
-    /// Delete all objects once more, because a held turn may have ended since the first entry. From log version 8 on.
-    #[prost(bool, tag = "6")]
-    pub(crate) repeats_deletion: bool,
-    /// The messages that the turns of `held` run for become dead letters. From log version 8 on.
-    #[prost(bool, tag = "7")]
-    pub(crate) settles_messages: bool,
 }
 
 /// The highest revision of a class that a commit was applied for. Commits with an earlier one are rejected.

@@ -22,10 +22,6 @@ pub(crate) struct CommitBatch {
     /// log alone.
     #[prost(uint64, tag = "2")]
     pub(crate) now_ms: u64,
-    /// The newest log version that every host read when the entry was proposed. It decides how the entry is
-    /// applied where builds differ.
-    #[prost(uint32, tag = "3")]
-    pub(crate) log_version: u32,
 }
 
 /// One [`Commit`] in the log.
@@ -63,19 +59,18 @@ pub(crate) struct CommitRecord {
     /// The turn neither read nor changed the object, so `base` is not compared with the object's version.
     #[prost(bool, tag = "17")]
     pub(crate) ignores_version: bool,
-    /// Entries with such a commit are of another kind, so that older builds stop instead of skipping it.
     #[prost(oneof = "HoldChange", tags = "20, 21, 22, 23")]
     pub(crate) hold: Option<HoldChange>,
     /// See [`Commit::linked`]. Entries with such a commit are of another kind, too.
     #[prost(message, repeated, tag = "24")]
     pub(crate) linked: Vec<CommitRecord>,
-    /// See [`MessageEffects::released`]. From log version 8 on.
+    /// See [`MessageEffects::released`].
     #[prost(message, optional, boxed, tag = "25")]
     pub(crate) released: Option<Box<ReleasedCall>>,
-    /// The number of the team that `outcome` and a new hold count for; 0 for none. From log version 8 on.
+    /// The number of the team that `outcome` and a new hold count for; 0 for none.
     #[prost(fixed64, tag = "26")]
     pub(crate) team: u64,
-    /// The commit cancels the asynchronous call `invocation`. From log version 11 on.
+    /// The commit cancels the asynchronous call `invocation`.
     #[prost(bool, tag = "27")]
     pub(crate) cancels_invocation: bool,
 }
@@ -96,14 +91,6 @@ impl CommitRecord {
     /// Positions in the entry that the commit takes; see [`crate::commit::ENTRY_COMMITS_MAX`].
     pub(crate) fn positions(&self) -> usize {
         1 + self.linked.len()
-    }
-
-    /// Removes what only hosts with log version 8 store of a released turn.
-    pub(crate) fn omit_released_turn(&mut self) {
-        self.released = None;
-        if let Some(settle) = &mut self.settle {
-            settle.effects = None;
-        }
     }
 
     /// Sets the team of this commit and the linked ones, if they use a share. `team_of` maps the number of a class to that

@@ -45,6 +45,3 @@ pub(crate) use self::shared_logs::{
     SharedEntry, SharedOperation, SplitLog,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};
-
-/// The format version of every stored record and of the data directory.
-pub(crate) const FORMAT: u32 = 1;

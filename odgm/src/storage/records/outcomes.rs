@@ -17,9 +17,9 @@ pub(crate) struct StoredOutcomeRecord {
     /// result is dropped.
     #[prost(uint64, optional, tag = "3")]
     pub(crate) result_number: Option<u64>,
-    /// When it was stored, by the partition's clock. Set from log version 8 on.
-    #[prost(uint64, optional, tag = "4")]
-    pub(crate) stored_ms: Option<u64>,
+    /// When it was stored, by the partition's clock.
+    #[prost(uint64, tag = "4")]
+    pub(crate) stored_ms: u64,
 }
 
 /// A result that is stored apart from its outcome, so that it can be dropped first.
@@ -30,7 +30,7 @@ pub(crate) struct ResultRecord {
     pub(crate) stored_ms: u64,
     #[prost(oneof = "StoredResult", tags = "3, 4, 5, 6, 7")]
     pub(crate) result: Option<StoredResult>,
-    /// See [`ExpiryRecord::result_team`].
+    /// See [`ExpiryRecord::team`].
     #[prost(fixed64, tag = "8")]
     pub(crate) team: u64,
     /// See [`ExpiryRecord::is_result_excess`].
@@ -50,7 +50,7 @@ pub(crate) struct ExpiryRecord {
     /// The approximate size of the outcome and this record, without a result that is stored apart.
     #[prost(uint64, tag = "4")]
     pub(crate) bytes: u64,
-    /// The [`OutcomeSpace`] of the id. 0 if it was stored before outcomes were counted by class.
+    /// The [`OutcomeSpace`] of the id.
     #[prost(uint32, tag = "5")]
     pub(crate) id_space: u32,
     /// The [`OutcomeSpace`] of the result. 0 if it is not stored apart.
@@ -59,12 +59,9 @@ pub(crate) struct ExpiryRecord {
     /// The size of a result that is stored apart.
     #[prost(uint64, tag = "7")]
     pub(crate) result_bytes: u64,
-    /// The number of the team that the id also counts for; 0 for none.
+    /// The number of the team that the id and the result also count for; 0 for none.
     #[prost(fixed64, tag = "8")]
     pub(crate) team: u64,
-    /// The same for the result. Older builds counted only the id for the team.
-    #[prost(fixed64, tag = "9")]
-    pub(crate) result_team: u64,
     /// A held turn has stored the id beyond a share. It counts for its class and team, but not for the partition.
     #[prost(bool, tag = "10")]
     pub(crate) is_id_excess: bool,
@@ -79,16 +76,7 @@ pub(crate) struct RetentionRecord {
     /// The latest time that a leader has proposed, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "1")]
     pub(crate) now_ms: u64,
-    /// Number of outcomes that were stored before they were counted by class.
-    #[prost(uint64, tag = "2")]
-    pub(crate) outcomes: u64,
-    /// Size of these outcomes with their results.
-    #[prost(uint64, tag = "3")]
-    pub(crate) bytes: u64,
-    /// Whether outcomes are counted by class. Once set, it remains.
-    #[prost(bool, tag = "4")]
-    pub(crate) is_by_class: bool,
-    /// What the outcomes use that are counted by class, without [excess](ExpiryRecord::is_id_excess).
+    /// What the outcomes use, without [excess](ExpiryRecord::is_id_excess).
     #[prost(message, required, tag = "5")]
     pub(crate) spaces: OutcomeSpaces,
 }
@@ -126,7 +114,7 @@ pub(crate) struct ClassUsageRecord {
     /// Results up to this number are dropped or have expired.
     #[prost(uint64, tag = "2")]
     pub(crate) dropped_through: u64,
-    /// No result can be dropped before this time of the partition's clock. Set from log version 12 on.
+    /// No result can be dropped before this time of the partition's clock.
     #[prost(uint64, tag = "3")]
     pub(crate) kept_until_ms: u64,
 }
@@ -204,7 +192,7 @@ impl OutcomeSpace {
 }
 
 impl ExpiryRecord {
-    /// Where the id is counted. `None` if it was stored before outcomes were counted by class.
+    /// Where the id is counted. `None` if the record is damaged.
     pub(crate) fn id_share(&self) -> Option<ClassShare> {
         OutcomeSpace::parse(self.id_space).map(|space| ClassShare {
             class: self.class,

@@ -46,8 +46,7 @@ pub(crate) struct SharedCommits {
     /// Each partition occurs once.
     #[prost(message, repeated, tag = "1")]
     pub(crate) partitions: Vec<PartitionCommits>,
-    /// The commits of `partitions` that take effect together, in the order of their submission. From log version 9 on.
-    /// Entries with them are of another kind, so that older builds stop instead of applying each part on its own.
+    /// The commits of `partitions` that take effect together, in the order of their submission.
     #[prost(message, repeated, tag = "2")]
     pub(crate) cross_partition: Vec<CrossPartitionCommit>,
 }

@@ -64,7 +64,6 @@ impl Partition {
         let batch = CommitBatch {
             commits: vec![record],
             now_ms,
-            ..CommitBatch::default()
         };
         let mut messages = MessageTransaction::new(&NoMessages, 1, self.last_index, now_ms);
         let before = self.store.clone();

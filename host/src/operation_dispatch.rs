@@ -157,7 +157,6 @@ impl Server {
             | Op::RemoveClass(_)
             | Op::SetHost(_)
             | Op::SplitLog(_)
-            | Op::MergeLogs(_)
             | Op::ChangeKey(_)
             | Op::ChangeConfig(_)
             | Op::ChangeSuspension(_)) => {
@@ -349,7 +348,6 @@ impl Server {
             disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
             exceeded_teams: self.odgm.exceeded_teams(),
             processor_percent: self.odgm.processor_percent(),
-            split_log_bytes: self.odgm.split_log_bytes(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             halted: self
                 .odgm
@@ -432,7 +430,6 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::RecordOperation(operation) => ("record", operation.name.clone()),
         Op::ReadAuditLog(_) => ("read", "the audit log".to_owned()),
         Op::SplitLog(split) => ("split", format!("log {}", split.log)),
-        Op::MergeLogs(merge) => ("merge", format!("logs {:?}", merge.logs)),
         Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
         Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
         // requests between hosts: the part that sends them names the operation

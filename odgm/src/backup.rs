@@ -103,7 +103,7 @@ impl HostBackup {
     /// [`Self::expire`].
     ///
     /// # Errors
-    /// The pause has ended already; this host no longer leads one of the logs; a log is being split or merged.
+    /// The pause has ended already; this host no longer leads one of the logs; a log is being split.
     pub(crate) async fn keep_states(&self, number: u64) -> Result<KeptStates, Problem> {
         let (states, views) = self.end_pause(number).await?;
         *self.current.lock() = Some(Backup {
@@ -251,10 +251,6 @@ impl LedLog {
 
     /// The state of the log.
     fn state(&self) -> Result<(KeptState, StateView), Problem> {
-        // The catalog no longer shows a cancelled merge, whose logs may still be closed.
-        if self.group.closed_log().is_some() {
-            return Err(unavailable("a log is being split or merged"));
-        }
         let view = self.group.state().view();
         let last = GroupState::applied_in(&view.view, view.space)?
             .last_applied
@@ -280,7 +276,7 @@ impl LedLog {
 fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, Problem> {
     let CatalogContent { view, versions } = content;
     if view.partitions().any(PartitionInfo::is_changing_log) {
-        return Err(unavailable("a log is being split or merged"));
+        return Err(unavailable("a log is being split"));
     }
     let logs = view
         .partitions()

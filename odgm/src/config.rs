@@ -37,8 +37,6 @@ pub struct OdgmConfig {
     pub split_logs: bool,
     /// A log is large if its partitions together use more disk space than this.
     pub split_log_bytes: u64,
-    /// This host cancels a merge of its logs that has not ended after this time.
-    pub merge_timeout: Duration,
     /// A host without contact for this time is replaced.
     pub replace_after: Duration,
     /// Partitions that move between hosts at the same time.
@@ -76,7 +74,6 @@ impl OdgmConfig {
             logs: 0,
             split_logs: true,
             split_log_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,
-            merge_timeout: Duration::from_secs(30),
             replace_after: Duration::from_mins(5),
             moves_max: 2,
             verify_interval: Duration::from_hours(24),

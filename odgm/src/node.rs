@@ -47,7 +47,6 @@ pub struct Odgm {
     pub(crate) bootstrap: Bootstrap,
     pub(crate) is_ready: AtomicBool,
     pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
-    pub(crate) split_log_bytes: Option<u64>,
     /// The background tasks, which end after `stop`.
     pub(crate) tasks: TaskTracker,
     /// Cancelled when the host hands over its groups for good.
@@ -222,11 +221,6 @@ impl Odgm {
     /// Processor time that all processes of this machine have used in the last minute, in percent. `None` if it is unknown.
     pub fn processor_percent(&self) -> Option<u32> {
         self.context.rpc.loads().own()
-    }
-
-    /// The size beyond which this host splits a log that it leads. `None` if it splits no logs.
-    pub fn split_log_bytes(&self) -> Option<u64> {
-        self.split_log_bytes
     }
 
     /// The partition of a Raft group, if it is on this host.

@@ -1,6 +1,5 @@
 //! Continues a cluster with one host after a majority of the hosts was lost for good.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_mesh::PeerNetwork;
@@ -18,7 +17,7 @@ use crate::raft::{
     unapplied_changes,
 };
 use crate::storage::records::{CatalogCommand, KeepHost};
-use crate::storage::{GroupState, MergedLog, Store, random_id};
+use crate::storage::{GroupState, Store, random_id};
 
 /// Numbers of classes, partitions and logs that a recovery skips. The lost hosts may have used some that this host does not know.
 const SKIPPED_NUMBERS: u64 = 1 << 20;
@@ -28,8 +27,6 @@ pub struct SurvivingHost {
     context: GroupContext,
     catalog: Arc<CatalogView>,
     keep: KeepHost,
-    /// The new logs of merges that have ended, which this host has yet to create.
-    merged: BTreeMap<u64, MergedLog>,
 }
 
 impl SurvivingHost {
@@ -48,14 +45,7 @@ impl SurvivingHost {
             let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
             return Err(OdgmError::Catalog(problem));
         }
-        let mut logs: Vec<u64> = groups_with_entries(&context.store)?.into_iter().collect();
-        let mut merged = BTreeMap::new();
-        for log in &logs {
-            let new = MergedLog::replacing(&context.store, *log)?;
-            let new = new.filter(|new| catalog.log(new.number()).is_some());
-            merged.extend(new.map(|new| (new.number(), new)));
-        }
-        logs.extend(merged.keys());
+        let logs: Vec<u64> = groups_with_entries(&context.store)?.into_iter().collect();
         let keep = KeepHost {
             node,
             cluster: random_id(),
@@ -66,7 +56,6 @@ impl SurvivingHost {
             context,
             catalog,
             keep,
-            merged,
         })
     }
 
@@ -109,16 +98,7 @@ impl SurvivingHost {
     ///
     /// # Errors
     /// Storage fails, or log and state of a group do not match.
-    pub async fn discard_other_hosts(mut self) -> Result<(), OdgmError> {
-        let store = &self.context.store;
-        // First: the entry that ended a merge may not be committed, so the host must not return to its old cluster.
-        store.dir().store_cluster(self.keep.cluster)?;
-        for merged in self.merged.values() {
-            merged.create(store, &[])?;
-        }
-        self.keep
-            .logs
-            .retain(|log| !store.partitions.contains(*log));
+    pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
         continue_alone(&self.context, self.keep.clone()).await
     }
 }

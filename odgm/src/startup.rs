@@ -20,8 +20,7 @@ use crate::config::{JoinConfig, OdgmConfig};
 use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
 use crate::error::OdgmError;
 use crate::maintenance::{
-    LoadMonitor, LogMerger, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls,
-    purge_classes,
+    LoadMonitor, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls, purge_classes,
 };
 use crate::node::{Odgm, led_groups};
 use crate::outbox_relay::{
@@ -155,7 +154,6 @@ impl OpenedDataDir {
             marks: HostBackup::new(context.rpc.clone(), shared_catalog.clone()),
             is_ready: AtomicBool::new(false),
             stalled: watch::Sender::default(),
-            split_log_bytes: config.split_logs.then_some(config.split_log_bytes),
             bootstrap: Bootstrap {
                 identity,
                 peers: client.clone(),
@@ -185,9 +183,10 @@ impl OpenedDataDir {
         spawn_storage_tasks(&odgm, &shared_catalog);
         spawn_relays(&odgm, &shared_catalog, client.clone());
         spawn_wrong_clock_handover(&odgm);
-        spawn_load_monitor(&odgm, &*peers);
+        let split_log_bytes = config.split_logs.then_some(config.split_log_bytes);
+        spawn_load_monitor(&odgm, &*peers, split_log_bytes);
         spawn_replica_checks(&odgm, &client, config.verify_interval);
-        spawn_catalog_followers(&odgm, &shared_catalog, client, config.merge_timeout);
+        spawn_catalog_followers(&odgm, &shared_catalog, client);
         Ok(Arc::new(odgm))
     }
 
@@ -264,12 +263,7 @@ fn spawn_catalog_leadership(
 }
 
 /// Keeps the partitions and the logs of this host in line with the catalog.
-fn spawn_catalog_followers(
-    odgm: &Odgm,
-    shared_catalog: &Arc<SharedCatalog>,
-    client: PeerClient,
-    merge_timeout: Duration,
-) {
+fn spawn_catalog_followers(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, client: PeerClient) {
     let follow = follow_catalog(
         odgm.partitions.clone(),
         shared_catalog.watch(),
@@ -282,14 +276,6 @@ fn spawn_catalog_followers(
         shared_catalog.clone(),
         odgm.stop.clone(),
     ));
-    let merger = LogMerger {
-        me: odgm.node_id(),
-        partitions: odgm.partitions.clone(),
-        catalog: odgm.catalog.clone(),
-        shared_catalog: shared_catalog.clone(),
-        merge_timeout,
-    };
-    odgm.tasks.spawn(merger.run(odgm.stop.clone()));
 }
 
 /// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
@@ -356,14 +342,14 @@ fn spawn_replica_checks(odgm: &Odgm, peers: &PeerClient, verify_interval: Durati
     ));
 }
 
-fn spawn_load_monitor(odgm: &Odgm, peers: &dyn PeerNetwork) {
+fn spawn_load_monitor(odgm: &Odgm, peers: &dyn PeerNetwork, split_log_bytes: Option<u64>) {
     let monitor = LoadMonitor {
         me: odgm.node_id(),
         partitions: odgm.partitions.clone(),
         catalog: odgm.catalog.clone(),
         rpc: odgm.context.rpc.clone(),
         live_hosts: peers.watch_live_nodes(),
-        split_log_bytes: odgm.split_log_bytes,
+        split_log_bytes,
     };
     odgm.tasks.spawn(monitor.run(odgm.stop.clone()));
 }

@@ -129,13 +129,6 @@ async fn cluster_management(own_log: &Class) -> Vec<Reply> {
         .send()
         .await
         .expect(409),
-        http.post(format!(
-            "/api/v1/cluster/merge?partition={}/0",
-            own_log.name
-        ))
-        .send()
-        .await
-        .expect(409),
         http.post("/api/v1/cluster/backup").send().await.expect(201),
         http.get(format!("/api/v1/cluster/backup?component={counter}"))
             .send()

@@ -52,7 +52,6 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             "split-partitions",
             json!({ "log": split.log, "partitions": split.partitions }),
         ),
-        Op::MergeLogs(merge) => new("merge-logs", json!({ "logs": merge.logs })),
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeConfig(change) => of_config(change),
         Op::ChangeSuspension(change) => of_suspension(change),

@@ -47,15 +47,12 @@ pub(crate) struct VerifyArgs {
 /// `oprc partition`.
 #[derive(Debug, Args)]
 pub(crate) struct PartitionArgs {
-    /// What to do with the partitions
+    /// What to do with the partition
     #[arg(value_name = "ACTION")]
     pub(crate) action: PartitionAction,
-    /// A partition, such as `default/3`. `merge` takes one of each log, or the name of a grid for all its logs
-    #[arg(value_name = "PARTITION", required = true)]
-    pub(crate) partitions: Vec<String>,
-    /// Return when a merge has begun, and do not wait for its result
-    #[arg(long)]
-    pub(crate) no_wait: bool,
+    /// A partition, such as `default/3`
+    #[arg(value_name = "PARTITION")]
+    pub(crate) partition: String,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -65,8 +62,6 @@ pub(crate) struct PartitionArgs {
 pub(crate) enum PartitionAction {
     /// Split its log: half of the partitions that share it get a new one, which another host can lead
     Split,
-    /// Merge their logs into one, which commits more calls with the same processor time
-    Merge,
 }
 
 /// `oprc node`.

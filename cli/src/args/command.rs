@@ -196,7 +196,7 @@ pub(crate) enum Command {
     ///
     /// The hosts also do this by themselves. A replica that differs from the majority is rebuilt.
     Verify(VerifyArgs),
-    /// Split or merge the logs of partitions
+    /// Split the log of a partition
     Partition(PartitionArgs),
     /// Drain a host, take it back, or remove it from the cluster
     Node(NodeArgs),

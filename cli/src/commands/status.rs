@@ -187,33 +187,6 @@ impl Cluster {
             .count()
     }
 
-    /// A line for each log that is being merged. All partitions leave such a log, while a split leaves it some.
-    fn merges(&self) -> Option<String> {
-        let merge = |log: &Log| {
-            let users = self
-                .partitions
-                .iter()
-                .filter(|partition| partition.log == log.number);
-            let new_log = users.map(|partition| partition.next_log).min().flatten()?;
-            Some(format!(
-                "log {} is being merged into log {new_log}: calls to {} wait until most of its hosts are ready",
-                log.number,
-                log.partitions()
-            ))
-        };
-        let lines: Vec<String> = self.logs.iter().filter_map(merge).collect();
-        (!lines.is_empty()).then(|| lines.join("\n"))
-    }
-
-    /// Whether the partitions of `log` move to a new log; `None` if no partition uses it.
-    pub(crate) fn is_changing_log(&self, log: u64) -> Option<bool> {
-        let user = self
-            .partitions
-            .iter()
-            .find(|partition| partition.log == log);
-        user.map(|partition| partition.next_log.is_some())
-    }
-
     /// Whether partitions move to a new log.
     pub(crate) fn is_changing_logs(&self) -> bool {
         self.partitions
@@ -264,7 +237,6 @@ fn text(cluster: &Cluster) -> String {
     let tables = [node_table(cluster), log_table(cluster)];
     tables
         .into_iter()
-        .chain(cluster.merges())
         .chain(spare_hosts(cluster.spare_hosts))
         .chain(cluster.problems())
         .collect::<Vec<_>>()

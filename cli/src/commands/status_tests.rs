@@ -20,19 +20,6 @@ fn unknown_values_are_dashes() {
 }
 
 #[test]
-fn log_is_shown_as_merged_if_all_its_partitions_leave() {
-    let merges = |first_next: Value| {
-        let partition = |next: Value| json!({ "group": 17, "next_group": next, "leader": null, "term": 2, "applied": 17 });
-        let partitions = [partition(first_next), partition(json!(19))];
-        let cluster = json!({ "nodes": [], "logs": [log(&[0, 1])], "partitions": partitions });
-        text(&serde_json::from_value(cluster).unwrap())
-            .contains("log 17 is being merged into log 19: calls to default/0-1 wait")
-    };
-    assert!(merges(json!(19)));
-    assert!(!merges(Value::Null), "a split");
-}
-
-#[test]
 fn halted_replica_is_named_with_the_reason() {
     let cluster = json!({
         "nodes": [{ "id": "00000000000000ab", "zone": "", "state": "alive" }],

@@ -85,7 +85,7 @@ fn cluster_findings(cluster: &Cluster) -> Vec<Finding> {
     );
     findings.extend((!is_in_step).then(|| late_replicas(&late)));
     if cluster.is_changing_logs() {
-        let detail = "a log is being split or merged, and its partitions move to a new one";
+        let detail = "a log is being split, and its partitions move to a new one";
         findings.push(Finding::error(PARTITIONS, detail).remedy("wait until it is finished"));
     }
     match cluster.partitions_without_spare() {
@@ -209,7 +209,7 @@ mod tests {
         assert!(texts(cluster(&[json!(0), Value::Null, json!(0)])).contains(late));
         let mut splitting = in_step();
         splitting["partitions"][0]["next_group"] = json!(18);
-        assert!(texts(splitting).contains("error    partitions: a log is being split or merged"));
+        assert!(texts(splitting).contains("error    partitions: a log is being split"));
         let mut stopping = in_step();
         stopping["nodes"][2]["state"] = json!("stopping");
         assert!(texts(stopping).contains("error    hosts: host c3 is stopping"));

@@ -185,7 +185,6 @@ fn cluster(table: Table) -> Table {
         .route("change host", Admin, routes!(hosts::remove))
         .route("verify replicas of", Admin, routes!(verify::begin))
         .route("split partitions of", Admin, routes!(resize::split))
-        .route("merge logs of", Admin, routes!(resize::merge))
         .route("create backup of", Admin, routes!(backup::create))
         .route("read backup of", Admin, routes!(backup::read))
         .route("mark logs of", Admin, routes!(archive::mark))

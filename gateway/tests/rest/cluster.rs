@@ -123,33 +123,6 @@ async fn gateway_without_a_catalog_is_healthy_but_not_ready() {
 }
 
 #[tokio::test]
-async fn merge_names_the_logs_of_the_partitions() {
-    let server = start().await;
-    let begun = json(
-        server.post("/cluster/merge?partition=default/3&partition=default/1", ""),
-        202,
-    )
-    .await;
-    let view = server.host.view();
-    let logs: Vec<u64> = view.partitions().map(|info| info.group).collect();
-    assert_eq!(begun, value!({"logs": [logs[1], logs[3]], "partitions": 2}));
-    let begun = json(server.post("/cluster/merge?partition=default", ""), 202).await;
-    assert_eq!(begun, value!({"logs": logs, "partitions": PARTITIONS}));
-    for (query, status, code) in [
-        ("", 400, "invalid"),
-        ("?partition=default/1&partition=default/1", 409, "conflict"),
-        ("?partition=default/1&partition=other", 404, "not-found"),
-    ] {
-        problem(
-            server.post(&format!("/cluster/merge{query}"), ""),
-            status,
-            code,
-        )
-        .await;
-    }
-}
-
-#[tokio::test]
 async fn split_names_the_log_of_the_partition() {
     let server = start().await;
     let mut view = server.host.view();

@@ -47,9 +47,6 @@ pub(crate) async fn change_catalog(
         Op::SplitLog(split) => Answer::LogSplit(Revision {
             revision: catalog.split_log(split, description).await?,
         }),
-        Op::MergeLogs(merge) => Answer::LogMerge(Revision {
-            revision: catalog.merge_logs(merge, description).await?,
-        }),
         Op::ChangeKey(change) => Answer::KeyChanged(Revision {
             revision: catalog.change_key(change, description).await?,
         }),

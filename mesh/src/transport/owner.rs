@@ -86,7 +86,6 @@ impl Owner {
             | Op::FetchComponent(_)
             | Op::SetHost(_)
             | Op::SplitLog(_)
-            | Op::MergeLogs(_)
             | Op::VerifyReplicas(_)
             | Op::Backup(_) => return Self::NONE,
         };

@@ -6,8 +6,8 @@ use super::class_quota::make_space;
 use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
-    api_keys, canary, class_config, class_suspension, classes, log_merge, lost_hosts, nodes,
-    partitions, rollback,
+    api_keys, canary, class_config, class_suspension, classes, lost_hosts, nodes, partitions,
+    rollback,
 };
 use crate::storage::records::{CatalogChange, CatalogCommand};
 
@@ -41,9 +41,6 @@ pub(super) fn apply_command(
         CatalogCommand::AssignPartition(assignment) => partitions::assign(state, assignment, index),
         CatalogCommand::ReportMembers(report) => partitions::report_members(state, report, index),
         CatalogCommand::SplitLog(split) => partitions::split_log(state, split, index),
-        CatalogCommand::MergeLogs(merge) => log_merge::begin(state, merge, index),
-        CatalogCommand::ReportMerge(report) => log_merge::report(state, *report, index),
-        CatalogCommand::CancelMerge(new_log) => log_merge::cancel(state, *new_log, index),
         CatalogCommand::KeepHost(keep) => lost_hosts::keep_host(state, keep, index),
         CatalogCommand::Deploy(deploy) => classes::deploy(state, deploy, index),
         CatalogCommand::Rollback(rollback) => rollback::roll_back(state, rollback, index),

@@ -89,7 +89,6 @@ impl ChangeSet {
             placement_version: 0,
             log: 0,
             next_log: 0,
-            merge: None,
         });
         partitions.collect()
     }

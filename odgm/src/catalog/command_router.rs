@@ -286,9 +286,6 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::AssignPartition(_)
         | CatalogCommand::ReportMembers(_)
         | CatalogCommand::SplitLog(_)
-        | CatalogCommand::MergeLogs(_)
-        | CatalogCommand::ReportMerge(_)
-        | CatalogCommand::CancelMerge(_)
         | CatalogCommand::KeepHost(_)
         | CatalogCommand::ChangeSuspension(_)
         // Rather two records than none.

@@ -1,7 +1,7 @@
-//! Requests of administrators to split and merge logs.
+//! Requests of administrators to split logs.
 
 use oprc_types::error::Problem;
-use oprc_types::wire::{AuditedOperation, MergeLogs, SplitLog};
+use oprc_types::wire::{AuditedOperation, SplitLog};
 
 use super::client::{Catalog, changed};
 use crate::storage::records::{CatalogCommand, SplitLogCommand};
@@ -24,20 +24,6 @@ impl Catalog {
             partitions,
             ..SplitLogCommand::default()
         });
-        changed(&self.run_requested(command, operation).await?)
-    }
-
-    /// Begins to replace logs by a new one. Returns the new revision of the catalog; the partitions move after it.
-    ///
-    /// # Errors
-    /// `invalid` for fewer than two logs; `not-found`; `conflict` if the logs cannot be merged now, with the reason;
-    /// `not-leader`, `no-quorum` or `unavailable`.
-    pub async fn merge_logs(
-        &self,
-        merge: MergeLogs,
-        operation: &AuditedOperation,
-    ) -> Result<u64, Problem> {
-        let command = CatalogCommand::MergeLogs(merge);
         changed(&self.run_requested(command, operation).await?)
     }
 }

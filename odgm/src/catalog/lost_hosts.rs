@@ -58,8 +58,6 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
             info.current_nodes = vec![node.id];
             info.desired_nodes = vec![node.id];
             info.placement_version += 1;
-            // The closing entries name the lost hosts as voters, and this host may lack some of the logs.
-            info.merge = None;
         }
         replace_lost_partitions(&mut changes, &mut grid, keep, node);
         changes.put(CatalogItem::Grid(grid));

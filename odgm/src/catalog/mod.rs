@@ -28,9 +28,6 @@ mod compatibility;
 mod initial_placement;
 mod leader_search;
 mod log_changes;
-mod log_merge;
-#[cfg(test)]
-mod log_merge_tests;
 mod lost_hosts;
 pub(crate) mod new_revision;
 mod nodes;

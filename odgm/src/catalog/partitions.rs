@@ -33,9 +33,6 @@ pub(super) fn assign(
     if is_splitting(state, assignment.group) {
         return reject("is being split");
     }
-    if info.merge.is_some() {
-        return reject("is being merged");
-    }
     if info.placement_version != assignment.placed {
         return reject("was assigned again since this was decided");
     }
@@ -126,9 +123,6 @@ pub(super) fn split_log(
     if is_splitting(state, split.log) || users.len() as u64 != split.partitions {
         return unchanged(state); // The command was repeated.
     }
-    if info.merge.is_some() {
-        return reject("is being merged");
-    }
     if users.len() < 2 {
         return reject("has only one partition");
     }
@@ -170,7 +164,7 @@ pub(super) fn split_log(
     changes.changed()
 }
 
-pub(super) fn is_splitting(state: &CatalogState, log: u64) -> bool {
+fn is_splitting(state: &CatalogState, log: u64) -> bool {
     state
         .partitions()
         .filter(|info| info.log_number() == log)

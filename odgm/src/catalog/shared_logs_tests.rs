@@ -13,7 +13,7 @@ use crate::storage::records::{
 };
 
 /// A cluster of three hosts, whose partitions share two logs.
-pub(super) fn founded() -> TestCatalog {
+fn founded() -> TestCatalog {
     let mut catalog = TestCatalog::default();
     let founding = Founding {
         cluster: 7,
@@ -28,7 +28,7 @@ pub(super) fn founded() -> TestCatalog {
     catalog
 }
 
-pub(super) fn report(catalog: &mut TestCatalog, log: u64) {
+fn report(catalog: &mut TestCatalog, log: u64) {
     let placed = catalog.view().log(log).unwrap().placement_version;
     let members = MembersReport {
         group: log,
@@ -41,7 +41,7 @@ pub(super) fn report(catalog: &mut TestCatalog, log: u64) {
 }
 
 /// The partitions of each log.
-pub(super) fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
+fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
     let mut users: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for info in catalog.view().partitions() {
         users.entry(info.log_number()).or_default().push(info.group);

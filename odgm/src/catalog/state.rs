@@ -343,15 +343,6 @@ impl CatalogState {
                 .any(|info| info.group == group || info.uses_log(group))
     }
 
-    /// Whether no host needs the log with this number any more, because it was merged, or deleted with its grid. Like
-    /// [`Self::is_group_deleted`], but a partition can outlast the log that had its number.
-    pub(crate) fn is_log_deleted(&self, log: u64) -> bool {
-        (1..self.counters.next_group).contains(&log)
-            && !self
-                .partitions()
-                .any(|info| info.uses_log(log) || info.merged_log() == Some(log))
-    }
-
     /// All partitions of all grids.
     pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionInfo> {
         self.grids.values().flat_map(|grid| &grid.partitions)

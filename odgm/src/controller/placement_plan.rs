@@ -97,7 +97,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
 }
 
 fn freedom(view: &CatalogView, info: &PartitionInfo) -> Freedom {
-    if !info.founded || info.merge.is_some() || view.is_splitting(info.log_number()) {
+    if !info.founded || view.is_splitting(info.log_number()) {
         Freedom::Fixed
     } else if info.is_settled() {
         Freedom::Free

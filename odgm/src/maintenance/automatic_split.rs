@@ -148,7 +148,7 @@ impl Candidate {
 }
 
 /// The logs that `me` may split now: those that it leads and should lead, and whose replicas are complete. There are none
-/// while any log is being split or merged.
+/// while any log is being split.
 fn own_logs<'v>(
     view: &'v CatalogView,
     me: NodeId,
@@ -185,7 +185,7 @@ pub(super) fn choose_split_by_size(
 /// Returns the split that the host `me` should request because of its load. There is one if all of this is true:
 /// - The machine of `me` is busy, and that of another replica is idle.
 /// - At least two partitions of the log have traffic.
-/// - No log is being split or merged, and the last split was at least [`INTERVAL_MIN`] ago.
+/// - No log is being split, and the last split was at least [`INTERVAL_MIN`] ago.
 ///
 /// Of several logs, the one with the most commits is split.
 pub(super) fn choose_split_by_load(

@@ -5,9 +5,6 @@ mod class_indexes;
 mod class_purge;
 mod index_rotation;
 mod load_monitor;
-mod log_merge;
-#[cfg(test)]
-mod log_merge_tests;
 mod replica_repair;
 mod replica_verification;
 mod shared_logs;
@@ -19,7 +16,6 @@ mod verification_tests;
 pub(crate) use self::class_indexes::maintain_indexes;
 pub(crate) use self::class_purge::purge_classes;
 pub(crate) use self::load_monitor::LoadMonitor;
-pub(crate) use self::log_merge::LogMerger;
 pub(crate) use self::replica_verification::{ReplicaVerification, begin_verification};
 pub(crate) use self::shared_logs::manage_logs;
 pub(crate) use self::stall_monitor::monitor_stalls;

@@ -150,7 +150,7 @@ async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitLog
 }
 
 /// Leads the new log, if its replica on this host gets a majority.
-pub(super) async fn lead_new_log(partitions: Arc<LocalPartitions>, new_log: u64) {
+async fn lead_new_log(partitions: Arc<LocalPartitions>, new_log: u64) {
     let end = Instant::now() + NEW_LOG_MAX;
     while Instant::now() < end {
         if let Some(group) = partitions.group(new_log) {

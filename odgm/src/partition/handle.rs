@@ -1,7 +1,7 @@
 //! One partition's replica on this host, as its callers see it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_types::access::Team;
 use oprc_types::error::{Execution, Problem};
@@ -35,8 +35,6 @@ pub struct Partition {
     is_serving: watch::Sender<bool>,
     /// This host may have proposed that the partition moves to another log, which may then have another leader.
     is_leaving: AtomicBool,
-    /// See [`Self::set_closing_for`].
-    closing_for: AtomicU64,
     /// Ends [`Self::follow`].
     left: CancellationToken,
     pub(super) send_limits: SendLimits,
@@ -54,7 +52,6 @@ impl Partition {
             leader: Arc::default(),
             is_serving: watch::Sender::new(false),
             is_leaving: AtomicBool::new(false),
-            closing_for: AtomicU64::new(0),
             left: CancellationToken::new(),
             send_limits: SendLimits::default(),
             senders: SenderLocks::default(),
@@ -87,19 +84,6 @@ impl Partition {
         self.is_leaving.store(is_leaving, Ordering::SeqCst);
     }
 
-    /// Serves no more requests, because the log is about to close for the merge into `new_log`. With `None`, serves again.
-    ///
-    /// This is separate from [`Self::set_leaving`], because a split may begin before this host has handled a cancelled merge.
-    pub(crate) fn set_closing_for(&self, new_log: Option<u64>) {
-        self.closing_for
-            .store(new_log.unwrap_or(0), Ordering::SeqCst);
-    }
-
-    /// See [`Self::set_closing_for`].
-    pub(crate) fn closing_for(&self) -> Option<u64> {
-        Some(self.closing_for.load(Ordering::SeqCst)).filter(|new_log| *new_log != 0)
-    }
-
     pub(crate) fn state(&self) -> &Arc<GroupState> {
         &self.state
     }
@@ -118,8 +102,7 @@ impl Partition {
         self.log.poison.check().map_err(not_run)?;
         let leader = *self.leader.read();
         // After `leader`: if another host has proposed the split, the entry was applied here before this host could lead the log.
-        if self.has_left() || self.is_leaving.load(Ordering::SeqCst) || self.closing_for().is_some()
-        {
+        if self.has_left() || self.is_leaving.load(Ordering::SeqCst) {
             return Err(not_leader(None));
         }
         leader

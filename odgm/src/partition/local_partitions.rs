@@ -27,7 +27,7 @@ use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::peers::peer_client::PeerClient;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
-use crate::storage::{GroupState, MergedLog};
+use crate::storage::GroupState;
 
 /// Time for the hosts of a group to reply whether this host may delete its replica.
 const LEAVE_MS: u64 = 2_000;
@@ -89,13 +89,12 @@ impl LocalPartitions {
         let store = &context.store;
         let mut stored: BTreeSet<u64> = store.state.groups()?.into_iter().collect();
         stored.retain(|group| !store.partitions.contains(*group));
-        // Also with the number of a partition, whose own log was merged.
         stored.extend(store.log.groups()?);
         stored.remove(&CATALOG_GROUP);
         let mut leftovers = BTreeMap::new();
         for group in stored {
             // The tombstone of a destroyed replica remains until the group itself is deleted.
-            if is_stored(store, group)? || catalog.with(|state| state.is_log_deleted(group)) {
+            if is_stored(store, group)? || catalog.with(|state| state.is_group_deleted(group)) {
                 leftovers.insert(group, 0);
             }
         }
@@ -168,7 +167,7 @@ impl LocalPartitions {
         if stopped.is_closed || !self.is_catalog_current() {
             return Ok(());
         }
-        // Under the lock: an older view than that of the last call would start logs that were merged.
+        // Under the lock: an older view than that of the last call would start logs that were deleted.
         let view = &*self.catalog.view();
         let mut assigned: BTreeMap<u64, &PartitionInfo> = view.logs();
         assigned.retain(|_, info| info.may_have_replica(self.context.node));
@@ -187,23 +186,15 @@ impl LocalPartitions {
         }
         // Partitions leave their old logs before the new ones start.
         let surplus = present.iter().filter(|log| !assigned.contains_key(*log));
-        let states = self
-            .stop(&surplus.copied().collect::<Vec<_>>(), &mut stopped)
+        self.stop(&surplus.copied().collect::<Vec<_>>(), &mut stopped)
             .await;
-        self.create_merged_logs(view, &stopped, states).await?;
-        // The data of such a replica is where a snapshot of the partition's shared log would go.
-        let has_merged_replica = stopped.leftovers.keys().any(|log| {
-            view.partition(*log)
-                .is_some_and(PartitionInfo::has_shared_log)
-                && !self.context.store.partitions.contains(*log)
-        });
         let missing = assigned.iter().filter(|(log, _)| !present.contains(*log));
         let (shared, own): (Vec<_>, Vec<_>) = missing.partition(|(_, info)| info.has_shared_log());
         let own = own
             .into_iter()
             .map(|(log, info)| self.start(*log, info, view));
         let mut started = try_join_all(own).await.map(drop);
-        for log in shared.into_iter().filter(|_| !has_merged_replica) {
+        for log in shared {
             // The oldest first: see `waits_for_older_log`.
             started = started.and(self.start(*log.0, log.1, view).await);
         }
@@ -214,7 +205,7 @@ impl LocalPartitions {
                 .map(|(log, info)| self.found_or_serve(*log, info)),
         )
         .await;
-        // A split or a merge has created these for hosts that had the old log.
+        // A split has created these for hosts that had the old log.
         for log in self.context.store.partitions.logs() {
             if !assigned.contains_key(&log) && !stopped.leftovers.contains_key(&log) {
                 stopped.add_leftover(log);
@@ -222,35 +213,13 @@ impl LocalPartitions {
         }
         let in_use: BTreeSet<u64> = view.partitions().map(PartitionInfo::log_number).collect();
         // A new log is deleted if `oprc recover` has found no replica of it.
-        let is_deleted = |log| self.catalog.with(|state| state.is_log_deleted(log));
+        let is_deleted = |log| self.catalog.with(|state| state.is_group_deleted(log));
         self.context
             .store
             .partitions
             .end_splits(|new_log| in_use.contains(&new_log) || is_deleted(new_log));
         started?;
         founded.into_iter().collect()
-    }
-
-    /// Creates the new log of each merge that has ended, if its old logs are closed here. `open` are states of stopped logs.
-    async fn create_merged_logs(
-        &self,
-        view: &CatalogView,
-        stopped: &StoppedGroups,
-        open: Vec<Arc<GroupState>>,
-    ) -> Result<(), OdgmError> {
-        for log in stopped.leftovers.keys() {
-            let merged = MergedLog::replacing(&self.context.store, *log)?;
-            if let Some(merged) = merged.filter(|merged| view.log(merged.number()).is_some()) {
-                tracing::info!(new_log = merged.number(), "merging logs");
-                let store = self.context.store.clone();
-                let open = open.clone();
-                let created = tokio::task::spawn_blocking(move || merged.create(&store, &open));
-                created
-                    .await
-                    .map_err(|error| OdgmError::raft("merge the log", *log, error))??;
-            }
-        }
-        Ok(())
     }
 
     /// Starts a log's group. A group that halts does not run, and is no error: the other partitions serve.
@@ -309,7 +278,7 @@ impl LocalPartitions {
     fn waits_for_older_log(&self, log: u64, info: &PartitionInfo, view: &CatalogView) -> bool {
         let is_empty = |older: u64| {
             self.group(older)
-                .is_none_or(|group| group.partitions().is_empty() && group.closed_log().is_none())
+                .is_none_or(|group| group.partitions().is_empty())
         };
         let is_used_here = |info: &PartitionInfo| {
             info.has_shared_log() && info.founded && info.may_have_replica(self.context.node)
@@ -382,8 +351,8 @@ impl LocalPartitions {
         Ok(())
     }
 
-    /// Stops logs, which become leftovers. Returns the states of those that ran.
-    async fn stop(&self, logs: &[u64], stopped: &mut StoppedGroups) -> Vec<Arc<GroupState>> {
+    /// Stops logs, which become leftovers.
+    async fn stop(&self, logs: &[u64], stopped: &mut StoppedGroups) {
         let running: Vec<Arc<LocalLog>> = {
             let mut running = self.logs.write();
             logs.iter().filter_map(|log| running.remove(log)).collect()
@@ -394,10 +363,6 @@ impl LocalPartitions {
             self.context.poison.forget_halted(*log);
             stopped.add_leftover(*log);
         }
-        running
-            .iter()
-            .map(|log| log.group().state().clone())
-            .collect()
     }
 
     /// Deletes the data of groups that are no longer assigned to this host, if no host can need it. Returns
@@ -411,7 +376,7 @@ impl LocalPartitions {
     pub(crate) async fn delete_leftovers(&self, peers: &PeerClient) -> Result<bool, OdgmError> {
         let leftovers = self.stopped.lock().await.leftovers.clone();
         for (group, stop) in leftovers {
-            let is_group_deleted = self.catalog.with(|state| state.is_log_deleted(group));
+            let is_group_deleted = self.catalog.with(|state| state.is_group_deleted(group));
             if !is_group_deleted && !self.may_leave(group, peers).await {
                 continue;
             }
@@ -420,23 +385,12 @@ impl LocalPartitions {
             if stopped.is_closed || stopped.leftovers.get(&group) != Some(&stop) {
                 continue;
             }
-            let is_needed = |new: MergedLog| {
-                !self
-                    .catalog
-                    .with(|state| state.is_log_deleted(new.number()))
-            };
-            if MergedLog::replacing(&self.context.store, group)?.is_some_and(is_needed) {
-                continue; // `reconcile` has yet to create the new log from it.
-            }
             tracing::info!(
                 group,
                 is_group_deleted,
-                "deleting the replica of a log that was moved, merged or removed"
+                "deleting the replica of a log that was moved or removed"
             );
-            // If the partition's own log was merged, the state belongs to the new log.
-            if !self.context.store.partitions.contains(group) {
-                destroy_replica(&self.context, group).await?;
-            }
+            destroy_replica(&self.context, group).await?;
             if is_group_deleted {
                 delete_tombstone(&self.context, group).await?;
             }

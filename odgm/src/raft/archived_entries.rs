@@ -52,7 +52,7 @@ impl Group {
         let entries = self.entries_from(first, last)?;
         let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
             let detail = format!(
-                "log {log} does not have entry {first}: it was purged, or a split or merge has created the log"
+                "log {log} does not have entry {first}: it was purged, or a split has created the log"
             );
             return Err(Problem::new(Code::Conflict, detail));
         };

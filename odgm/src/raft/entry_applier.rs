@@ -14,22 +14,19 @@ use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use oprc_types::wire::VerificationResult;
-use prost::Message as _;
 use rocksdb::WriteBatch;
 use tokio::sync::{Notify, watch};
 
 use super::log_codec;
 use super::partition_applier::{PartitionApplier, numbers};
 use super::replica_verifier::{BegunVerification, ReplicaVerifier};
-use super::shared_log::{LogStates, SharedLog, reject_closed};
+use super::shared_log::{LogStates, SharedLog};
 use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
 use super::types::{Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{
-    CatalogChange, ClosedLog, MergeStep, SharedEntry, VerificationRecord, VerifyReplicas,
-};
+use crate::storage::records::{CatalogChange, SharedEntry, VerificationRecord, VerifyReplicas};
 use crate::storage::{AuditUsage, GroupState, PartitionStates};
 
 /// What a group replicates.
@@ -58,8 +55,6 @@ pub(super) struct EntryApplier {
     partition: PartitionApplier,
     /// The partitions of a shared log.
     shared: Option<SharedLog>,
-    /// The log is closed for a merge: entries do not change its partitions.
-    is_closed: bool,
     /// The partitions whose states this group changes.
     partitions: watch::Sender<LogStates>,
     /// The records of the audit log. Empty if the group is not the catalog.
@@ -92,14 +87,13 @@ impl EntryApplier {
             garbage: garbage.clone(),
             partition: PartitionApplier::open(group, garbage)?,
             shared,
-            is_closed: false,
             partitions: watch::Sender::default(),
             audit_usage: AuditUsage::default(),
             // what is on the disk is durable, and the log may have been purged up to it before the restart
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
             verifier: ReplicaVerifier::new(group),
         };
-        applier.load_partitions()?;
+        applier.publish_partitions();
         applier.load_catalog()?;
         garbage.notify_one(); // The last stop may have left some.
         Ok(applier)
@@ -110,16 +104,14 @@ impl EntryApplier {
         self.applied_term.subscribe()
     }
 
-    /// Follows the partitions whose states this group changes. A closed log has none.
+    /// Follows the partitions whose states this group changes.
     pub(super) fn watch_partitions(&self) -> watch::Receiver<LogStates> {
         self.partitions.subscribe()
     }
 
-    /// Reads whether the log is closed, and publishes its partitions.
-    fn load_partitions(&mut self) -> Result<(), OdgmError> {
-        self.is_closed = self.group.closed_log()?.is_some();
+    /// Publishes the partitions of the log.
+    fn publish_partitions(&self) {
         let states = match &self.shared {
-            _ if self.is_closed => LogStates::default(),
             Some(shared) => shared.states(),
             None => Arc::new(BTreeMap::from([(
                 self.group.space().group,
@@ -127,7 +119,6 @@ impl EntryApplier {
             )])),
         };
         self.partitions.send_replace(states);
-        Ok(())
     }
 
     pub(super) fn verifier(&self) -> &Arc<ReplicaVerifier> {
@@ -160,9 +151,6 @@ impl EntryApplier {
                 self.membership = StoredMembership::new(Some(entry.log_id), members.clone());
                 Reply::None
             }
-            EntryPayload::Normal(command) if self.is_closed && command.changes_partitions() => {
-                reject_closed(command, &entry.log_id)
-            }
             EntryPayload::Normal(Command::Commits(commits)) => Reply::Commits(
                 self.partition
                     .apply_commits(&mut batch, commits, &entry.log_id)?,
@@ -190,9 +178,6 @@ impl EntryApplier {
             EntryPayload::Normal(Command::Verify(step)) => {
                 return self.apply_verification(batch, step, entry.log_id);
             }
-            EntryPayload::Normal(Command::Merge(step)) => {
-                return self.apply_merge(batch, step, entry.log_id);
-            }
         };
         self.write(batch, entry.log_id)?;
         Ok(reply)
@@ -211,7 +196,7 @@ impl EntryApplier {
         if let Some(shared) = &mut self.shared
             && shared.publish()?
         {
-            self.load_partitions()?;
+            self.publish_partitions();
         }
         self.partition.publish();
         let term = at.leader_id.term;
@@ -230,30 +215,6 @@ impl EntryApplier {
             || OdgmError::corrupt(format!("entry {at}"), "only one partition uses this log");
         let shared = self.shared.as_mut().ok_or_else(absent)?;
         shared.apply(batch, entry, at, &self.membership)
-    }
-
-    fn apply_merge(
-        &mut self,
-        mut batch: WriteBatch,
-        step: &MergeStep,
-        at: LogId,
-    ) -> Result<Reply, OdgmError> {
-        let key = self.group.space().closed_log();
-        match self.group.closed_log()? {
-            None if !step.is_cancelled => {
-                let closed = ClosedLog {
-                    plan: step.plan.clone(),
-                    at: log_codec::log_id_record(&at),
-                };
-                batch.put(key, closed.encode_to_vec());
-            }
-            Some(closed) if step.is_cancelled && closed.plan == step.plan => batch.delete(key),
-            // The entry was repeated, or its leader had an old copy of the catalog.
-            _ => {}
-        }
-        self.write(batch, at)?;
-        self.load_partitions()?;
-        Ok(Reply::None)
     }
 
     fn apply_verification(
@@ -402,7 +363,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
         self.partition.publish();
         self.is_snapshot_built.store(true, Ordering::Release);
         self.garbage.notify_one(); // A snapshot contains the sender's garbage.
-        self.load_partitions()?;
+        self.publish_partitions();
         self.load_catalog()?;
         Ok(())
     }

@@ -39,7 +39,6 @@ use super::types::{ReadError, TypeConfig};
 use crate::clock::PartitionClock;
 use crate::error::OdgmError;
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::ClosedLog;
 use crate::storage::{GroupState, PartitionStates};
 
 /// How long a new replica waits for its leader before it counts as started without one.
@@ -282,15 +281,6 @@ impl Group {
     /// Follows [`Self::partitions`].
     pub(crate) fn watch_partitions(&self) -> watch::Receiver<LogStates> {
         self.partitions.clone()
-    }
-
-    /// The mark of this log, if it is closed for a merge.
-    pub(crate) fn closed_log(&self) -> Option<ClosedLog> {
-        if !self.partitions.borrow().is_empty() {
-            return None;
-        }
-        // If the database cannot be read, the host stops anyway.
-        self.state.closed_log().ok().flatten()
     }
 
     /// Follows the leader of the group.

@@ -18,7 +18,7 @@ use crate::state_machine::messaging::MessageCommand;
 use crate::storage::StoredEntry;
 use crate::storage::records::{
     AppliedRecord, CatalogChange, CommitBatch, IndexChange, LogIdRecord, MembershipRecord,
-    MergeStep, PurgeClass, SharedEntry, SharedOperation, VerifyReplicas, VoteRecord, VoterSet,
+    PurgeClass, SharedEntry, SharedOperation, VerifyReplicas, VoteRecord, VoterSet,
 };
 
 const ENTRY_FORMAT: u8 = CLUSTER_VERSION as u8;
@@ -37,7 +37,6 @@ const KIND_LINKED_COMMITS: u8 = 10;
 const KIND_VERIFY: u8 = 11;
 const KIND_SHARED: u8 = 13;
 const KIND_INDEXES: u8 = 15;
-const KIND_MERGE: u8 = 16;
 /// Commits of a shared log. Some of them take effect together with commits to other partitions.
 const KIND_CROSS_PARTITION_COMMITS: u8 = 17;
 
@@ -143,7 +142,6 @@ pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
             }
             _ => KIND_SHARED,
         },
-        EntryPayload::Normal(Command::Merge(_)) => KIND_MERGE,
     });
     bytes.extend_from_slice(&entry.log_id.leader_id.term.to_be_bytes());
     match &entry.payload {
@@ -158,7 +156,6 @@ pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
         EntryPayload::Normal(Command::Indexes(change)) => change.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Verify(step)) => step.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Shared(shared)) => shared.encode_raw(&mut bytes),
-        EntryPayload::Normal(Command::Merge(step)) => step.encode_raw(&mut bytes),
     }
     StoredEntry {
         index: entry.log_id.index,
@@ -228,10 +225,6 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
         KIND_VERIFY => {
             let step = VerifyReplicas::decode(body).map_err(invalid)?;
             EntryPayload::Normal(Command::Verify(Arc::new(step)))
-        }
-        KIND_MERGE => {
-            let step = MergeStep::decode(body).map_err(invalid)?;
-            EntryPayload::Normal(Command::Merge(Arc::new(step)))
         }
         KIND_SHARED | KIND_CROSS_PARTITION_COMMITS => {
             let shared = SharedEntry::decode(body).map_err(invalid)?;

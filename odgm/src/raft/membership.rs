@@ -163,7 +163,7 @@ impl Group {
     }
 
     /// Tries to lead a new log at once, so that its partitions do not wait for an election timeout. One replica should
-    /// do this: the one that led the log before a split, or the preferred leader after a merge.
+    /// do this: the one that led the log before the split.
     pub(crate) async fn campaign(&self) {
         let end = Instant::now() + CAMPAIGN_MAX;
         while self

@@ -39,8 +39,6 @@ mod log_reader;
 mod log_sizes;
 mod log_store;
 mod membership;
-#[cfg(test)]
-mod merged_log_tests;
 mod network;
 mod old_copy_detector;
 #[cfg(test)]

@@ -25,11 +25,6 @@ impl Group {
         command: Command,
         done: impl FnOnce(Result<Reply, ProposalError>) + Send + 'static,
     ) -> Result<(), ProposalError> {
-        // The hosts stop a closed log soon, and the outcome of an entry that is pending then would be unknown.
-        if command.changes_partitions() && self.closed_log().is_some() {
-            done(Err(ProposalError::NotLeader { leader: None }));
-            return Ok(());
-        }
         self.wake();
         // Renewing the lease here keeps the order of the entries.
         let is_expiring = self

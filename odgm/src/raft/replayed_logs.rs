@@ -1,7 +1,7 @@
 //! Applies archived entries to the states of a backup, while the logs do not run.
 //!
 //! The state is a function of the log, so each log gets the state that it had in the cluster. The logs do not depend on each
-//! other here, because an archive never continues over a split or a merge.
+//! other here, because an archive never continues over a split.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

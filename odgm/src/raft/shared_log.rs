@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use super::log_codec;
 use super::partition_applier::{PartitionApplier, begin_commits};
 use super::snapshot::SnapshotTarget;
-use super::types::{Command, LogId, Reply, StoredMembership};
+use super::types::{LogId, Reply, StoredMembership};
 use crate::commit::{CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::state_machine::apply_cross_partition;
@@ -349,24 +349,6 @@ fn moved_reply(at: &LogId) -> CommitReply {
 
 fn reject_moved(batch: &CommitBatch, at: &LogId) -> impl Iterator<Item = CommitReply> {
     std::iter::repeat_n(moved_reply(at), batch.commits.len())
-}
-
-/// The reply to a command for partitions that has no effect, because the log is closed for a merge.
-pub(super) fn reject_closed(command: &Command, at: &LogId) -> Reply {
-    match command {
-        Command::Commits(batch) => Reply::Commits(reject_moved(batch, at).collect()),
-        Command::Messages(_) => Reply::Messages(MessageReply::StaleTerm),
-        Command::Shared(entry) => match &entry.operation {
-            Some(SharedOperation::Commits(commits)) => {
-                let partitions = commits.partitions.iter();
-                let replies = partitions.flat_map(|commits| reject_moved(&commits.batch, at));
-                Reply::Commits(replies.collect())
-            }
-            Some(SharedOperation::Messages(_)) => Reply::Messages(MessageReply::StaleTerm),
-            _ => Reply::None,
-        },
-        _ => Reply::None,
-    }
 }
 
 /// Whether there are numbers, in order and each of them once.

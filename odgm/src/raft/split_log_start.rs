@@ -1,4 +1,4 @@
-//! The begin of a log that an entry of another log has created (see `shared_log.rs`), or a merge (`storage/merged_log.rs`).
+//! The begin of a log that an entry of another log has created (see `shared_log.rs`).
 //!
 //! Its first entry follows the entry that created it, so its terms and indexes are higher than all that its partitions had
 //! before. Each replica has the state up to there, and no log. That is the same as after an installed snapshot, except

@@ -17,7 +17,7 @@ use crate::catalog::CatalogReply;
 use crate::commit::CommitReply;
 use crate::state_machine::messaging::{MessageCommand, MessageReply};
 use crate::storage::records::{
-    CatalogChange, CommitBatch, IndexChange, MergeStep, PurgeClass, SharedEntry, VerifyReplicas,
+    CatalogChange, CommitBatch, IndexChange, PurgeClass, SharedEntry, VerifyReplicas,
 };
 
 /// The content of a log entry. Clones share it, because the entry cache, openraft and the state machine hold
@@ -39,20 +39,6 @@ pub(crate) enum Command {
     /// An entry of a log that several partitions can share. It replaces commits, messages, purges
     /// and changes of indexes.
     Shared(Arc<SharedEntry>),
-    /// Closes the log of partitions for a merge, or opens it again.
-    Merge(Arc<MergeStep>),
-}
-
-impl Command {
-    /// Whether the command can change partitions, so that a closed log rejects it.
-    pub(super) fn changes_partitions(&self) -> bool {
-        match self {
-            // The repair of a replica needs an entry without commits.
-            Self::Commits(batch) => !batch.commits.is_empty(),
-            Self::Messages(_) | Self::Purge(_) | Self::Indexes(_) | Self::Shared(_) => true,
-            Self::Catalog(_) | Self::Verify(_) | Self::Merge(_) => false,
-        }
-    }
 }
 
 impl fmt::Display for Command {
@@ -65,7 +51,6 @@ impl fmt::Display for Command {
             Self::Indexes(_) => f.write_str("a change of indexes"),
             Self::Verify(_) => f.write_str("a step of a verification"),
             Self::Shared(_) => f.write_str("an entry of a shared log"),
-            Self::Merge(_) => f.write_str("a step of a merge"),
         }
     }
 }
@@ -73,7 +58,7 @@ impl fmt::Display for Command {
 /// The result of applying an entry.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
-    /// For Raft's own entries, purges, changes of indexes, verifications and merges.
+    /// For Raft's own entries, purges, changes of indexes and verifications.
     None,
     /// One for each commit, in order.
     Commits(Vec<CommitReply>),

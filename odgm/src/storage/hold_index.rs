@@ -2,7 +2,7 @@
 //!
 //! `apply` decides by this index, so it must equal the stored turns before each entry. Entries change these only by
 //! `put_hold`, which stages the change; the applier publishes it before the next entry. Snapshots and restores write a new replica
-//! generation, and the index is loaded whenever a generation comes into use. Splits and merges of logs change no held turn.
+//! generation, and the index is loaded whenever a generation comes into use. Splits of logs change no held turn.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Bound;

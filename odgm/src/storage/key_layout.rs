@@ -26,7 +26,6 @@
 //! | `group, generation, 0, 19` | the partitions that use this log, if it can be shared |
 //! | `group, generation, 0, 1a, class` | the indexes of a class |
 //! | `group, generation, 0, 1b, class, index, values` | an object in an index, see `index_keys.rs` |
-//! | `group, generation, 0, 1c` | this log is closed for a merge |
 //! | `group, generation, class, object, 01` | the head of an object |
 //! | `group, generation, class, object, 02, field generation, field` | a field |
 //!
@@ -67,7 +66,6 @@ pub(super) const AUDIT_LOG: u8 = 0x18;
 pub(super) const LOG_PARTITIONS: u8 = 0x19;
 pub(super) const INDEXES: u8 = 0x1a;
 pub(super) const INDEX_ROW: u8 = 0x1b;
-pub(super) const CLOSED_LOG: u8 = 0x1c;
 
 pub(super) const OBJECT_HEAD: u8 = 0x01;
 pub(super) const OBJECT_FIELD: u8 = 0x02;
@@ -304,11 +302,6 @@ impl KeySpace {
     /// The partitions that use this log, if it can be shared.
     pub(crate) fn log_partitions(self) -> Vec<u8> {
         self.group_record(LOG_PARTITIONS)
-    }
-
-    /// The mark of a log that is closed for a merge.
-    pub(crate) fn closed_log(self) -> Vec<u8> {
-        self.group_record(CLOSED_LOG)
     }
 
     /// The indexes of all classes.

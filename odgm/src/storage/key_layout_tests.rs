@@ -61,7 +61,6 @@ fn any_key() -> impl Strategy<Value = StateKey> {
         any::<u64>().prop_map(|number| StateKey::AuditRecord { number }),
         Just(StateKey::AuditLogBounds),
         Just(StateKey::LogPartitions),
-        Just(StateKey::ClosedLog),
         any::<u64>().prop_map(|class| StateKey::Indexes { class }),
         (
             any::<u64>(),
@@ -125,7 +124,6 @@ fn build(space: KeySpace, key: &StateKey) -> Vec<u8> {
         StateKey::AuditRecord { number } => space.audit_record(*number),
         StateKey::AuditLogBounds => space.audit_log_bounds(),
         StateKey::LogPartitions => space.log_partitions(),
-        StateKey::ClosedLog => space.closed_log(),
         StateKey::Indexes { class } => space.class_indexes(*class),
         StateKey::IndexRow {
             class,

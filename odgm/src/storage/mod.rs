@@ -42,7 +42,6 @@ mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
 mod long_search;
-mod merged_log;
 #[cfg(test)]
 mod message_backlog_tests;
 mod message_notify;
@@ -95,7 +94,6 @@ pub use self::field_times::{is_time_record, time_record};
 pub(crate) use self::group_state::{FIRST_GENERATION, GroupState, StateView};
 pub use self::held_turns::HeldObject;
 pub(crate) use self::log_db::{LogDb, StoredEntry, WriteCount};
-pub(crate) use self::merged_log::MergedLog;
 pub use self::messages::{ReadyEntry, ReadyMessage};
 pub use self::object_reader::Reader;
 pub(crate) use self::partition_states::{PartitionStates, put_generation};

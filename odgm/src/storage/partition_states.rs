@@ -102,11 +102,6 @@ impl PartitionStates {
         }
     }
 
-    /// Claims a partition that had a log of its own, after that is stored. `state` is its state, if that is open.
-    pub(super) fn adopt(&self, partition: u64, log: u64, state: Weak<GroupState>) {
-        self.claims.lock().insert(partition, Claim { log, state });
-    }
-
     /// Gives up all partitions of a log except for `kept`, because its state was replaced or deleted.
     pub(crate) fn release_others(&self, log: u64, kept: &[u64]) {
         self.splits.lock().remove(&log);

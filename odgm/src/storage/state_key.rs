@@ -2,11 +2,10 @@
 
 use super::key_encoding::{take_byte, take_number, take_text};
 use super::key_layout::{
-    APPLIED_STATE, AUDIT_LOG, CATALOG, CLASS_REVISION, CLASS_USAGE, CLOCK, CLOSED_LOG, EVENT,
-    EVENT_LOG, GROUP_RECORDS, HELD_TURN, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace,
-    LOG_PARTITIONS, MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, ORPHAN,
-    OUTCOME_EXPIRY, OUTCOME_RESULT, QUARANTINE, RETENTION, STORED_OUTCOME, TURN_INPUTS,
-    VERIFICATION,
+    APPLIED_STATE, AUDIT_LOG, CATALOG, CLASS_REVISION, CLASS_USAGE, CLOCK, EVENT, EVENT_LOG,
+    GROUP_RECORDS, HELD_TURN, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace, LOG_PARTITIONS,
+    MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, ORPHAN, OUTCOME_EXPIRY,
+    OUTCOME_RESULT, QUARANTINE, RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
 };
 
 /// The part of a state key after its [`KeySpace`], parsed.
@@ -70,7 +69,6 @@ pub(crate) enum StateKey {
         number: u64,
     },
     LogPartitions,
-    ClosedLog,
     Indexes {
         class: u64,
     },
@@ -168,7 +166,6 @@ impl StateKey {
                 number: take_number(rest)?,
             },
             LOG_PARTITIONS => Self::LogPartitions,
-            CLOSED_LOG => Self::ClosedLog,
             INDEXES => Self::Indexes {
                 class: take_number(rest)?,
             },

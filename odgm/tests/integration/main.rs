@@ -13,7 +13,6 @@ mod fences;
 mod group_commit;
 mod indexes;
 mod kill;
-mod log_merge;
 mod messages;
 mod no_lost_update;
 mod old_copies;

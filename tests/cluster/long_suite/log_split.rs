@@ -48,7 +48,7 @@ fn a_split_refuses_no_call() {
         let load = ledger.load(&cluster.gateways()[0], 8);
         for (partitions, expected) in [
             (&["default/0-7"][..], "hint: name one partition"),
-            (&["default/0", "default/1"], "takes one partition"),
+            (&["default/0", "default/1"], "unexpected argument"),
         ] {
             let split = [&["partition", "split"], partitions].concat();
             let refused = cluster.cli(&split).await;
@@ -84,7 +84,7 @@ fn a_split_refuses_no_call() {
 }
 
 #[test]
-fn large_log_splits_by_itself_and_is_not_merged_again() {
+fn large_log_splits_by_itself() {
     run(async {
         let plan = Plan::of(3);
         let cluster = plan.host_args(&["--split-log-mib", "16"]).start().await;
@@ -109,12 +109,6 @@ fn large_log_splits_by_itself_and_is_not_merged_again() {
         load.stop().await;
         ledger.check().await;
         assert_eq!((ledger.refused(), ledger.unknown()), (0, 0));
-        // The gateway leaves out hosts that respond late. If all do, the logs are merged, and then split again.
-        within(PATIENCE, "the merge is refused with a hint", || async {
-            let merge = cluster.cli(&["partition", "merge", "default"]).await;
-            merge.err.contains("a larger --split-log-mib").then_some(())
-        })
-        .await;
     });
 }
 

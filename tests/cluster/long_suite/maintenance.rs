@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use oprc_tests::{Cluster, ClusterStatus, Party, within};
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::seq::IndexedRandom as _;
 use serde_json::Value;
 
-use super::log_merge::{begin_merge, wait_for_merge};
 use super::log_split::{begin_split, logs, wait_for_logs};
 
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -36,35 +35,6 @@ impl LogSplit {
     /// Waits until the new log is in use.
     pub(crate) async fn ended(self, cluster: &Cluster) {
         wait_for_logs(cluster, self.logs_before + 1).await;
-    }
-}
-
-/// The merge of two logs that has begun.
-#[must_use]
-pub(crate) struct LogMerge {
-    logs_before: usize,
-}
-
-impl LogMerge {
-    /// Begins to merge two random logs of the default grid; `None` if it has only one.
-    pub(crate) async fn begin(cluster: &Cluster, rng: &mut StdRng) -> Option<Self> {
-        let logs = logs(cluster).await;
-        let mut names: Vec<String> = logs
-            .iter()
-            .filter(|log| log["grid"] == "default")
-            .map(|log| format!("default/{}", log["partitions"][0]))
-            .collect();
-        names.shuffle(rng);
-        let [first, second] = names.first_chunk()?;
-        begin_merge(cluster, &[first, second]).await;
-        Some(Self {
-            logs_before: logs.len(),
-        })
-    }
-
-    /// Waits until the new log is in use.
-    pub(crate) async fn ended(self, cluster: &Cluster) {
-        wait_for_merge(cluster, self.logs_before - 1).await;
     }
 }
 

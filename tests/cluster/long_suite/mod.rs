@@ -15,7 +15,6 @@ mod indexed_objects;
 mod indexes;
 mod key_revocation;
 mod leak_workload;
-mod log_merge;
 mod log_split;
 mod long_turns;
 mod maintenance;

@@ -9,7 +9,7 @@ use oprc_tests::{Bank, Consistency, Ledger, Plan, Registers, TransferKind, run, 
 use rand::Rng as _;
 
 use super::indexed_objects::IndexedObjects;
-use super::maintenance::{LogMerge, LogSplit, check_replicas, rebuild};
+use super::maintenance::{LogSplit, check_replicas, rebuild};
 use crate::fault_injection::{Fault, hold};
 
 /// The history is checked after this many faults, so that a long run is checked in pieces.
@@ -53,7 +53,6 @@ fn soak() {
                 banks.push(bank);
             }
             let mut split = None;
-            let mut merge = None;
             for number in 0..FAULTS_PER_ROUND {
                 indexed.progress(50).await;
                 registers.progress(100).await;
@@ -61,9 +60,7 @@ fn soak() {
                 for bank in &banks {
                     bank.progress(20).await;
                 }
-                if number == 0 && round % 3 == 1 {
-                    merge = LogMerge::begin(&cluster, &mut rng).await;
-                } else if number == 0 {
+                if number == 0 {
                     split = LogSplit::begin(&cluster, &mut rng).await;
                 }
                 let fault = Fault::any(&mut rng, HOSTS, GATEWAYS);
@@ -77,9 +74,6 @@ fn soak() {
             }
             if let Some(split) = split {
                 split.ended(&cluster).await;
-            }
-            if let Some(merge) = merge {
-                merge.ended(&cluster).await;
             }
             rebuild(&cluster, rng.random_range(0..HOSTS)).await;
             registers.progress(100).await;

@@ -1,6 +1,6 @@
 //! Accounts pay each other on one host while clients disconnect, the class is deployed, and the host is killed: no money
 //! is lost or made, and each transfer has one answer. Atomic transfers take one log entry at first. After a split of the log,
-//! some of them take two phases. Then the logs are merged again.
+//! some of them take two phases.
 
 use std::time::Duration;
 
@@ -42,9 +42,6 @@ async fn transfers_through_crashes(name: &str, kind: TransferKind) {
             assert!(cross_partition_commits(&server).await > 0);
             split_log(&server).await;
         }
-        if kind == TransferKind::Atomic && kill == KILLS - 1 {
-            merge_logs(&server).await;
-        }
         // The moment is random, so that each step of a transfer is hit.
         tokio::time::sleep(Duration::from_millis(rng.random_range(0..50))).await;
         server.kill_host();
@@ -55,23 +52,16 @@ async fn transfers_through_crashes(name: &str, kind: TransferKind) {
     bank.check().await;
 }
 
+/// Splits the only log, and waits until there are two.
 async fn split_log(server: &Server) {
-    change_logs(server, &["partition", "split", "default/0"], 2).await;
-}
-
-async fn merge_logs(server: &Server) {
-    change_logs(server, &["partition", "merge", "--no-wait", "default"], 1).await;
-}
-
-/// Repeats a command until it is accepted, and waits until there are this many logs.
-async fn change_logs(server: &Server, command: &[&str], logs: usize) {
-    eventually("a change of the logs begins", || async {
+    let command = &["partition", "split", "default/0"];
+    eventually("the split begins", || async {
         (server.cli(command).await.code == 0).then_some(())
     })
     .await;
-    eventually("the change of the logs ends", || async {
+    eventually("the split ends", || async {
         let status = server.cli(&["status", "--output", "json"]).await.json();
-        (status["logs"].as_array()?.len() == logs).then_some(())
+        (status["logs"].as_array()?.len() == 2).then_some(())
     })
     .await;
 }

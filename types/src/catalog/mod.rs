@@ -35,6 +35,6 @@ pub use settings::{
 pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
-    CATALOG_GROUP, CLUSTER_VERSION, CatalogView, Founding, Grid, HostStart, LogMerge, Node,
-    NodeState, PartitionInfo, Suspension,
+    CATALOG_GROUP, CLUSTER_VERSION, CatalogView, Founding, Grid, HostStart, Node, NodeState,
+    PartitionInfo, Suspension,
 };

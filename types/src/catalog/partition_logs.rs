@@ -17,23 +17,9 @@ impl PartitionInfo {
         self.log_number() == log || (self.next_log == log && log != 0)
     }
 
-    /// The log that replaces the partition's log, while that is merged with others.
-    pub fn merged_log(&self) -> Option<u64> {
-        self.merge.as_ref().map(|merge| merge.new_log)
-    }
-
-    /// Whether the partition moves to another log, by a split or a merge.
+    /// Whether the partition moves to another log by a split.
     pub fn is_changing_log(&self) -> bool {
-        self.next_log != 0 || self.merge.is_some()
-    }
-
-    /// Whether a majority of the partition's hosts is ready for the merge of its log.
-    pub fn is_majority_ready(&self) -> bool {
-        let ready = self
-            .merge
-            .as_ref()
-            .map_or(0, |merge| merge.ready_nodes.len());
-        ready * 2 > self.desired_nodes.len()
+        self.next_log != 0
     }
 
     /// Whether other partitions may use the same log.

@@ -171,20 +171,6 @@ pub struct PartitionInfo {
     /// The log that the partition moves to while its log is split; otherwise 0.
     #[prost(uint64, tag = "10")]
     pub next_log: u64,
-    /// Present while its log is merged with others.
-    #[prost(message, optional, tag = "11")]
-    pub merge: Option<LogMerge>,
-}
-
-/// A merge of logs that has not ended.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct LogMerge {
-    /// The log that replaces the merged ones. No host runs it until the merge has ended.
-    #[prost(uint64, tag = "1")]
-    pub new_log: u64,
-    /// The hosts that have durably closed all merged logs, sorted by id.
-    #[prost(uint64, repeated, tag = "2")]
-    pub ready_nodes: Vec<u64>,
 }
 
 impl CatalogView {

@@ -73,7 +73,7 @@ pub use http::{
 };
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
 pub use nodes::{
-    CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, MergeLogs, NodeStatus, ReadCatalog,
+    CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,
     ReplicaStatus, SetHost, SplitLog, StalledReplica,
 };
 pub use objects::{

@@ -115,14 +115,6 @@ pub struct SplitLog {
     pub partitions: u64,
 }
 
-/// Replaces logs of one grid that are on the same hosts by a new one.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct MergeLogs {
-    /// The numbers of the logs. Nothing happens if none of them exists any longer, so that the request can be repeated.
-    #[prost(uint64, repeated, tag = "1")]
-    pub logs: Vec<u64>,
-}
-
 /// A node leads a group. Leaders announce this.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
 pub struct Leadership {
@@ -215,9 +207,6 @@ pub struct NodeStatus {
     /// The hosts that it refuses, because they have started from old copies of their data directories.
     #[prost(uint64, repeated, tag = "42")]
     pub old_copies: Vec<u64>,
-    /// The size beyond which it splits a log that it leads; absent if it does not.
-    #[prost(uint64, optional, tag = "43")]
-    pub split_log_bytes: Option<u64>,
 }
 
 /// A replica that does not catch up with its leader.

@@ -19,7 +19,7 @@ use super::held_turns::{ChangeHeldTurn, HeldTurnPage, HeldTurnStatus, ListHeldTu
 use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
-use super::nodes::{CatalogRead, MergeLogs, NodeStatus, ReadCatalog, SetHost, SplitLog};
+use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, SetHost, SplitLog};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
     WriteObject, Written,
@@ -140,9 +140,6 @@ pub enum Op {
     /// Split the log of several partitions.
     #[prost(message, tag = "86")]
     SplitLog(SplitLog),
-    /// Merge the logs of partitions.
-    #[prost(message, tag = "87")]
-    MergeLogs(MergeLogs),
     /// Change the catalog, and record that in the audit log; answered like the operation that it contains.
     #[prost(message, tag = "90")]
     Audited(Box<AuditedRequest>),
@@ -206,7 +203,7 @@ pub struct AuditedRequest {
     #[prost(message, required, tag = "1")]
     pub description: AuditedOperation,
     /// The operation; absent if the sender is newer than this build.
-    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 70, 71, 72, 86, 87, 96, 103")]
+    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 70, 71, 72, 86, 96, 103")]
     pub op: Option<Op>,
 }
 
@@ -336,9 +333,6 @@ pub enum Answer {
     /// Of [`Op::SplitLog`].
     #[prost(message, tag = "86")]
     LogSplit(Revision),
-    /// Of [`Op::MergeLogs`].
-    #[prost(message, tag = "87")]
-    LogMerge(Revision),
     /// Of [`Op::RecordOperation`]: the record is durable.
     #[prost(message, tag = "91")]
     OperationRecorded(Empty),

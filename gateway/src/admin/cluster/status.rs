@@ -145,7 +145,7 @@ struct PartitionDocument {
     index: usize,
     /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
     group: u64,
-    /// The Raft group of the log that it moves to; absent unless its log is being split or merged.
+    /// The Raft group of the log that it moves to; absent unless its log is being split.
     #[serde(skip_serializing_if = "Option::is_none")]
     next_group: Option<u64>,
     #[serde(flatten)]
@@ -263,12 +263,11 @@ fn partition_documents(
                 replicas.iter().find(|replica| replica.group == info.group)
             };
             let (log, hosts) = (info.log_number(), info.replica_hosts());
-            let split_log = Some(info.next_log).filter(|log| *log != 0);
             partitions.push(PartitionDocument {
                 grid: grid.name.clone(),
                 index,
                 group: log,
-                next_group: split_log.or(info.merged_log()),
+                next_group: Some(info.next_log).filter(|log| *log != 0),
                 status: group_document(log, hosts, replica, reported, known_leader(info.group)),
             });
         }

@@ -333,7 +333,6 @@ impl FakeHost {
             Op::ReadConfig(_) => Answer::Config(config()),
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
             Op::SplitLog(_) => Answer::LogSplit(revision()),
-            Op::MergeLogs(_) => Answer::LogMerge(revision()),
             Op::Peer(_)
             | Op::WithdrawCall(_)
             | Op::Transaction(_)

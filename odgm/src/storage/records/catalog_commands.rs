@@ -5,9 +5,7 @@ use oprc_types::catalog::{
     ClassSettings, Founding, Method, Node, NodeState, PartitionInfo, StateShape,
 };
 use oprc_types::id::NodeId;
-use oprc_types::wire::{
-    AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty, MergeLogs,
-};
+use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty};
 
 use super::audit::AuditEntry;
 
@@ -16,7 +14,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 20, 21"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -99,15 +97,6 @@ pub(crate) enum CatalogCommand {
     /// Continue the cluster with one host, because the others are lost.
     #[prost(message, tag = "15")]
     KeepHost(KeepHost),
-    /// Begin to merge logs.
-    #[prost(message, tag = "16")]
-    MergeLogs(MergeLogs),
-    /// Record that a host is ready for a merge.
-    #[prost(message, tag = "17")]
-    ReportMerge(MergeReport),
-    /// Cancel the merge into the log with this number, unless it has ended.
-    #[prost(uint64, tag = "18")]
-    CancelMerge(u64),
     /// Change the configuration of a class. Secrets are encrypted.
     #[prost(message, tag = "20")]
     ChangeConfig(ChangeConfig),
@@ -160,18 +149,6 @@ pub(crate) struct SplitLogCommand {
     /// The preferred leader of the new log; 0 for that of the old one.
     #[prost(uint64, tag = "4")]
     pub(crate) leader: u64,
-}
-
-/// A host has durably closed all logs of a merge.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct MergeReport {
-    #[prost(uint64, tag = "1")]
-    pub(crate) new_log: u64,
-    #[prost(uint64, tag = "2")]
-    pub(crate) node: u64,
-    /// The host has waited for the other ones, so a majority is enough to end the merge.
-    #[prost(bool, tag = "3")]
-    pub(crate) has_waited: bool,
 }
 
 /// Changes the state of a host.

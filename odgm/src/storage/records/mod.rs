@@ -10,7 +10,6 @@ mod catalog_state;
 mod class_purge;
 mod commits;
 mod indexes;
-mod log_merge;
 mod outcomes;
 mod raft;
 mod shared_logs;
@@ -19,7 +18,7 @@ mod verification;
 pub(crate) use self::audit::{AuditEntry, AuditLogBounds, StoredAuditRecord};
 pub(crate) use self::catalog_commands::{
     CanaryRecord, CatalogChange, CatalogCommand, DeployRecord, KeepHost, MembersReport,
-    MergeReport, NodeStateChange, PartitionAssignment, PromoteRecord, RemoveRecord, RollbackRecord,
+    NodeStateChange, PartitionAssignment, PromoteRecord, RemoveRecord, RollbackRecord,
     SplitLogCommand,
 };
 pub(crate) use self::catalog_state::{
@@ -30,7 +29,6 @@ pub(crate) use self::commits::{CommitBatch, CommitRecord};
 pub(crate) use self::indexes::{
     BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex,
 };
-pub(crate) use self::log_merge::{ClosedLog, MergePlan, MergeStep};
 pub(crate) use self::outcomes::{
     ClassShare, ClassUsageRecord, ExpiryRecord, OutcomeSpace, OutcomeSpaces, ResultRecord,
     RetentionRecord, SpaceUsage, StoredOutcomeRecord,

@@ -300,7 +300,7 @@ async fn announce_stalled_replicas(mesh: Mesh, odgm: Arc<Odgm>) {
         let view = odgm.catalog().view();
         let by_partition: HashMap<u64, &Vec<u64>> = view
             .partitions()
-            .filter_map(|info| Some((info.group, by_log.get(&info.log_number())?)))
+            .filter_map(|info| Some((info.group, by_log.get(&info.log)?)))
             .collect();
         let before = std::mem::take(&mut announced);
         let leaderships = odgm.leadership().borrow().clone();

@@ -259,13 +259,11 @@ impl LedLog {
             return Err(unavailable(OTHER_LEADER));
         }
         let log = self.group.id();
-        let is_shared = self.group.is_shared();
         Ok((
             KeptState {
                 log,
                 term: last.term,
                 index: last.index,
-                is_shared,
             },
             view,
         ))
@@ -281,7 +279,7 @@ fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, P
     let logs = view
         .partitions()
         .filter(|info| info.founded)
-        .map(PartitionInfo::log_number);
+        .map(|info| info.log);
     let logs: BTreeSet<u64> = logs.chain([CATALOG_GROUP]).collect();
     let variants = versions.iter().flat_map(|class| class.variants());
     let digests: BTreeSet<_> = variants.map(|class| &class.digest).collect();

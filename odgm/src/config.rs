@@ -29,8 +29,7 @@ pub struct OdgmConfig {
     /// Replicas of each partition of the default grid, if there are enough hosts. Only the founder's value
     /// counts.
     pub replicas: u32,
-    /// Number of logs that the partitions of the default grid share at first. With 0, each has a log of its own. Only the
-    /// founder's value counts, and all hosts that found the cluster must run this version.
+    /// Number of logs that the partitions of the default grid share at first. Only the founder's value counts.
     pub logs: u32,
     /// Whether this host splits a shared log that it leads: if the log is large, or if its machine is busy and that of another
     /// replica is idle.
@@ -71,7 +70,7 @@ impl OdgmConfig {
             zone: String::new(),
             joining: JoinConfig::Alone,
             replicas: 3,
-            logs: 0,
+            logs: 1,
             split_logs: true,
             split_log_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,
             replace_after: Duration::from_mins(5),

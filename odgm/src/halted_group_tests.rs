@@ -55,10 +55,11 @@ async fn entry_of_an_unknown_kind_halts_its_group_until_a_build_knows_it() {
         .map(|partition| partition.group())
         .collect();
     let halted = groups[0];
+    let log = odgm.partition(halted).unwrap().raft().id();
     commit_up_to(&odgm.partition(halted).unwrap(), "a", 3).await;
     odgm.shutdown().await;
     drop(odgm);
-    write_entry(temp.path(), halted, UNKNOWN, false).await;
+    write_entry(temp.path(), log, UNKNOWN, false).await;
 
     for start in 1..=2 {
         let odgm = open(temp.path(), u64::MAX).await;
@@ -80,7 +81,7 @@ async fn entry_of_an_unknown_kind_halts_its_group_until_a_build_knows_it() {
         odgm.shutdown().await;
     }
 
-    write_entry(temp.path(), halted, BLANK, true).await;
+    write_entry(temp.path(), log, BLANK, true).await;
     let odgm = open(temp.path(), u64::MAX).await;
     assert!(odgm.halted_groups().is_empty());
     let partition = odgm.partition(halted).unwrap();
@@ -119,7 +120,7 @@ async fn entry_that_cannot_be_applied_halts_its_group_and_ends_its_callers() {
         .unwrap();
     assert!(outcome.await.is_err(), "the outcome is unknown");
 
-    wait_until_halted(&odgm, partition.group()).await;
+    wait_until_halted(&odgm, partition.raft().id()).await;
     let problem = partition.commit(late).await.unwrap_err();
     assert_eq!(
         (problem.kind(), problem.execution()),
@@ -141,7 +142,7 @@ async fn entry_that_cannot_be_applied_halts_its_group_and_ends_its_callers() {
 
     let odgm = open(temp.path(), u64::MAX).await;
     let partitions = odgm.partitions();
-    wait_until_halted(&odgm, partitions[0].group()).await;
+    wait_until_halted(&odgm, partitions[0].raft().id()).await;
     assert_eq!(
         applied_index(&partitions[0]),
         applied,

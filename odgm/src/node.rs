@@ -113,7 +113,7 @@ impl Odgm {
                     .borrow()
                     .iter()
                     .any(|lead| lead.group == info.group)
-                    || halted.borrow().contains_key(&info.log_number())
+                    || halted.borrow().contains_key(&info.log)
             };
             if partitions.iter().all(is_done) {
                 return Ok(());
@@ -256,7 +256,7 @@ impl Odgm {
             .catalog
             .view()
             .partition(group)
-            .map_or(group, PartitionInfo::log_number);
+            .map_or(group, |info| info.log);
         let reason = self
             .context
             .poison

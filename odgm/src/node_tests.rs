@@ -13,18 +13,20 @@ use oprc_types::wire::{FieldWrite, Tag};
 use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
-use crate::raft::Command;
+use crate::partition::group_command::run_command;
 use crate::state_machine::holds::{BeginHold, HoldChange};
 use crate::state_machine::messaging::{AcceptMessages, AsyncInvocation, Message, MessageEffects};
 use crate::storage::failure_latch::Poison;
 use crate::storage::quota_usage::TeamUsage;
-use crate::storage::records::{SharedEntry, SharedOperation, SplitLog};
+use crate::storage::records::{SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
 use crate::testing::{copy_dir, fields, id, pairs};
 
+/// Opens a host with a log for each partition.
 async fn open(dir: &std::path::Path, checkpoint_entries: u64) -> Arc<Odgm> {
     Odgm::open(OdgmConfig {
         checkpoint_entries,
+        logs: 16,
         ..OdgmConfig::new(dir)
     })
     .await
@@ -217,7 +219,7 @@ async fn after_a_shutdown_commits_are_rejected_and_no_entry_needs_replay() {
     let image = copy_dir(temp.path());
     let config = OdgmConfig::new(image.path());
     let state = Store::open(&config, &Poison::new()).unwrap().state;
-    let group = GroupState::open(&state, partition.group()).unwrap();
+    let group = GroupState::open(&state, partition.raft().id()).unwrap();
     assert!(group.applied().unwrap().last_applied.unwrap().index >= 5);
 }
 
@@ -235,12 +237,7 @@ async fn catalog_change_during_the_shutdown_starts_no_partition() {
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_that_has_left_its_log_is_not_served_there() {
     let temp = tempfile::tempdir().unwrap();
-    let odgm = Odgm::open(OdgmConfig {
-        logs: 1,
-        ..OdgmConfig::new(temp.path())
-    })
-    .await
-    .unwrap();
+    let odgm = Odgm::open(OdgmConfig::new(temp.path())).await.unwrap();
     let partitions = odgm.partitions();
     let stays = &partitions[0];
     let leaves = &partitions[1];
@@ -249,11 +246,7 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
         new_log: 1 << 20,
         partitions: vec![leaves.group()],
     };
-    let entry = SharedEntry {
-        operation: Some(SharedOperation::Split(split)),
-    };
-    leaves
-        .run_command(Command::Shared(Arc::new(entry)))
+    run_command(leaves.raft(), SharedOperation::Split(split).into())
         .await
         .unwrap();
     assert_eq!(leaves.leader_term().unwrap_err().kind(), Code::NotLeader);

@@ -249,16 +249,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn split_of_a_log_ends_if_the_new_one_is_lost() {
         let dir = tempfile::tempdir().unwrap();
-        let config = OdgmConfig {
-            logs: 1,
-            ..OdgmConfig::new(dir.path())
-        };
+        let config = OdgmConfig::new(dir.path());
         let odgm = Odgm::open(config.clone()).await.unwrap();
         let mut views = odgm.catalog().watch();
         let settled = views
             .wait_for(|view| view.partitions().all(PartitionInfo::is_settled))
             .await;
-        let log = settled.unwrap().partitions().next().unwrap().log_number();
+        let log = settled.unwrap().partitions().next().unwrap().log;
         let split = SplitLog {
             log,
             partitions: 16,

@@ -1,6 +1,5 @@
 //! Founds a new cluster from a backup. One host gets all states, and others join it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,35 +46,32 @@ impl RestoredCluster {
         })
     }
 
-    /// Begins to restore the state of a log. `is_shared` says whether several partitions can share it.
+    /// Begins to restore the state of a log.
     ///
     /// # Errors
     /// Storage fails.
-    pub async fn begin_log(&mut self, log: u64, is_shared: bool) -> Result<RestoredLog, OdgmError> {
+    pub async fn begin_log(&mut self, log: u64) -> Result<RestoredLog, OdgmError> {
         self.logs.push(log);
-        RestoredLog::begin(&self.context, log, self.kind(log, is_shared), self.age_ms).await
+        RestoredLog::begin(&self.context, log, self.kind(log), self.age_ms).await
     }
 
-    /// Continues with the entries of an archive, instead of [`Self::finish`]. The data directory is then only temporary. `logs` says
-    /// for each log whether several partitions can share it, and may name logs that the backup does not have.
+    /// Continues with the entries of an archive, instead of [`Self::finish`]. The data directory is then only temporary. `logs` may
+    /// name logs that the backup does not have.
     ///
     /// The age of the backup must be zero: entries have their original effects only on the original states.
     ///
     /// # Errors
     /// Storage fails.
-    pub fn replay(self, logs: &BTreeMap<u64, bool>) -> Result<ReplayedLogs, OdgmError> {
+    pub fn replay(self, logs: &[u64]) -> Result<ReplayedLogs, OdgmError> {
         debug_assert_eq!(self.age_ms, 0);
-        let kinds = logs
-            .iter()
-            .map(|(log, is_shared)| (*log, self.kind(*log, *is_shared)));
+        let kinds = logs.iter().map(|log| (*log, self.kind(*log)));
         ReplayedLogs::open(self.context.clone(), kinds)
     }
 
-    fn kind(&self, log: u64, is_shared: bool) -> GroupKind {
+    fn kind(&self, log: u64) -> GroupKind {
         match log {
             CATALOG_GROUP => GroupKind::Catalog(Arc::new(SharedCatalog::new())),
-            _ if is_shared => GroupKind::SharedLog(self.context.store.partitions.clone()),
-            _ => GroupKind::Partition,
+            _ => GroupKind::SharedLog(self.context.store.partitions.clone()),
         }
     }
 

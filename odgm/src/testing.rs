@@ -13,6 +13,7 @@ use bytes::Bytes;
 use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{FieldWrite, Tag};
+use prost::Message as _;
 use rocksdb::WriteBatch;
 use tempfile::TempDir;
 
@@ -23,8 +24,11 @@ use crate::state_machine::apply_batch;
 use crate::state_machine::messaging::{MessageStore, MessageTransaction, Record, Records};
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::records::{AppliedRecord, CommitBatch, CommitRecord, LogIdRecord};
-use crate::storage::{FieldRange, GroupState, Reader, Store};
+use crate::storage::records::{
+    AppliedRecord, CommitBatch, CommitRecord, LogIdRecord, LogPartitions, PartitionCommits,
+    SharedCommits, SharedOperation,
+};
+use crate::storage::{FieldRange, GroupState, Reader, Store, put_generation};
 
 /// An open data directory, deleted when it is dropped.
 pub(crate) struct TestDataDir {
@@ -73,6 +77,26 @@ impl TestDataDir {
     /// memory.)
     pub(crate) fn crash(self) -> Self {
         Self::open(copy_dir(self.dir.path()), None)
+    }
+
+    /// Opens the state of the only partition of a log. A new log gets it without an entry, so call this before the log is opened.
+    pub(crate) fn partition(&self, log: u64, partition: u64) -> Arc<GroupState> {
+        let partitions = &self.store.partitions;
+        if !partitions.contains(partition) {
+            assert!(partitions.claim(log, &[partition]));
+            let users = LogPartitions {
+                numbers: vec![partition],
+                new_log: 0,
+            };
+            let mut batch = WriteBatch::default();
+            batch.put(
+                self.group(log).space().log_partitions(),
+                users.encode_to_vec(),
+            );
+            put_generation(&mut batch, self.group(partition).space(), log);
+            self.store.state.write(batch).unwrap();
+        }
+        partitions.state(partition).unwrap()
     }
 
     /// Opens the state of a group.
@@ -167,6 +191,14 @@ pub(crate) fn commit(
         invocation: "test".into(),
         ..CommitRecord::default()
     }
+}
+
+/// The content of an entry with commits to one partition.
+pub(crate) fn commits_to(partition: u64, batch: CommitBatch) -> SharedOperation {
+    SharedOperation::Commits(SharedCommits {
+        partitions: vec![PartitionCommits { partition, batch }],
+        ..SharedCommits::default()
+    })
 }
 
 /// Applies commits as the entry at `index` of term 1.

@@ -220,7 +220,7 @@ pub const CLASSES_BYTES_MAX: u64 = 64 * MIB_U64;
 pub const TEAM_CLASSES_MAX: usize = 1_000;
 /// The same for the size of their versions.
 pub const TEAM_CLASSES_BYTES_MAX: u64 = 8 * MIB_U64;
-/// Partitions in the own grids of the classes that such a caller can deploy; more is `conflict`. Each is a Raft group.
+/// Partitions in the own grids of the classes that such a caller can deploy; more is `conflict`. Splits can give each a Raft group.
 pub const TEAM_PARTITIONS_MAX: usize = GRID_PARTITIONS_MAX as usize;
 
 /// Records of the audit log, without the retained ones. Beyond it, the oldest record of the caller with the largest share is

@@ -152,13 +152,13 @@ pub(crate) struct StoreArgs {
     /// Logs that the partitions of the shared grid use at first; takes effect when the cluster is created
     ///
     /// One log commits the calls of all its partitions together. Hosts add logs unless --split-logs is false, and so
-    /// does `oprc partition split`. With 0, each partition has a log of its own.
+    /// does `oprc partition split`.
     #[arg(
         long,
         env = "OPRC_LOGS",
         value_name = "COUNT",
         default_value_t = 1,
-        value_parser = clap::value_parser!(u32).range(..=16),
+        value_parser = clap::value_parser!(u32).range(1..=16),
         hide_short_help = true
     )]
     pub(crate) logs: u32,

@@ -34,7 +34,6 @@ pub(crate) struct LogState {
     pub(crate) log: u64,
     pub(crate) term: u64,
     pub(crate) index: u64,
-    pub(crate) shared: bool,
     #[serde(default)]
     pub(crate) pieces: Vec<Piece>,
 }

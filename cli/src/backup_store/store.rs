@@ -301,7 +301,6 @@ mod tests {
                     log: 1,
                     term: 2,
                     index: 3,
-                    shared: false,
                     pieces,
                 }];
                 let manifest = Manifest {

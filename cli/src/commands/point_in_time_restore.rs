@@ -145,14 +145,14 @@ impl SelectedBackup {
         let failed = |error| self.failed(error);
         let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
         let mut cluster = cluster.map_err(failed)?;
-        let logs: BTreeMap<u64, bool> = mark.logs.iter().map(|log| (log.log, log.shared)).collect();
+        let logs: Vec<u64> = mark.logs.iter().map(|log| log.log).collect();
         let steps = self.manifest.pieces().count() + segments.len();
         let progress = output::step_progress("replaying", steps as u64);
         for log in self
             .manifest
             .logs
             .iter()
-            .filter(|log| logs.contains_key(&log.log))
+            .filter(|log| logs.contains(&log.log))
         {
             self.restore_log(log, &mut cluster, &progress, failed)
                 .await?;
@@ -178,10 +178,7 @@ impl SelectedBackup {
         progress: &ProgressBar,
         failed: impl Fn(OdgmError) -> Failure,
     ) -> Result<(), Failure> {
-        let mut state = cluster
-            .begin_log(log.log, log.shared)
-            .await
-            .map_err(&failed)?;
+        let mut state = cluster.begin_log(log.log).await.map_err(&failed)?;
         let mut pieces = self.store.read_all(log.digests());
         while let Some(piece) = pieces.try_next().await? {
             state.add(piece).await.map_err(&failed)?;
@@ -353,7 +350,6 @@ mod tests {
                 log: 0,
                 term: 1,
                 index,
-                shared: false,
                 pieces: Vec::new(),
             }],
             components: Vec::new(),

@@ -45,7 +45,7 @@ mod tests {
             disk_reserve_mib: None,
             team_quota_mib: None,
             team_write_kib: oprc_types::limits::TEAM_WRITE_KIB_DEFAULT,
-            logs: 0,
+            logs: 1,
             split_logs: false,
             split_log_mib: 1,
         }

@@ -59,10 +59,10 @@ impl TestHost {
         component: &[u8],
         change: impl FnOnce(&mut RuntimeConfig),
     ) -> Self {
-        Self::with_logs(component, 0, change).await
+        Self::with_logs(component, 16, change).await
     }
 
-    /// A host whose partitions share this many logs. With 0, each has its own.
+    /// A host whose partitions share this many logs. With 16, each has its own.
     pub(super) async fn with_logs(
         component: &[u8],
         logs: u32,

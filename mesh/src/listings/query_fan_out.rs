@@ -36,11 +36,7 @@ pub fn partition_sets(grid: &Grid, query: &QueryObjects) -> Vec<Vec<u64>> {
     let mut sets: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for info in &grid.partitions {
         // The limits of a scan bound the time and the memory of one request only if it reads one partition.
-        let set = if query.is_scan {
-            info.group
-        } else {
-            info.log_number()
-        };
+        let set = if query.is_scan { info.group } else { info.log };
         sets.entry(set).or_default().push(info.group);
     }
     sets.into_values().collect()
@@ -202,7 +198,7 @@ mod tests {
             ..PartitionInfo::default()
         };
         let grid = Grid {
-            partitions: [(1, 8), (2, 9), (3, 8), (4, 0)].map(partition).to_vec(),
+            partitions: [(1, 8), (2, 9), (3, 8), (4, 7)].map(partition).to_vec(),
             ..Grid::default()
         };
         let mut query = QueryObjects::default();

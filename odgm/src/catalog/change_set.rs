@@ -56,45 +56,28 @@ impl ChangeSet {
         self.writes.push(CatalogWrite::Delete(key));
     }
 
-    /// Creates a grid, and distributes its partitions over the hosts. `nodes` must not be empty.
-    pub(super) fn add_grid(&mut self, name: &str, partitions: u32, replicas: u32, nodes: &[&Node]) {
-        let partitions = self.new_partitions(&slot_ranges(partitions), replicas, nodes);
-        self.put(CatalogItem::Grid(Grid {
-            name: name.to_owned(),
-            replicas,
-            partitions,
-        }));
+    /// Takes the next number for a partition or a log.
+    pub(super) fn next_group(&mut self) -> u64 {
+        self.counters.next_group += 1;
+        self.counters.next_group - 1
     }
 
-    /// Creates a partition for each range of slots (first and last), with a new Raft group that has yet to be
-    /// founded.
-    pub(super) fn new_partitions(
-        &mut self,
-        slots: &[(u32, u32)],
-        replicas: u32,
-        nodes: &[&Node],
-    ) -> Vec<PartitionInfo> {
-        let first_group = self.counters.next_group;
-        self.counters.next_group += slots.len() as u64;
-        let placements = initial_placement(nodes, replicas, first_group..self.counters.next_group);
-        let numbered = (first_group..).zip(slots).zip(placements);
-        let partitions = numbered.map(|((group, &(slot_first, slot_last)), nodes)| PartitionInfo {
-            group,
-            slot_first,
-            slot_last,
+    /// Places a new log, whose Raft group has yet to be founded. Returns the fields that all its partitions have in common.
+    /// `nodes` must not be empty.
+    pub(super) fn new_log(&mut self, replicas: u32, nodes: &[&Node]) -> PartitionInfo {
+        let log = self.next_group();
+        let nodes = initial_placement(nodes, replicas, log);
+        PartitionInfo {
+            log,
             current_nodes: sorted_set(nodes.clone()),
             founder: nodes[0],
             desired_nodes: nodes,
-            founded: false,
-            placement_version: 0,
-            log: 0,
-            next_log: 0,
-        });
-        partitions.collect()
+            ..PartitionInfo::default()
+        }
     }
 
     /// Creates a grid whose partitions share `logs` logs, each a range of slots. `nodes` must not be empty.
-    pub(super) fn add_grid_with_logs(
+    pub(super) fn add_grid(
         &mut self,
         name: &str,
         partitions: u32,
@@ -105,8 +88,13 @@ impl ChangeSet {
         let logs = logs.clamp(1, partitions);
         let first_partition = self.counters.next_group;
         self.counters.next_group += u64::from(partitions);
-        // Each log has the placement of a partition with the same range of slots.
-        let of_logs = self.new_partitions(&slot_ranges(logs), replicas, nodes);
+        let of_logs: Vec<_> = slot_ranges(logs)
+            .into_iter()
+            .map(|(_, slot_last)| PartitionInfo {
+                slot_last,
+                ..self.new_log(replicas, nodes)
+            })
+            .collect();
         let partition = |(group, (slot_first, slot_last)): (u64, (u32, u32))| {
             let log = of_logs
                 .iter()
@@ -116,7 +104,6 @@ impl ChangeSet {
                 group,
                 slot_first,
                 slot_last,
-                log: log.group,
                 ..log.clone()
             }
         };

@@ -195,7 +195,7 @@ pub(super) fn keep_grid(before: &Class, settings: &ClassSettings) -> Result<Stri
     ))
 }
 
-/// The grid of a new class. Creates it if the class has its own.
+/// The grid of a new class. Creates it if the class has its own, with one log for all partitions.
 fn new_grid(
     state: &CatalogState,
     changes: &mut ChangeSet,
@@ -224,7 +224,7 @@ fn new_grid(
             Problem::new(Code::Conflict, detail).hint("deploy the class under another name")
         );
     }
-    changes.add_grid(&deploy.class, shape.partitions, shape.replicas, &live);
+    changes.add_grid(&deploy.class, shape.partitions, 1, shape.replicas, &live);
     Ok(deploy.class.clone())
 }
 

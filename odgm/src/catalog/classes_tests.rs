@@ -195,13 +195,13 @@ fn own_grid_is_created_with_the_class_and_deleted_by_its_purge() {
             .grid("A")
             .map(|grid| grid.partitions.iter().map(|p| p.group).collect::<Vec<_>>())
     };
-    assert_eq!(groups(&catalog), Some(vec![17, 18, 19]));
+    assert_eq!(groups(&catalog), Some(vec![18, 19, 20]));
     remove(&mut catalog, "A", false).unwrap();
     assert!(groups(&catalog).is_some());
     remove(&mut catalog, "A", true).unwrap();
     assert_eq!(groups(&catalog), None);
     catalog.deploy("A", "one", own_grid(1, 1)).unwrap();
-    assert_eq!(groups(&catalog), Some(vec![20]));
+    assert_eq!(groups(&catalog), Some(vec![22]));
 }
 
 #[test]
@@ -262,10 +262,13 @@ fn impossible_grid_is_rejected_with_the_number_of_hosts() {
 #[test]
 fn replicas_of_a_partition_are_on_different_hosts_and_all_hosts_have_some() {
     let mut catalog = TestCatalog::with_nodes(4);
-    catalog.deploy("A", "one", own_grid(8, 3)).unwrap();
+    for class in ["A", "B", "C", "D"] {
+        catalog.deploy(class, "one", own_grid(2, 3)).unwrap();
+    }
     let view = catalog.view();
     let mut held = [0; 5];
-    for partition in &view.grid("A").unwrap().partitions {
+    let own = view.grids.iter().filter(|grid| grid.name != "default");
+    for partition in own.flat_map(|grid| &grid.partitions) {
         assert_eq!(
             partition.desired_nodes.iter().collect::<HashSet<_>>().len(),
             3

@@ -1,4 +1,4 @@
-//! Distributes the partitions of a new grid over the hosts.
+//! Distributes new logs over the hosts.
 //!
 //! Replicas compute the placement from the log, so this algorithm must never change. The catalog's leader
 //! improves placements later with [`crate::placement`], which may change.
@@ -7,22 +7,15 @@ use std::collections::BTreeMap;
 
 use oprc_types::catalog::Node;
 
-/// Returns the hosts of each new partition, by group. The first host of each is the founder and preferred
-/// leader.
+/// Returns the hosts of a new log. The first one is the founder and preferred leader.
 ///
-/// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and consecutive groups
+/// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and consecutive logs
 /// begin with different hosts. `nodes` must not be empty.
-pub(super) fn initial_placement(
-    nodes: &[&Node],
-    replicas: u32,
-    groups: impl Iterator<Item = u64>,
-) -> Vec<Vec<u64>> {
+pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, log: u64) -> Vec<u64> {
     let ring = interleave_zones(nodes);
     let replicas = effective_replicas(replicas, ring.len());
-    let host =
-        |group: u64, replica: usize| ring[(group as usize).wrapping_add(replica) % ring.len()];
-    groups
-        .map(|group| (0..replicas).map(|replica| host(group, replica)).collect())
+    (0..replicas)
+        .map(|replica| ring[(log as usize).wrapping_add(replica) % ring.len()])
         .collect()
 }
 
@@ -65,7 +58,10 @@ mod tests {
                 ..Node::default()
             })
             .collect();
-        initial_placement(&nodes.iter().collect::<Vec<_>>(), replicas, groups)
+        let nodes: Vec<_> = nodes.iter().collect();
+        groups
+            .map(|log| initial_placement(&nodes, replicas, log))
+            .collect()
     }
 
     /// Replicas that compute other placements than these would differ.

@@ -70,26 +70,21 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
 fn replace_lost_partitions(changes: &mut ChangeSet, grid: &mut Grid, keep: &KeepHost, node: &Node) {
     let replicas = grid.replicas;
     // By the number of the log that they replace.
-    let mut new_logs: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut new_logs: BTreeMap<u64, PartitionInfo> = BTreeMap::new();
     for info in grid
         .partitions
         .iter_mut()
         .filter(|info| !keep.has_data(info))
     {
-        let slots = [(info.slot_first, info.slot_last)];
-        let Some(new) = changes.new_partitions(&slots, replicas, &[node]).pop() else {
-            continue;
+        let log = new_logs
+            .entry(info.log)
+            .or_insert_with(|| changes.new_log(replicas, &[node]));
+        *info = PartitionInfo {
+            group: changes.next_group(),
+            slot_first: info.slot_first,
+            slot_last: info.slot_last,
+            ..log.clone()
         };
-        let log = if info.has_shared_log() {
-            *new_logs.entry(info.log).or_insert_with(|| {
-                let number = changes.counters.next_group;
-                changes.counters.next_group += 1;
-                number
-            })
-        } else {
-            0
-        };
-        *info = PartitionInfo { log, ..new };
     }
 }
 
@@ -133,7 +128,7 @@ mod tests {
 
     #[test]
     fn one_host_continues_with_all_that_it_has() {
-        for logs in [0, 4] {
+        for logs in [4, 16] {
             let mut catalog = cluster(logs);
             let before = catalog.view();
             let all: Vec<u64> = before.logs().keys().copied().collect();
@@ -185,10 +180,7 @@ mod tests {
                         new.group > 500,
                         "the lost hosts may have used the next numbers"
                     );
-                    assert!(
-                        !before.logs().contains_key(&new.log_number())
-                            && new.has_shared_log() == (logs > 0)
-                    );
+                    assert!(!before.logs().contains_key(&new.log));
                     replaced += 1;
                 }
             }
@@ -198,7 +190,7 @@ mod tests {
 
     #[test]
     fn new_host_continues_with_a_backup() {
-        let mut catalog = cluster(0);
+        let mut catalog = cluster(16);
         let before = catalog.view();
         let restored = Some(Node {
             id: 9,
@@ -230,7 +222,7 @@ mod tests {
 
     #[test]
     fn classes_get_later_revisions_than_those_that_were_lost() {
-        let mut catalog = cluster(0);
+        let mut catalog = cluster(16);
         catalog.deploy("A", "1", None).unwrap();
         catalog.index = 1 << 32; // a recovery skips the positions of lost entries
         let keep = KeepHost {
@@ -244,7 +236,7 @@ mod tests {
 
     #[test]
     fn unknown_host_cannot_be_kept() {
-        let mut catalog = cluster(0);
+        let mut catalog = cluster(16);
         let before = catalog.state.clone();
         let keep = KeepHost {
             node: 5,

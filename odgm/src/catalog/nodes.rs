@@ -79,18 +79,13 @@ pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
             .collect();
         if !live.is_empty() && live.len() >= founding.expect as usize {
             let replicas = founding.replicas.max(1);
-            if founding.logs > 0 {
-                let partitions = DEFAULT_GRID_PARTITIONS;
-                changes.add_grid_with_logs(
-                    DEFAULT_GRID,
-                    partitions,
-                    founding.logs,
-                    replicas,
-                    &live,
-                );
-            } else {
-                changes.add_grid(DEFAULT_GRID, DEFAULT_GRID_PARTITIONS, replicas, &live);
-            }
+            changes.add_grid(
+                DEFAULT_GRID,
+                DEFAULT_GRID_PARTITIONS,
+                founding.logs,
+                replicas,
+                &live,
+            );
         }
     }
     changes.changed()
@@ -154,7 +149,7 @@ pub(super) fn set_state(
         ..node.clone()
     }));
     if change.state() == NodeState::Removed {
-        replace_unfounded_partitions(state, &mut changes, node.id);
+        replace_unfounded_logs(state, &mut changes, node.id);
     }
     changes.changed()
 }
@@ -211,11 +206,11 @@ fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     }
 }
 
-/// Replaces partitions that were to be founded with the removed host by new ones, with new Raft groups.
+/// Replaces logs that were to be founded with the removed host by new ones.
 ///
 /// Even if an old group was founded meanwhile, it has no acknowledged data: a partition serves requests only
 /// after the catalog has recorded that it is founded.
-fn replace_unfounded_partitions(state: &CatalogState, changes: &mut ChangeSet, removed: u64) {
+fn replace_unfounded_logs(state: &CatalogState, changes: &mut ChangeSet, removed: u64) {
     let live: Vec<_> = state
         .live_nodes()
         .filter(|node| node.id != removed)
@@ -232,16 +227,9 @@ fn replace_unfounded_partitions(state: &CatalogState, changes: &mut ChangeSet, r
         // By the number of the log that they replace.
         let mut new_logs: BTreeMap<u64, PartitionInfo> = BTreeMap::new();
         for info in grid.partitions.iter_mut().filter(|info| is_lost(info)) {
-            let slots = [(info.slot_first, info.slot_last)];
-            let mut replacement = || {
-                let replacement = changes.new_partitions(&slots, grid.replicas, &live);
-                replacement.into_iter().next().unwrap_or_default()
-            };
-            if !info.has_shared_log() {
-                *info = replacement();
-                continue;
-            }
-            let log = new_logs.entry(info.log).or_insert_with(replacement);
+            let log = new_logs
+                .entry(info.log)
+                .or_insert_with(|| changes.new_log(grid.replicas, &live));
             let PartitionInfo {
                 group,
                 slot_first,
@@ -252,7 +240,6 @@ fn replace_unfounded_partitions(state: &CatalogState, changes: &mut ChangeSet, r
                 group,
                 slot_first,
                 slot_last,
-                log: log.group,
                 ..log.clone()
             };
         }

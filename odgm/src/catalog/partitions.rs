@@ -115,10 +115,7 @@ pub(super) fn split_log(
             format!("the log {} {detail}", split.log),
         ))
     };
-    let users = grid
-        .partitions
-        .iter()
-        .filter(|info| info.log_number() == split.log);
+    let users = grid.partitions.iter().filter(|info| info.log == split.log);
     let users: Vec<u64> = users.map(|info| info.group).collect();
     if is_splitting(state, split.log) || users.len() as u64 != split.partitions {
         return unchanged(state); // The command was repeated.
@@ -143,8 +140,7 @@ pub(super) fn split_log(
         return reject("must keep its first partition, and can pass on only its own");
     }
     let mut changes = ChangeSet::new(state, index);
-    let new_log = changes.counters.next_group;
-    changes.counters.next_group += 1;
+    let new_log = changes.next_group();
     let mut grid = grid.clone();
     for info in grid
         .partitions
@@ -167,7 +163,7 @@ pub(super) fn split_log(
 fn is_splitting(state: &CatalogState, log: u64) -> bool {
     state
         .partitions()
-        .filter(|info| info.log_number() == log)
+        .filter(|info| info.log == log)
         .any(|info| info.next_log != 0)
 }
 

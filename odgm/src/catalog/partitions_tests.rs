@@ -17,7 +17,7 @@ const THREE: Founding = Founding {
     cluster: 7,
     expect: 3,
     replicas: 3,
-    logs: 0,
+    logs: 16,
 };
 
 type CommandReply = Result<CatalogReply, Problem>;
@@ -50,7 +50,7 @@ impl TestCatalog {
     }
 
     fn info(&self, group: u64) -> PartitionInfo {
-        self.view().partition(group).unwrap().clone()
+        self.view().log(group).unwrap().clone()
     }
 
     fn state_of(&self, id: u64) -> NodeState {
@@ -62,7 +62,7 @@ impl TestCatalog {
         let mut catalog = Self::founded(THREE, 4);
         for info in catalog.view().partitions() {
             catalog
-                .report_members(info.group, &info.desired_nodes, 0)
+                .report_members(info.log, &info.desired_nodes, 0)
                 .unwrap();
         }
         catalog
@@ -134,7 +134,7 @@ fn default_grid_is_created_when_all_expected_hosts_have_joined() {
         assert_eq!(info.founder, info.desired_nodes[0]);
         founders[info.founder as usize] += 1;
     }
-    assert_eq!(founders, [0, 5, 6, 5]);
+    assert_eq!(founders, [0, 5, 5, 6]);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn host_can_be_removed_only_after_its_partitions_have_moved() {
         catalog.set_state(1, NodeState::Removed, None)
     });
     assert!(detail.contains("still holds"), "{detail}");
-    let groups: Vec<_> = catalog.view().partitions().map(|info| info.group).collect();
+    let groups: Vec<_> = catalog.view().partitions().map(|info| info.log).collect();
     for group in groups {
         let nodes: Vec<u64> = (2..=4).collect();
         catalog.assign(group, &nodes).unwrap();
@@ -269,7 +269,7 @@ fn dead_host_with_the_only_copy_cannot_be_removed() {
         },
         2,
     );
-    let group = catalog.view().partitions().next().unwrap().group;
+    let group = catalog.view().partitions().next().unwrap().log;
     catalog.report_members(group, &[1], 0).unwrap();
     catalog.set_state(1, NodeState::Down, None).unwrap();
     let detail = rejected(&mut catalog, Code::Conflict, |catalog| {
@@ -288,10 +288,10 @@ fn unfounded_partition_is_replaced_only_if_one_of_its_hosts_is_removed() {
         .partition(|info| info.desired_nodes.contains(&1));
     for info in before.partitions() {
         rejected(&mut catalog, Code::Conflict, |catalog| {
-            catalog.assign(info.group, &[4, 3, 2])
+            catalog.assign(info.log, &[4, 3, 2])
         });
     }
-    let founded = replaced[0].group;
+    let founded = replaced[0].log;
     catalog
         .report_members(founded, &replaced[0].desired_nodes, 0)
         .unwrap();
@@ -304,17 +304,17 @@ fn unfounded_partition_is_replaced_only_if_one_of_its_hosts_is_removed() {
     assert!(
         unaffected
             .iter()
-            .all(|info| view.partition(info.group) == Some(info))
+            .all(|info| view.log(info.log) == Some(info))
     );
     assert_eq!(
-        view.partition(founded).unwrap().desired_nodes,
+        view.log(founded).unwrap().desired_nodes,
         replaced[0].desired_nodes
     );
     for info in &replaced[1..] {
-        assert_eq!(view.partition(info.group), None);
-        assert!(catalog.state.is_group_deleted(info.group));
+        assert_eq!(view.log(info.log), None);
+        assert!(catalog.state.is_group_deleted(info.log));
     }
-    for info in view.partitions().filter(|info| info.group != founded) {
+    for info in view.partitions().filter(|info| info.log != founded) {
         assert!(
             !info.desired_nodes.contains(&1)
                 && info.founder == info.desired_nodes[0]
@@ -331,7 +331,7 @@ fn placed_partition_is_held_by_old_and_new_hosts_until_the_move_is_complete() {
         .partitions()
         .find(|info| info.current_nodes == [1, 2, 3])
         .unwrap()
-        .group;
+        .log;
     let nodes = catalog.info(group).desired_nodes;
     catalog.assign(group, &[4, 3, 2]).unwrap();
     let info = catalog.info(group);
@@ -368,7 +368,7 @@ fn unexpected_members_hold_the_partition() {
         .partitions()
         .find(|info| info.current_nodes == [1, 2, 3])
         .unwrap()
-        .group;
+        .log;
     for placed in [0, 99] {
         catalog.report_members(group, &[1, 4], placed).unwrap();
         assert_eq!(catalog.info(group).current_nodes, [1, 2, 3, 4]);
@@ -382,11 +382,11 @@ fn impossible_placement_is_rejected() {
     catalog.set_state(4, NodeState::Removed, None).unwrap();
     for nodes in [&[][..], &[1, 1, 2], &[1, 2, 9], &[1, 2, 4]] {
         rejected(&mut catalog, Code::Conflict, |catalog| {
-            catalog.assign(1, nodes)
+            catalog.assign(17, nodes)
         });
     }
     let stale = PartitionAssignment {
-        group: 1,
+        group: 17,
         nodes: vec![1, 3, 2],
         placed: 5,
     };
@@ -394,7 +394,7 @@ fn impossible_placement_is_rejected() {
         catalog.run(&CatalogCommand::AssignPartition(stale))
     });
     rejected(&mut catalog, Code::Invalid, |catalog| {
-        catalog.report_members(1, &[], 0)
+        catalog.report_members(17, &[], 0)
     });
     rejected(&mut catalog, Code::NotFound, |catalog| {
         catalog.report_members(999, &[1], 0)
@@ -415,7 +415,7 @@ fn group_is_deleted_if_its_number_was_assigned_and_no_grid_has_it() {
         )
         .unwrap();
     let deleted = |catalog: &TestCatalog| {
-        (0..25)
+        (0..40)
             .filter(|group| catalog.state.is_group_deleted(*group))
             .collect::<Vec<u64>>()
     };
@@ -428,5 +428,5 @@ fn group_is_deleted_if_its_number_was_assigned_and_no_grid_has_it() {
             drained_at: None,
         }))
         .unwrap();
-    assert_eq!(deleted(&catalog), [17, 18]);
+    assert_eq!(deleted(&catalog), [33, 34, 35]);
 }

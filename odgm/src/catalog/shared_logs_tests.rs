@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use oprc_types::catalog::{Founding, NodeState, PartitionInfo};
+use oprc_types::catalog::{Founding, NodeState, OwnGrid, PartitionInfo};
 use oprc_types::error::Code;
 
 use super::test_catalog::{TestCatalog, node};
@@ -14,18 +14,13 @@ use crate::storage::records::{
 
 /// A cluster of three hosts, whose partitions share two logs.
 fn founded() -> TestCatalog {
-    let mut catalog = TestCatalog::default();
     let founding = Founding {
         cluster: 7,
         expect: 3,
         replicas: 3,
         logs: 2,
     };
-    catalog.run(&CatalogCommand::Found(founding)).unwrap();
-    for id in 1..=3 {
-        catalog.run(&CatalogCommand::SetNode(node(id))).unwrap();
-    }
-    catalog
+    TestCatalog::founded(founding, 3)
 }
 
 fn report(catalog: &mut TestCatalog, log: u64) {
@@ -44,7 +39,7 @@ fn report(catalog: &mut TestCatalog, log: u64) {
 fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
     let mut users: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for info in catalog.view().partitions() {
-        users.entry(info.log_number()).or_default().push(info.group);
+        users.entry(info.log).or_default().push(info.group);
     }
     users
 }
@@ -185,9 +180,15 @@ fn split_by_load_moves_the_chosen_partitions_to_the_chosen_leader() {
 
 #[test]
 fn log_of_one_partition_cannot_be_split() {
-    let mut catalog = TestCatalog::with_nodes(1);
+    let mut catalog = founded();
+    let grid = OwnGrid {
+        partitions: 1,
+        replicas: 3,
+    };
+    catalog.deploy("A", "one", Some(grid)).unwrap();
+    report(&mut catalog, 20);
     assert_eq!(
-        catalog.run(&split(3, 1)).unwrap_err().kind(),
+        catalog.run(&split(20, 1)).unwrap_err().kind(),
         Code::Conflict
     );
     assert_eq!(
@@ -217,4 +218,20 @@ fn unfounded_logs_of_a_removed_host_are_replaced_with_all_their_partitions() {
             .all(|info| !info.desired_nodes.contains(&1))
     );
     assert!(catalog.state.is_group_deleted(17) && !catalog.state.is_group_deleted(1));
+}
+
+#[test]
+fn own_grid_has_one_log_that_can_be_split() {
+    let mut catalog = founded();
+    let grid = OwnGrid {
+        partitions: 4,
+        replicas: 3,
+    };
+    catalog.deploy("A", "one", Some(grid)).unwrap();
+    assert_eq!(users(&catalog)[&23], [19, 20, 21, 22]);
+    report(&mut catalog, 23);
+    catalog.run(&split(23, 4)).unwrap();
+    report(&mut catalog, 24);
+    assert_eq!(users(&catalog)[&23], [19, 20]);
+    assert_eq!(users(&catalog)[&24], [21, 22]);
 }

@@ -43,7 +43,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
     // A new log is placed when it has its partitions.
     let infos = || {
         logs.iter()
-            .filter(|(log, info)| info.log_number() == **log)
+            .filter(|(log, info)| info.log == **log)
             .map(|(_, info)| *info)
     };
     let replicas = |info: &PartitionInfo| {
@@ -55,7 +55,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
         grid.map_or(1, |grid| grid.replicas)
     };
     let current = |info: &PartitionInfo| PartitionPlacement {
-        group: info.log_number(),
+        group: info.log,
         replicas: replicas(info),
         nodes: info.desired_nodes.clone(),
         freedom: freedom(view, info),
@@ -68,10 +68,10 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
     let mut leader_changes = 0;
     // Partitions that have lost a replica move before those that are only moved for balance.
     let mut infos: Vec<&PartitionInfo> = infos().collect();
-    infos.sort_by_key(|info| (!has_lost_replica(view, info), info.log_number()));
+    infos.sort_by_key(|info| (!has_lost_replica(view, info), info.log));
     let mut commands = Vec::new();
     for info in infos {
-        let Some(nodes) = changes.remove(&info.log_number()) else {
+        let Some(nodes) = changes.remove(&info.log) else {
             continue;
         };
         let has_same_hosts = nodes.len() == info.desired_nodes.len()
@@ -88,7 +88,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
             moves += 1;
         }
         commands.push(CatalogCommand::AssignPartition(PartitionAssignment {
-            group: info.log_number(),
+            group: info.log,
             nodes,
             placed: info.placement_version,
         }));
@@ -97,7 +97,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
 }
 
 fn freedom(view: &CatalogView, info: &PartitionInfo) -> Freedom {
-    if !info.founded || view.is_splitting(info.log_number()) {
+    if !info.founded || view.is_splitting(info.log) {
         Freedom::Fixed
     } else if info.is_settled() {
         Freedom::Free

@@ -52,7 +52,7 @@ impl World {
             cluster: 7,
             expect: hosts as u32,
             replicas: 3,
-            logs: 0,
+            logs: 16,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         let group = GroupModel {
@@ -111,12 +111,12 @@ impl World {
     fn run_raft(&mut self) {
         for info in self.view().partitions() {
             if !info.founded
-                && !self.groups.contains_key(&info.group)
+                && !self.groups.contains_key(&info.log)
                 && self.alive.contains(&info.founder)
             {
                 let voters = info.desired_nodes.iter().copied().collect();
                 self.groups.insert(
-                    info.group,
+                    info.log,
                     GroupModel {
                         voters,
                         ..GroupModel::default()
@@ -126,7 +126,7 @@ impl World {
         }
         let view = self.view();
         self.groups
-            .retain(|id, _| *id == 0 || view.partition(*id).is_some());
+            .retain(|id, _| *id == 0 || view.log(*id).is_some());
         let alive = self.alive.clone();
         for (id, group) in &mut self.groups {
             let can_lead = |id: &u64| alive.contains(id) && group.voters.contains(id);
@@ -147,7 +147,7 @@ impl World {
                 alive.contains(host)
                     && (*id == 0
                         || view
-                            .partition(*id)
+                            .log(*id)
                             .is_some_and(|info| info.current_nodes.contains(host)))
             };
             if group.leader.is_some() {
@@ -191,7 +191,7 @@ impl World {
                 record: None,
             }
         } else {
-            let info = view.partition(id).unwrap();
+            let info = view.log(id).unwrap();
             let record = RecordedMembers {
                 held: info.current_nodes.iter().copied().collect(),
                 founded: info.founded,
@@ -219,7 +219,7 @@ impl World {
         let Some(step) = next_step(&desired, &observed) else {
             return;
         };
-        let placed = view.partition(id).map_or(0, |info| info.placement_version);
+        let placed = view.log(id).map_or(0, |info| info.placement_version);
         self.apply(id, step, placed);
     }
 
@@ -245,7 +245,7 @@ impl World {
                     "openraft accepts only members as voters"
                 );
                 assert!(voters.iter().filter(|id| alive.contains(id)).count() * 2 > voters.len());
-                let fewest = if let Some(info) = view.partition(id) {
+                let fewest = if let Some(info) = view.log(id) {
                     // `check_place` checks that the placement has enough hosts.
                     info.desired_nodes.len()
                 } else {
@@ -280,7 +280,7 @@ impl World {
             return;
         };
         let view = self.view();
-        let before = &view.partition(place.group).unwrap().desired_nodes;
+        let before = &view.log(place.group).unwrap().desired_nodes;
         let leaving = leaving(&view, before.iter());
         assert!(
             place.nodes.len() + leaving >= before.len(),
@@ -293,7 +293,7 @@ impl World {
     fn check_held(&self) {
         let view = self.view();
         for (id, group) in self.groups.iter().filter(|(id, _)| **id != 0) {
-            let Some(info) = view.partition(*id) else {
+            let Some(info) = view.log(*id) else {
                 continue;
             };
             for host in group.voters.union(&group.learners) {
@@ -323,8 +323,8 @@ impl World {
             .map(|node| node.id)
             .collect();
         let mut copies: BTreeMap<u64, usize> = live.iter().map(|id| (*id, 0)).collect();
-        for info in view.partitions() {
-            let group = &self.groups[&info.group];
+        for info in view.logs().into_values() {
+            let group = &self.groups[&info.log];
             assert!(info.is_settled(), "{info:?} {group:?} {:?}", view.nodes);
             assert_eq!(group.voters, info.desired_nodes.iter().copied().collect());
             assert!(group.learners.is_empty() && self.has_quorum(&group.voters));

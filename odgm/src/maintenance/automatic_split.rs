@@ -112,7 +112,7 @@ struct WeightedPartition {
 
 impl Candidate {
     fn new(view: &CatalogView, log: u64, leader: u64, weights: &BTreeMap<u64, u64>) -> Self {
-        let partitions = view.partitions().filter(|info| info.log_number() == log);
+        let partitions = view.partitions().filter(|info| info.log == log);
         let partitions = partitions.map(|info| WeightedPartition {
             number: info.group,
             weight: weights.get(&info.group).copied().unwrap_or(0),

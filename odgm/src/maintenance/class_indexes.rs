@@ -14,7 +14,6 @@ use super::index_rotation::{IndexRotation, IndexStep, PendingClass};
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::partition::handle::Partition;
-use crate::raft::Command;
 use crate::state_machine::{CommittedState as _, IndexValues};
 use crate::storage::GroupState;
 use crate::storage::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation};
@@ -194,10 +193,7 @@ async fn change(
         class,
         operation: Some(operation),
     };
-    partition
-        .run_command(Command::Indexes(change.into()))
-        .await
-        .map(drop)
+    partition.change_indexes(change).await.map(drop)
 }
 
 #[cfg(test)]

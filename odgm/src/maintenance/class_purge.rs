@@ -14,7 +14,6 @@ use oprc_types::limits::MIB;
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::partition::handle::Partition;
-use crate::raft::Command;
 use crate::state_machine::messaging::{
     ChangeDeadLetters, DeadLetterAction, DeadLetterKey, ReadyKey,
 };
@@ -174,7 +173,7 @@ async fn purge_all(
             is_last: true,
             ..empty_step(class, &view)
         };
-        partition.run_command(Command::Purge(last.into())).await?;
+        partition.purge(last).await?;
         tracing::info!(group = partition.group(), class, "purged a class");
     }
     Ok(())
@@ -203,7 +202,7 @@ async fn begin_purges(
         let before = partition.state().purge_state(class)?;
         if matches!(before, None | Some(PurgeState::None)) {
             let first = empty_step(class, view);
-            partition.run_command(Command::Purge(first.into())).await?;
+            partition.purge(first).await?;
         }
     }
     Ok(())
@@ -252,7 +251,7 @@ async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Res
             held,
             ..empty_step(class, view)
         };
-        partition.run_command(Command::Purge(step.into())).await?;
+        partition.purge(step).await?;
     }
 }
 
@@ -288,7 +287,7 @@ async fn delete_timers(
                 timers,
                 ..empty_step(class, &catalog.view())
             };
-            partition.run_command(Command::Purge(step.into())).await?;
+            partition.purge(step).await?;
         }
     }
     Ok(())

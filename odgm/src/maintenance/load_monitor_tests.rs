@@ -38,7 +38,7 @@ async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader()
     until("all replicas have the whole log", || {
         let monitors = cluster.hosts.iter().map(|host| monitor(host));
         led = monitors.flat_map(|monitor| monitor.led_logs()).collect();
-        led.get(&view.partitions().next().unwrap().log_number())
+        led.get(&view.partitions().next().unwrap().log)
             .is_some_and(|log| {
                 let has_all = |node: &u64| log.progress.get(node) == Some(&log.last_index);
                 log.members.voters.len() == 3

@@ -21,8 +21,8 @@ use crate::catalog::SharedCatalog;
 use crate::partition::group_command::run_command;
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::raft::{Command, Group};
-use crate::storage::records::{LogPartitions, SharedEntry, SharedOperation, SplitLog};
+use crate::raft::Group;
+use crate::storage::records::{LogPartitions, SharedOperation, SplitLog};
 
 /// Interval at which the logs are examined if the catalog does not change. A log may have a new leader.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -38,11 +38,7 @@ pub(crate) async fn manage_logs(
     let mut views = catalog.watch();
     loop {
         let view = views.borrow_and_update().clone();
-        for group in partitions
-            .groups()
-            .into_iter()
-            .filter(|group| group.is_shared())
-        {
+        for group in partitions.groups() {
             let managed = async {
                 // Followers too: any of them can be the leader when a host gets a new replica.
                 group.purge_start_after_split().await;
@@ -65,7 +61,7 @@ pub(crate) async fn manage_logs(
 async fn manage_log(partitions: &Arc<LocalPartitions>, group: &Arc<Group>, view: &CatalogView) {
     let users: Vec<&PartitionInfo> = view
         .partitions()
-        .filter(|info| info.log_number() == group.id())
+        .filter(|info| info.log == group.id())
         .collect();
     if group.partitions().is_empty() {
         if users.iter().any(|info| info.founded) {
@@ -107,11 +103,11 @@ async fn manage_log(partitions: &Arc<LocalPartitions>, group: &Arc<Group>, view:
 async fn add_partitions(group: &Arc<Group>, users: &[&PartitionInfo]) {
     let mut numbers: Vec<u64> = users.iter().map(|info| info.group).collect();
     numbers.sort_unstable();
-    let operation = Some(SharedOperation::AddPartitions(LogPartitions {
+    let operation = SharedOperation::AddPartitions(LogPartitions {
         numbers,
         new_log: 0,
-    }));
-    let added = run_command(group, Command::Shared(Arc::new(SharedEntry { operation }))).await;
+    });
+    let added = run_command(group, operation.into()).await;
     if let Err(problem) = added {
         tracing::debug!(log = group.id(), %problem, "a new log gets its partitions later");
     }
@@ -130,8 +126,8 @@ async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitLog
     for partition in &moved {
         partition.set_leaving(true);
     }
-    let operation = Some(SharedOperation::Split(split.clone()));
-    let result = run_command(group, Command::Shared(Arc::new(SharedEntry { operation }))).await;
+    let operation = SharedOperation::Split(split.clone());
+    let result = run_command(group, operation.into()).await;
     let have_left = !split
         .partitions
         .iter()

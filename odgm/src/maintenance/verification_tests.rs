@@ -68,10 +68,10 @@ async fn start_host(network: &LocalNetwork, dir: &TempDir, logs: u32) -> Arc<Odg
 
 impl Cluster {
     async fn start(seed: u64) -> Self {
-        Self::with_logs(seed, 0).await
+        Self::with_logs(seed, 16).await
     }
 
-    /// Three hosts whose partitions share this number of logs; with 0, each has its own.
+    /// Three hosts whose partitions share this number of logs; with 16, each has its own.
     pub(super) async fn with_logs(seed: u64, logs: u32) -> Self {
         let network = LocalNetwork::new(seed);
         let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
@@ -140,8 +140,22 @@ impl Cluster {
         }
     }
 
-    /// Verifies all groups, or that of `trusted`. Returns the results of `groups`.
-    async fn verify(&self, groups: &[u64], trusted: Option<TrustedReplica>) -> Vec<Verification> {
+    fn log_of(&self, partition: u64) -> u64 {
+        self.hosts[0]
+            .catalog
+            .view()
+            .partition(partition)
+            .unwrap()
+            .log
+    }
+
+    /// Verifies all logs, or that of `trusted`. Returns the results for the logs of `partitions`.
+    async fn verify(
+        &self,
+        partitions: &[u64],
+        trusted: Option<TrustedReplica>,
+    ) -> Vec<Verification> {
+        let groups: &Vec<u64> = &partitions.iter().map(|one| self.log_of(*one)).collect();
         let begun = loop {
             let mut begun = Vec::new();
             for host in &self.hosts {
@@ -230,7 +244,7 @@ fn value(partition: &Partition, object: &str) -> Vec<(String, String)> {
 /// Changes the field of object `a` in the database of one host, and nowhere else.
 fn damage(host: &Odgm, group: u64, value: &str) {
     let partition = host.partition(group).unwrap();
-    let state = partition.raft().state();
+    let state = partition.state();
     let head = state.head(1, "a").unwrap().unwrap();
     let mut batch = WriteBatch::default();
     batch.put(
@@ -392,7 +406,7 @@ async fn without_a_majority_all_replicas_serve_until_an_operator_trusts_one() {
     }
 
     let trusted = TrustedReplica {
-        group,
+        group: cluster.log_of(group),
         node: right.node_id().0,
     };
     let results = cluster.verify(&[group], Some(trusted)).await;
@@ -430,7 +444,7 @@ async fn quarantined_replica_serves_again_if_the_trusted_one_is_lost_and_an_oper
         assert!(Instant::now() < end, "no replica serves again");
         for host in &rest {
             let trusted = TrustedReplica {
-                group,
+                group: cluster.log_of(group),
                 node: host.node_id().0,
             };
             // Fails until this host leads.

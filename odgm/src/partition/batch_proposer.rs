@@ -24,7 +24,7 @@ use crate::catalog::SharedCatalog;
 use crate::commit::ENTRY_COMMITS_MAX;
 use crate::raft::{Command, Group, ProposalError, Reply};
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{CommitRecord, SharedEntry, SharedOperation};
+use crate::storage::records::{CommitRecord, SharedOperation};
 
 /// Commits in the queue. Further callers wait until there is space.
 pub(super) const QUEUED_COMMITS_MAX: usize = 4096;
@@ -227,14 +227,7 @@ impl Proposer {
             shares.extend(queued.work.shares);
         }
         let reply_indexes = builder.reply_indexes(&positions);
-        let mut commits = builder.finish();
-        let command = if self.group.is_shared() {
-            let operation = Some(SharedOperation::Commits(commits));
-            Command::Shared(Arc::new(SharedEntry { operation }))
-        } else {
-            let only = commits.partitions.pop();
-            Command::Commits(Arc::new(only.map(|only| only.batch).unwrap_or_default()))
-        };
+        let command = Command::from(SharedOperation::Commits(builder.finish()));
         let callers = Arc::new(EntryCallers::new(callers, large_commits));
         self.pending.add(&callers);
         let guard = ReplyGuard {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
@@ -189,14 +189,10 @@ impl LocalPartitions {
         self.stop(&surplus.copied().collect::<Vec<_>>(), &mut stopped)
             .await;
         let missing = assigned.iter().filter(|(log, _)| !present.contains(*log));
-        let (shared, own): (Vec<_>, Vec<_>) = missing.partition(|(_, info)| info.has_shared_log());
-        let own = own
-            .into_iter()
-            .map(|(log, info)| self.start(*log, info, view));
-        let mut started = try_join_all(own).await.map(drop);
-        for log in shared {
+        let mut started = Ok(());
+        for (log, info) in missing {
             // The oldest first: see `waits_for_older_log`.
-            started = started.and(self.start(*log.0, log.1, view).await);
+            started = started.and(self.start(*log, info, view).await);
         }
         self.update_partitions(&mut stopped).await;
         let founded = join_all(
@@ -211,7 +207,7 @@ impl LocalPartitions {
                 stopped.add_leftover(log);
             }
         }
-        let in_use: BTreeSet<u64> = view.partitions().map(PartitionInfo::log_number).collect();
+        let in_use: BTreeSet<u64> = view.partitions().map(|info| info.log).collect();
         // A new log is deleted if `oprc recover` has found no replica of it.
         let is_deleted = |log| self.catalog.with(|state| state.is_group_deleted(log));
         self.context
@@ -229,23 +225,19 @@ impl LocalPartitions {
         info: &PartitionInfo,
         view: &CatalogView,
     ) -> Result<(), OdgmError> {
-        let kind = if info.group == log {
-            GroupKind::Partition
-        } else {
-            let partitions = &self.context.store.partitions;
-            let users = view
-                .partitions()
-                .filter(|info| info.uses_log(log))
-                .map(|info| info.group);
-            if partitions.claimed_by(log).is_empty()
-                && (self.waits_for_older_log(log, info, view)
-                    || !partitions.claim(log, &users.collect::<Vec<_>>()))
-            {
-                // This host's replica of an earlier log of the partitions has yet to apply the split.
-                return Ok(());
-            }
-            GroupKind::SharedLog(partitions.clone())
-        };
+        let partitions = &self.context.store.partitions;
+        let users = view
+            .partitions()
+            .filter(|info| info.uses_log(log))
+            .map(|info| info.group);
+        if partitions.claimed_by(log).is_empty()
+            && (self.waits_for_older_log(log, info, view)
+                || !partitions.claim(log, &users.collect::<Vec<_>>()))
+        {
+            // This host's replica of an earlier log of the partitions has yet to apply the split.
+            return Ok(());
+        }
+        let kind = GroupKind::SharedLog(partitions.clone());
         let group = match Group::start(&self.context, log, kind).await {
             Err(OdgmError::Halted { .. }) => return Ok(()),
             started => Arc::new(started?),
@@ -274,20 +266,20 @@ impl LocalPartitions {
 
     /// Whether this host's replica of an older log has no partitions yet, although the log is in use. It will apply the entry
     /// that gave it the first ones, and then the split that moved some of them to this log. Until then, this log must not have
-    /// them.
+    /// them. Logs of other grids never have the same partitions.
     fn waits_for_older_log(&self, log: u64, info: &PartitionInfo, view: &CatalogView) -> bool {
         let is_empty = |older: u64| {
             self.group(older)
                 .is_none_or(|group| group.partitions().is_empty())
         };
-        let is_used_here = |info: &PartitionInfo| {
-            info.has_shared_log() && info.founded && info.may_have_replica(self.context.node)
+        let is_awaited = |other: &PartitionInfo| {
+            other.log < log
+                && other.founded
+                && other.may_have_replica(self.context.node)
+                && is_empty(other.log)
         };
-        info.founded
-            && view
-                .logs()
-                .range(..log)
-                .any(|(older, info)| is_used_here(info) && is_empty(*older))
+        let grid = view.grid_of(info.group);
+        info.founded && grid.is_some_and(|grid| grid.partitions.iter().any(is_awaited))
     }
 
     /// Lists the partitions of all running logs, and no others, as running ones.

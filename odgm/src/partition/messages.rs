@@ -9,7 +9,7 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use tokio::time::timeout;
 
 use super::commit_work::SMALL_COMMIT_BYTES_MAX;
-use super::group_command::{COMMAND_MAX, run_holding};
+use super::group_command::{COMMAND_MAX, run_command, run_holding};
 use super::handle::Partition;
 use super::held_turns::ATTEMPTS_MAX;
 use super::problems::{no_quorum, not_leader, stopped_while_pending, unconfirmed};
@@ -23,7 +23,8 @@ use crate::state_machine::messaging::{
     MessageOperation, MessageReply, ReadyKey, SettleMessage,
 };
 use crate::storage::records::{
-    CommitRecord, PartitionIndexes, PartitionMessages, PartitionPurge, SharedEntry, SharedOperation,
+    CommitRecord, IndexChange, PartitionIndexes, PartitionMessages, PartitionPurge, PurgeClass,
+    SharedOperation,
 };
 use crate::storage::{NamedTimer, PageRange, ReadyEntry, ReadyMessage, RecordPage};
 
@@ -349,7 +350,10 @@ impl Partition {
             now_ms: self.now_ms(),
             operation: Some(operation),
         };
-        let command = self.entry_for(Command::Messages(command.into()));
+        let command = Command::from(SharedOperation::Messages(PartitionMessages {
+            partition: self.group(),
+            command,
+        }));
         if let Reply::Messages(reply) = run_holding(self.raft(), command, permits).await? {
             return Ok(reply);
         }
@@ -360,42 +364,23 @@ impl Partition {
         Err(unexpected.with_execution(Execution::Unknown))
     }
 
-    /// Proposes an entry, and waits until it is applied.
+    /// Proposes a step of the purge of a class, and waits until it is applied.
     ///
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
-    pub(crate) async fn run_command(&self, command: Command) -> Result<Reply, Problem> {
-        run_holding(self.raft(), self.entry_for(command), ()).await
+    pub(crate) async fn purge(&self, purge: PurgeClass) -> Result<(), Problem> {
+        let partition = self.group();
+        let operation = SharedOperation::Purge(PartitionPurge { partition, purge });
+        run_command(self.raft(), operation.into()).await.map(drop)
     }
 
-    /// The entry for a command to this partition.
-    fn entry_for(&self, command: Command) -> Command {
-        if self.raft().is_shared() {
-            to_partition(self.group(), command)
-        } else {
-            command
-        }
+    /// Proposes a change of the indexes of a class, and waits until it is applied.
+    ///
+    /// # Errors
+    /// Those of [`Self::purge`].
+    pub(crate) async fn change_indexes(&self, change: IndexChange) -> Result<(), Problem> {
+        let partition = self.group();
+        let operation = SharedOperation::Indexes(PartitionIndexes { partition, change });
+        run_command(self.raft(), operation.into()).await.map(drop)
     }
-}
-
-/// The entry for a partition in a log that others can share.
-fn to_partition(partition: u64, command: Command) -> Command {
-    let operation = match command {
-        Command::Messages(command) => SharedOperation::Messages(PartitionMessages {
-            partition,
-            command: Arc::unwrap_or_clone(command),
-        }),
-        Command::Purge(purge) => SharedOperation::Purge(PartitionPurge {
-            partition,
-            purge: Arc::unwrap_or_clone(purge),
-        }),
-        Command::Indexes(change) => SharedOperation::Indexes(PartitionIndexes {
-            partition,
-            change: Arc::unwrap_or_clone(change),
-        }),
-        other => return other,
-    };
-    Command::Shared(Arc::new(SharedEntry {
-        operation: Some(operation),
-    }))
 }

@@ -182,7 +182,7 @@ impl PeerRequests {
         if !group.is_sending_state(node) {
             // An entry without content. `node` replaces its state only by one that is newer than the last entry that
             // it knows to be committed. This also confirms the leadership.
-            run_command(&group, Command::Commits(Arc::default())).await?;
+            run_command(&group, Command::Noop).await?;
             group.start_sending_state(node);
         }
         Ok(send)

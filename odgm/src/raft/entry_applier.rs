@@ -4,7 +4,6 @@
 //! batch: the writes, the last applied index and the membership.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use rocksdb::WriteBatch;
 use tokio::sync::{Notify, watch};
 
 use super::log_codec;
-use super::partition_applier::{PartitionApplier, numbers};
+use super::partition_applier::numbers;
 use super::replica_verifier::{BegunVerification, ReplicaVerifier};
 use super::shared_log::{LogStates, SharedLog};
 use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
@@ -32,9 +31,7 @@ use crate::storage::{AuditUsage, GroupState, PartitionStates};
 /// What a group replicates.
 #[derive(Clone)]
 pub(crate) enum GroupKind {
-    /// The objects and messages of one partition.
-    Partition,
-    /// Those of the partitions that share the log.
+    /// The objects and messages of the partitions that share the log.
     SharedLog(Arc<PartitionStates>),
     /// The catalog, with its copy in memory.
     Catalog(Arc<SharedCatalog>),
@@ -51,9 +48,7 @@ pub(super) struct EntryApplier {
     applied_term: watch::Sender<u64>,
     /// Notified when an entry has left garbage.
     garbage: Arc<Notify>,
-    /// The partition with the same number as the group. Unused in the catalog and in shared logs.
-    partition: PartitionApplier,
-    /// The partitions of a shared log.
+    /// The partitions of the log; `None` in the catalog.
     shared: Option<SharedLog>,
     /// The partitions whose states this group changes.
     partitions: watch::Sender<LogStates>,
@@ -75,7 +70,7 @@ impl EntryApplier {
         let (last_applied, membership) = log_codec::applied(&group.applied()?);
         let shared = match &kind {
             GroupKind::SharedLog(states) => Some(SharedLog::open(group, states, garbage)?),
-            GroupKind::Partition | GroupKind::Catalog(_) => None,
+            GroupKind::Catalog(_) => None,
         };
         let mut applier = Self {
             group: group.clone(),
@@ -85,7 +80,6 @@ impl EntryApplier {
             membership,
             applied_term: watch::Sender::new(0),
             garbage: garbage.clone(),
-            partition: PartitionApplier::open(group, garbage)?,
             shared,
             partitions: watch::Sender::default(),
             audit_usage: AuditUsage::default(),
@@ -111,14 +105,9 @@ impl EntryApplier {
 
     /// Publishes the partitions of the log.
     fn publish_partitions(&self) {
-        let states = match &self.shared {
-            Some(shared) => shared.states(),
-            None => Arc::new(BTreeMap::from([(
-                self.group.space().group,
-                self.group.clone(),
-            )])),
-        };
-        self.partitions.send_replace(states);
+        if let Some(shared) = &self.shared {
+            self.partitions.send_replace(shared.states());
+        }
     }
 
     pub(super) fn verifier(&self) -> &Arc<ReplicaVerifier> {
@@ -146,27 +135,9 @@ impl EntryApplier {
     fn apply_entry(&mut self, entry: &RaftEntry) -> Result<Reply, OdgmError> {
         let mut batch = WriteBatch::default();
         let reply = match &entry.payload {
-            EntryPayload::Blank => Reply::None,
+            EntryPayload::Blank | EntryPayload::Normal(Command::Noop) => Reply::None,
             EntryPayload::Membership(members) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), members.clone());
-                Reply::None
-            }
-            EntryPayload::Normal(Command::Commits(commits)) => Reply::Commits(
-                self.partition
-                    .apply_commits(&mut batch, commits, &entry.log_id)?,
-            ),
-            EntryPayload::Normal(Command::Messages(command)) => Reply::Messages(
-                self.partition
-                    .apply_messages(&mut batch, command, &entry.log_id)?,
-            ),
-            EntryPayload::Normal(Command::Purge(purge)) => {
-                self.partition
-                    .apply_purge(&mut batch, purge, &entry.log_id)?;
-                Reply::None
-            }
-            EntryPayload::Normal(Command::Indexes(change)) => {
-                self.partition
-                    .apply_index_change(&mut batch, change, &entry.log_id)?;
                 Reply::None
             }
             EntryPayload::Normal(Command::Shared(shared)) => {
@@ -198,7 +169,6 @@ impl EntryApplier {
         {
             self.publish_partitions();
         }
-        self.partition.publish();
         let term = at.leader_id.term;
         self.applied_term
             .send_if_modified(|applied| std::mem::replace(applied, term) != term);
@@ -211,8 +181,7 @@ impl EntryApplier {
         entry: &SharedEntry,
         at: &LogId,
     ) -> Result<Reply, OdgmError> {
-        let absent =
-            || OdgmError::corrupt(format!("entry {at}"), "only one partition uses this log");
+        let absent = || OdgmError::corrupt(format!("entry {at}"), "the catalog has no partitions");
         let shared = self.shared.as_mut().ok_or_else(absent)?;
         shared.apply(batch, entry, at, &self.membership)
     }
@@ -359,8 +328,6 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
         self.group.db().counters.snapshots_installed.increment();
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.partition = PartitionApplier::open(&self.group, &self.garbage)?;
-        self.partition.publish();
         self.is_snapshot_built.store(true, Ordering::Release);
         self.garbage.notify_one(); // A snapshot contains the sender's garbage.
         self.publish_partitions();

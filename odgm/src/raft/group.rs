@@ -69,8 +69,6 @@ pub(crate) struct Group {
     verifier: Arc<ReplicaVerifier>,
     partitions: watch::Receiver<LogStates>,
     states: Arc<PartitionStates>,
-    /// Several partitions can share this log.
-    is_shared: bool,
     _tasks: DropGuard,
 }
 
@@ -90,9 +88,8 @@ impl Group {
     ) -> Result<Self, OdgmError> {
         let node = context.node.0;
         // Without the catalog a host can do nothing, so its group cannot halt alone.
-        let is_shared = matches!(kind, GroupKind::SharedLog(_));
         let poison = match kind {
-            GroupKind::Partition | GroupKind::SharedLog(_) => context.poison.for_group(id),
+            GroupKind::SharedLog(_) => context.poison.for_group(id),
             GroupKind::Catalog(_) => context.poison.clone(),
         };
         let state = Arc::new(GroupState::open(&context.store.state, id)?);
@@ -186,7 +183,6 @@ impl Group {
             verifier,
             partitions,
             states: context.store.partitions.clone(),
-            is_shared,
             _tasks: tasks.drop_guard(),
         })
     }
@@ -266,11 +262,6 @@ impl Group {
 
     pub(crate) fn state(&self) -> &Arc<GroupState> {
         &self.state
-    }
-
-    /// Whether several partitions can share this log.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.is_shared
     }
 
     /// The partitions whose states this group changes.

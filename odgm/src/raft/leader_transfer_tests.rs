@@ -28,7 +28,7 @@ fn partition(host: &Host) -> Arc<Partition> {
         rates,
         CancellationToken::new(),
     );
-    let partition = Partition::new(GROUP, host.group.state().clone(), Arc::new(log));
+    let partition = Partition::new(PARTITION, host.state.clone(), Arc::new(log));
     partition.start_serving();
     tokio::spawn(partition.follow(Arc::new(HostLeaderships::new(NodeId(host.node)))));
     tokio::spawn(proposer.run(CancellationToken::new()));

@@ -14,11 +14,10 @@ use prost::Message;
 
 use super::types::{Command, LogId, Membership, RaftEntry, RaftVote, StoredMembership};
 use crate::error::OdgmError;
-use crate::state_machine::messaging::MessageCommand;
 use crate::storage::StoredEntry;
 use crate::storage::records::{
-    AppliedRecord, CatalogChange, CommitBatch, IndexChange, LogIdRecord, MembershipRecord,
-    PurgeClass, SharedEntry, SharedOperation, VerifyReplicas, VoteRecord, VoterSet,
+    AppliedRecord, CatalogChange, LogIdRecord, MembershipRecord, SharedEntry, VerifyReplicas,
+    VoteRecord, VoterSet,
 };
 
 const ENTRY_FORMAT: u8 = CLUSTER_VERSION as u8;
@@ -26,19 +25,10 @@ const HEADER_BYTES: usize = 10;
 
 const KIND_BLANK: u8 = 0;
 const KIND_MEMBERSHIP: u8 = 1;
-const KIND_COMMITS: u8 = 2;
+const KIND_NOOP: u8 = 2;
 const KIND_CATALOG: u8 = 3;
-const KIND_MESSAGES: u8 = 4;
-const KIND_PURGE: u8 = 5;
-/// Commits. At least one of them changes a hold.
-const KIND_HOLDS: u8 = 8;
-/// Commits. At least one of them has linked commits.
-const KIND_LINKED_COMMITS: u8 = 10;
-const KIND_VERIFY: u8 = 11;
-const KIND_SHARED: u8 = 13;
-const KIND_INDEXES: u8 = 15;
-/// Commits of a shared log. Some of them take effect together with commits to other partitions.
-const KIND_CROSS_PARTITION_COMMITS: u8 = 17;
+const KIND_VERIFY: u8 = 4;
+const KIND_SHARED: u8 = 5;
 
 pub(super) fn log_id(record: LogIdRecord) -> LogId {
     let leader = leader_id_std::LeaderId::new(record.term, 0).to_committed();
@@ -116,8 +106,6 @@ pub(super) fn applied_record(last: Option<&LogId>, membership: &StoredMembership
 
 pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
     let body_bytes = match &entry.payload {
-        EntryPayload::Normal(Command::Commits(batch)) => batch.encoded_len(),
-        EntryPayload::Normal(Command::Messages(step)) => step.encoded_len(),
         EntryPayload::Normal(Command::Shared(shared)) => shared.encoded_len(),
         _ => 64,
     };
@@ -126,34 +114,18 @@ pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
     bytes.push(match &entry.payload {
         EntryPayload::Blank => KIND_BLANK,
         EntryPayload::Membership(_) => KIND_MEMBERSHIP,
-        EntryPayload::Normal(Command::Commits(batch)) if batch.has_linked_commits() => {
-            KIND_LINKED_COMMITS
-        }
-        EntryPayload::Normal(Command::Commits(batch)) if batch.has_holds() => KIND_HOLDS,
-        EntryPayload::Normal(Command::Commits(_)) => KIND_COMMITS,
+        EntryPayload::Normal(Command::Noop) => KIND_NOOP,
         EntryPayload::Normal(Command::Catalog(_)) => KIND_CATALOG,
-        EntryPayload::Normal(Command::Messages(_)) => KIND_MESSAGES,
-        EntryPayload::Normal(Command::Purge(_)) => KIND_PURGE,
-        EntryPayload::Normal(Command::Indexes(_)) => KIND_INDEXES,
         EntryPayload::Normal(Command::Verify(_)) => KIND_VERIFY,
-        EntryPayload::Normal(Command::Shared(shared)) => match &shared.operation {
-            Some(SharedOperation::Commits(commits)) if !commits.cross_partition.is_empty() => {
-                KIND_CROSS_PARTITION_COMMITS
-            }
-            _ => KIND_SHARED,
-        },
+        EntryPayload::Normal(Command::Shared(_)) => KIND_SHARED,
     });
     bytes.extend_from_slice(&entry.log_id.leader_id.term.to_be_bytes());
     match &entry.payload {
-        EntryPayload::Blank => {}
+        EntryPayload::Blank | EntryPayload::Normal(Command::Noop) => {}
         EntryPayload::Membership(members) => {
             bytes.extend(membership_record(members).encode_to_vec());
         }
-        EntryPayload::Normal(Command::Commits(batch)) => batch.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Catalog(change)) => change.encode_raw(&mut bytes),
-        EntryPayload::Normal(Command::Messages(step)) => step.encode_raw(&mut bytes),
-        EntryPayload::Normal(Command::Purge(purge)) => purge.encode_raw(&mut bytes),
-        EntryPayload::Normal(Command::Indexes(change)) => change.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Verify(step)) => step.encode_raw(&mut bytes),
         EntryPayload::Normal(Command::Shared(shared)) => shared.encode_raw(&mut bytes),
     }
@@ -183,13 +155,10 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
     let invalid = |error: prost::DecodeError| corrupt(error.to_string());
     let payload = match kind {
         KIND_BLANK => EntryPayload::Blank,
+        KIND_NOOP => EntryPayload::Normal(Command::Noop),
         KIND_MEMBERSHIP => EntryPayload::Membership(membership(
             &MembershipRecord::decode(body).map_err(invalid)?,
         )),
-        KIND_COMMITS | KIND_HOLDS | KIND_LINKED_COMMITS => {
-            let batch = CommitBatch::decode(body).map_err(invalid)?;
-            EntryPayload::Normal(Command::Commits(Arc::new(batch)))
-        }
         KIND_CATALOG => {
             // Copies: the catalog keeps secrets and digests, and each would keep the whole message of its entry.
             let change = CatalogChange::decode(&body[..]).map_err(invalid)?;
@@ -200,35 +169,13 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             }
             EntryPayload::Normal(Command::Catalog(Arc::new(change)))
         }
-        KIND_MESSAGES => {
-            let command = MessageCommand::decode(body).map_err(invalid)?;
-            if command.operation.is_none() {
-                return Err(corrupt(
-                    "its message command is unknown to this build".into(),
-                ));
-            }
-            EntryPayload::Normal(Command::Messages(Arc::new(command)))
-        }
-        KIND_PURGE => {
-            let purge = PurgeClass::decode(body).map_err(invalid)?;
-            EntryPayload::Normal(Command::Purge(Arc::new(purge)))
-        }
-        KIND_INDEXES => {
-            let change = IndexChange::decode(body).map_err(invalid)?;
-            if change.operation.is_none() {
-                return Err(corrupt(
-                    "its change of indexes is unknown to this build".into(),
-                ));
-            }
-            EntryPayload::Normal(Command::Indexes(Arc::new(change)))
-        }
         KIND_VERIFY => {
             let step = VerifyReplicas::decode(body).map_err(invalid)?;
             EntryPayload::Normal(Command::Verify(Arc::new(step)))
         }
-        KIND_SHARED | KIND_CROSS_PARTITION_COMMITS => {
+        KIND_SHARED => {
             let shared = SharedEntry::decode(body).map_err(invalid)?;
-            if shared.operation.is_none() {
+            if !shared.is_known() {
                 return Err(corrupt("its operation is unknown to this build".into()));
             }
             EntryPayload::Normal(Command::Shared(Arc::new(shared)))

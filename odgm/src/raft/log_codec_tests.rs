@@ -14,11 +14,11 @@ use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, v
 use super::types::{Command, Membership, RaftEntry};
 use crate::commit::Change;
 use crate::storage::records::{
-    BuildIndex, CatalogChange, CatalogCommand, CommitBatch, CommitPosition, CommitRecord,
-    CrossPartitionCommit, IndexChange, IndexOperation, LogIdRecord, PartitionCommits,
-    SharedCommits, SharedEntry, SharedOperation, SplitLog, VerifyReplicas, VoteRecord,
+    BuildIndex, CatalogChange, CatalogCommand, CommitBatch, CommitPosition, CrossPartitionCommit,
+    IndexChange, IndexOperation, LogIdRecord, PartitionCommits, PartitionIndexes, SharedCommits,
+    SharedEntry, SharedOperation, SplitLog, VerifyReplicas, VoteRecord,
 };
-use crate::testing::commit;
+use crate::testing::{commit, commits_to};
 
 fn cross_partition_commit() -> Command {
     let commits = |partition| PartitionCommits {
@@ -52,10 +52,6 @@ pub(super) fn entries() -> Vec<RaftEntry> {
         Change::Replace,
         &[("x", Some("1")), ("y", None)],
     )];
-    let linked = CommitRecord {
-        linked: commits.clone(),
-        ..commits[0].clone()
-    };
     let node = CatalogCommand::SetNode(Node {
         id: 9,
         zone: "north".into(),
@@ -96,15 +92,9 @@ pub(super) fn entries() -> Vec<RaftEntry> {
     let payloads = [
         EntryPayload::Blank,
         EntryPayload::Membership(Membership::new_with_defaults(voters, [5])),
-        EntryPayload::Normal(Command::Commits(Arc::new(CommitBatch {
-            commits,
-            now_ms: 7,
-        }))),
+        EntryPayload::Normal(commits_to(4, CommitBatch { commits, now_ms: 7 }).into()),
         EntryPayload::Normal(Command::Catalog(Arc::new(node.into()))),
-        EntryPayload::Normal(Command::Commits(Arc::new(CommitBatch {
-            commits: vec![linked],
-            now_ms: 7,
-        }))),
+        EntryPayload::Normal(Command::Noop),
         EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {
             result,
             trusted: None,
@@ -117,7 +107,13 @@ pub(super) fn entries() -> Vec<RaftEntry> {
         EntryPayload::Normal(Command::Shared(Arc::new(SharedEntry {
             operation: Some(split),
         }))),
-        EntryPayload::Normal(Command::Indexes(Arc::new(indexes))),
+        EntryPayload::Normal(
+            SharedOperation::Indexes(PartitionIndexes {
+                partition: 4,
+                change: indexes,
+            })
+            .into(),
+        ),
         EntryPayload::Normal(cross_partition_commit()),
     ];
     let at = |index| log_id(LogIdRecord { term: 7, index });

@@ -213,7 +213,7 @@ mod long_suite {
         .await;
         assert_eq!(restarted.value("o0000"), Some(big));
         assert_eq!(
-            fields(&Reader::newest(restarted.group.state().clone()), "before"),
+            fields(&Reader::newest(restarted.state.clone()), "before"),
             pairs(&[("x", "0")])
         );
     }

@@ -22,7 +22,7 @@ impl StoreBuilder<TypeConfig, LogStore, EntryApplier, TestDataDir> for Builder {
         let log = LogStore::open(&dir.store.log, &dir.writer, &dir.poison, 1).unwrap();
         let state = EntryApplier::open(
             &dir.group(1),
-            GroupKind::Partition,
+            GroupKind::SharedLog(dir.store.partitions.clone()),
             &dir.poison,
             &Arc::default(),
         )

@@ -15,7 +15,7 @@ use crate::state_machine::messaging::{
     MessageCommand, MessageOperation, MessageReply, MessageTransaction, Wakeups, apply_command,
     purge_schedules, purge_timers, send_parked_timers, settle_purged,
 };
-use crate::state_machine::{BatchApplier, EntryNumbers, PartitionBatch, StateWrite, apply_batch};
+use crate::state_machine::{BatchApplier, EntryNumbers, PartitionBatch, StateWrite};
 use crate::storage::GroupState;
 use crate::storage::records::{CommitBatch, IndexChange, PurgeClass};
 
@@ -50,27 +50,7 @@ impl PartitionApplier {
         &self.state
     }
 
-    /// Adds the writes of commits to the batch of their entry. Returns their replies.
-    pub(super) fn apply_commits(
-        &mut self,
-        batch: &mut WriteBatch,
-        commits: &CommitBatch,
-        at: &LogId,
-    ) -> Result<Vec<CommitReply>, OdgmError> {
-        let state = self.state.clone();
-        let mut messages = begin_messages(&state, at, commits.now_ms);
-        let (writes, replies) = apply_batch(
-            &*state,
-            &mut messages,
-            commits,
-            at.leader_id.term,
-            numbers(at).position,
-        )?;
-        self.put_commits(batch, &writes, &replies, messages, at)?;
-        Ok(replies)
-    }
-
-    /// Like [`Self::apply_commits`], for the result of [`begin_commits`].
+    /// Applies the remaining commits of `begun`, and adds all writes to the batch of their entry. Returns the replies.
     pub(super) fn finish_commits(
         &mut self,
         batch: &mut WriteBatch,

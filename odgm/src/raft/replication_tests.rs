@@ -18,11 +18,12 @@ use super::group_context::GroupContext;
 use super::rpc::{RaftRpc, RpcReceiver};
 use super::types::{Command, ProposalError, ReadError, Reply};
 use crate::commit::{Change, CommitReply};
-use crate::storage::Reader;
 use crate::storage::records::CommitBatch;
-use crate::testing::{TestDataDir, commit, fields, pairs};
+use crate::storage::{GroupState, Reader};
+use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
 const GROUP: u64 = 7;
+const PARTITION: u64 = 1;
 /// On a loaded machine the process may stand still until another replica is elected. Then a test starts
 /// again, up to this often.
 const ROUNDS: usize = 5;
@@ -33,6 +34,8 @@ struct Host {
     dir: TestDataDir,
     rpc: Arc<RaftRpc>,
     group: Arc<Group>,
+    /// The only partition of the group.
+    state: Arc<GroupState>,
     _stop: DropGuard,
 }
 
@@ -50,10 +53,15 @@ impl Host {
             rpc: rpc.clone(),
             garbage: Arc::default(),
         };
+        let state = dir.partition(GROUP, PARTITION);
         let group = Arc::new(
-            Group::start(&context, GROUP, GroupKind::Partition)
-                .await
-                .unwrap(),
+            Group::start(
+                &context,
+                GROUP,
+                GroupKind::SharedLog(dir.store.partitions.clone()),
+            )
+            .await
+            .unwrap(),
         );
         let stop = CancellationToken::new();
         tokio::spawn(rpc.clone().run(stop.clone()));
@@ -62,6 +70,7 @@ impl Host {
             dir,
             rpc,
             group,
+            state,
             _stop: stop.drop_guard(),
         }
     }
@@ -93,10 +102,14 @@ impl Host {
         let term = self.leads().unwrap_or(0);
         let mut commit = commit(object, base, Change::Merge, &[("x", Some(value))]);
         commit.term = term;
-        Command::Commits(Arc::new(CommitBatch {
-            commits: vec![commit],
-            now_ms: 0,
-        }))
+        commits_to(
+            PARTITION,
+            CommitBatch {
+                commits: vec![commit],
+                now_ms: 0,
+            },
+        )
+        .into()
     }
 
     async fn propose(
@@ -124,7 +137,7 @@ impl Host {
     }
 
     fn value(&self, object: &str) -> Option<String> {
-        let reader = Reader::newest(self.group.state().clone());
+        let reader = Reader::newest(self.state.clone());
         fields(&reader, object)
             .into_iter()
             .next()
@@ -240,7 +253,7 @@ async fn commits_over_lossy_links_take_effect_once() {
     network.heal();
     for host in all {
         until("the replica has all objects at version 1", || {
-            let reader = Reader::newest(host.group.state().clone());
+            let reader = Reader::newest(host.state.clone());
             let (objects, _) = reader.objects(1, "o", "", 1000).unwrap();
             (objects.len() == 60 && objects.iter().all(|object| object.tag.version == 1))
                 .then_some(())

@@ -13,16 +13,16 @@ use tokio_util::sync::CancellationToken;
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::log_codec::{self, log_id};
 use super::rpc_messages::Pair;
-use super::snapshot::SnapshotData;
+use super::snapshot::{Snapshot, SnapshotData, SnapshotTarget};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::state_checksum;
 use super::types::{Command, Membership, RaftEntry, Reply};
 use crate::commit::{Change, CommitReply, Rejection};
-use crate::storage::Reader;
 use crate::storage::records::{
     CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits, SharedEntry,
     SharedOperation, SplitLog,
 };
+use crate::storage::{Reader, StateView};
 use crate::testing::{TestDataDir, commit, fields, pairs};
 
 pub(super) const LOG: u64 = 8;
@@ -227,19 +227,18 @@ async fn crash_undoes_a_split_as_a_whole_until_it_is_durable() {
     assert_eq!(value(&dir, 3, "a"), pairs(&[("x", "a of 3")]));
 }
 
-/// Copies the state of a log to another host, in small pieces.
-pub(super) async fn send(
-    from: &TestDataDir,
+/// Stores a state of the log on another host, in pieces of this size. Does not install it.
+pub(super) async fn receive(
+    view: &StateView,
     to: &TestDataDir,
-    log: &mut EntryApplier,
-) -> Result<(), String> {
+    piece_bytes: usize,
+) -> Result<SnapshotTarget, String> {
     let group = to.group(LOG);
     let receiver = SnapshotReceiver::new(&group, &to.store.partitions);
     let mut target = receiver.new_generation().await.unwrap();
-    let view = from.group(LOG).view();
     let mut after = None;
     loop {
-        let records = view.read(after.as_deref(), 100).unwrap();
+        let records = view.read(after.as_deref(), piece_bytes).unwrap();
         let Some(last) = records.last() else { break };
         after = Some(last.key.clone());
         let pairs = records.into_iter().map(|record| Pair {
@@ -251,6 +250,22 @@ pub(super) async fn send(
             .await
             .map_err(|error| error.to_string())?;
     }
+    Ok(target)
+}
+
+/// Installs a snapshot that another host has built.
+pub(super) async fn install(built: Snapshot, to: &TestDataDir, log: &mut EntryApplier) {
+    let SnapshotData::Local(view) = built.snapshot else {
+        panic!("a built snapshot is local")
+    };
+    let received = SnapshotData::Received(receive(&view, to, 1 << 20).await.unwrap());
+    log.install_snapshot(&built.meta, received).await.unwrap();
+}
+
+/// Copies the state of a log to another host, in small pieces.
+async fn send(from: &TestDataDir, to: &TestDataDir, log: &mut EntryApplier) -> Result<(), String> {
+    let view = from.group(LOG).view();
+    let target = receive(&view, to, 100).await?;
     let meta = view.meta().unwrap();
     log.install_snapshot(&meta, SnapshotData::Received(target))
         .await

@@ -230,7 +230,7 @@ impl StateView {
     }
 
     /// Copies all records except for the last applied entry into another generation, of this or another
-    /// database. The group must not be a shared log. Blocks.
+    /// database. The group must have no partitions. Blocks.
     pub(super) fn copy_to(&self, target: &StateDb, to: KeySpace) -> Result<(), OdgmError> {
         let mut after = None;
         loop {

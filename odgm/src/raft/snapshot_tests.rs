@@ -11,25 +11,23 @@ use oprc_types::wire::Tag;
 
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::log_codec::log_id;
+use super::shared_log_tests::{self, LOG, install, receive};
 use super::snapshot::SnapshotData;
 use super::types::{Command, RaftEntry};
 use crate::commit::Change;
 use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
 use crate::storage::{DatabaseSnapshot, EventFilter, Reader, StateView};
-use crate::testing::{TestDataDir, commit, fields, pairs};
+use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
-fn open(dir: &TestDataDir, group: u64) -> EntryApplier {
-    EntryApplier::open(
-        &dir.group(group),
-        GroupKind::Partition,
-        &dir.poison,
-        &Arc::default(),
-    )
-    .unwrap()
+const PARTITION: u64 = 1;
+
+fn open(dir: &TestDataDir) -> EntryApplier {
+    dir.partition(LOG, PARTITION);
+    shared_log_tests::open(dir, LOG)
 }
 
 async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<CommitRecord>) {
-    let command = Command::Commits(Arc::new(CommitBatch { commits, now_ms: 0 }));
+    let command = Command::from(commits_to(PARTITION, CommitBatch { commits, now_ms: 0 }));
     let entry = RaftEntry {
         log_id: log_id(LogIdRecord { term: 1, index }),
         payload: EntryPayload::Normal(command),
@@ -53,7 +51,7 @@ fn create(object: &str, value: &str) -> Vec<CommitRecord> {
 async fn installed_snapshot_replaces_the_state_and_survives_a_crash() {
     let source = TestDataDir::new();
     let target = TestDataDir::new();
-    let mut leader = open(&source, 1);
+    let mut leader = open(&source);
     apply(&mut leader, 1, create("a", "1")).await;
     apply(&mut leader, 2, create("b", "2")).await;
     let built = leader
@@ -65,27 +63,24 @@ async fn installed_snapshot_replaces_the_state_and_survives_a_crash() {
     // not part of the snapshot, which was taken before
     apply(&mut leader, 3, create("later", "3")).await;
 
-    let mut follower = open(&target, 1);
+    let mut follower = open(&target);
     apply(&mut follower, 1, create("stray", "1")).await;
-    let neighbour = open(&target, 2);
+    let neighbour = shared_log_tests::open(&target, 2);
     drop(neighbour);
-    follower
-        .install_snapshot(&built.meta, built.snapshot)
-        .await
-        .unwrap();
+    install(built, &target, &mut follower).await;
     let (applied, _) = follower.applied_state().await.unwrap();
     assert_eq!(applied.map(|applied| applied.index), Some(2));
 
     // the installation must have flushed the state itself
     drop(follower);
     let target = target.crash();
-    let reader = Reader::newest(target.group(1));
+    let reader = Reader::newest(target.partition(LOG, PARTITION));
     assert_eq!(fields(&reader, "a"), pairs(&[("x", "1")]));
     assert_eq!(fields(&reader, "b"), pairs(&[("x", "2")]));
     for absent in ["stray", "later"] {
         assert_eq!(fields(&reader, absent), pairs(&[]), "{absent}");
     }
-    let mut follower = open(&target, 1);
+    let mut follower = open(&target);
     assert_eq!(
         follower
             .applied_state()
@@ -101,7 +96,7 @@ async fn installed_snapshot_replaces_the_state_and_survives_a_crash() {
 async fn interrupted_installation_leaves_the_old_state() {
     let source = TestDataDir::new();
     let target = TestDataDir::new();
-    let mut leader = open(&source, 1);
+    let mut leader = open(&source);
     apply(&mut leader, 1, create("a", "1")).await;
     let built = leader
         .get_snapshot_builder()
@@ -110,15 +105,14 @@ async fn interrupted_installation_leaves_the_old_state() {
         .await
         .unwrap();
 
-    let mut follower = open(&target, 1);
+    let mut follower = open(&target);
     apply(&mut follower, 1, create("mine", "1")).await;
-    let group = target.group(1);
+    let group = target.partition(LOG, PARTITION);
     // a power failure after all records were copied and flushed, but before the new generation was activated
     let SnapshotData::Local(view) = built.snapshot else {
         panic!("a built snapshot is local")
     };
-    let to = group.new_generation().unwrap();
-    view.copy_to(&target.store.state, to).unwrap();
+    let to = receive(&view, &target, 100).await.unwrap().partitions[&PARTITION].space;
     target
         .store
         .state
@@ -126,7 +120,7 @@ async fn interrupted_installation_leaves_the_old_state() {
         .unwrap();
     drop((follower, group));
     let target = target.crash();
-    let group = target.group(1);
+    let group = target.partition(LOG, PARTITION);
     assert_eq!(
         group.keys(&to.class_prefix(1), 10).unwrap(),
         Vec::<Vec<u8>>::new()
@@ -143,9 +137,15 @@ async fn interrupted_installation_leaves_the_old_state() {
 #[tokio::test(flavor = "multi_thread")]
 async fn next_snapshot_uses_the_view_of_the_checkpoint() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let mut machine =
-        EntryApplier::open(&group, GroupKind::Partition, &dir.poison, &Arc::default()).unwrap();
+    dir.partition(LOG, PARTITION);
+    let group = dir.group(LOG);
+    let mut machine = EntryApplier::open(
+        &group,
+        GroupKind::SharedLog(dir.store.partitions.clone()),
+        &dir.poison,
+        &Arc::default(),
+    )
+    .unwrap();
     apply(&mut machine, 1, create("a", "1")).await;
     let view = Arc::new(DatabaseSnapshot::take(&dir.store.state));
     dir.store
@@ -175,7 +175,7 @@ async fn next_snapshot_uses_the_view_of_the_checkpoint() {
 async fn event_log_continues_after_an_installed_snapshot() {
     let source = TestDataDir::new();
     let target = TestDataDir::new();
-    let mut leader = open(&source, 1);
+    let mut leader = open(&source);
     apply(&mut leader, 1, create("a", "1")).await;
     apply(&mut leader, 2, create("b", "2")).await;
     let built = leader
@@ -184,23 +184,14 @@ async fn event_log_continues_after_an_installed_snapshot() {
         .build_snapshot()
         .await
         .unwrap();
-    let group = target.group(1);
-    let mut follower = EntryApplier::open(
-        &group,
-        GroupKind::Partition,
-        &target.poison,
-        &Arc::default(),
-    )
-    .unwrap();
+    let group = target.partition(LOG, PARTITION);
+    let mut follower = open(&target);
     let mut other_class = group.event_waiter(2);
     apply(&mut follower, 1, create("stray", "1")).await;
     assert_eq!(other_class.woken().now_or_never(), None);
     let newest = group.follow_events();
     assert_eq!(*newest.borrow(), 1);
-    follower
-        .install_snapshot(&built.meta, built.snapshot)
-        .await
-        .unwrap();
+    install(built, &target, &mut follower).await;
     assert_eq!(*newest.borrow(), 2, "waiting readers are notified");
     assert_eq!(other_class.woken().now_or_never(), Some(()));
     apply(&mut follower, 3, create("c", "3")).await;

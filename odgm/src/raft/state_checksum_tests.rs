@@ -13,15 +13,16 @@ use rocksdb::WriteBatch;
 
 use super::*;
 use crate::commit::{Change, CommitOutcome, StoredResult};
-use crate::raft::entry_applier::{EntryApplier, GroupKind};
+use crate::raft::entry_applier::EntryApplier;
 use crate::raft::log_codec::log_id;
-use crate::raft::types::{Command, RaftEntry};
+use crate::raft::shared_log_tests::{LOG, checksum, install, open};
+use crate::raft::types::RaftEntry;
 use crate::state_machine::messaging::{Message, OutgoingMessage};
 use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
 use crate::storage::{GroupState, Reader, garbage_collector};
-use crate::testing::{TestDataDir, commit, id};
+use crate::testing::{TestDataDir, commit, commits_to, id};
 
-const GROUP: u64 = 1;
+const PARTITION: u64 = 1;
 const ENTRIES: u64 = 120;
 
 struct Replica {
@@ -32,9 +33,8 @@ struct Replica {
 
 impl Replica {
     fn open(dir: TestDataDir) -> Self {
-        let group = dir.group(GROUP);
-        let applier =
-            EntryApplier::open(&group, GroupKind::Partition, &dir.poison, &Arc::default()).unwrap();
+        let group = dir.partition(LOG, PARTITION);
+        let applier = open(&dir, LOG);
         Self {
             dir,
             group,
@@ -63,7 +63,7 @@ impl Replica {
     }
 
     async fn apply(&mut self, index: u64, commits: &CommitBatch) {
-        let payload = EntryPayload::Normal(Command::Commits(Arc::new(commits.clone())));
+        let payload = EntryPayload::Normal(commits_to(PARTITION, commits.clone()).into());
         let entry = RaftEntry {
             log_id: log_id(LogIdRecord { term: 1, index }),
             payload,
@@ -82,10 +82,7 @@ impl Replica {
             .build_snapshot()
             .await
             .unwrap();
-        self.applier
-            .install_snapshot(&built.meta, built.snapshot)
-            .await
-            .unwrap();
+        install(built, &self.dir, &mut self.applier).await;
     }
 
     async fn collect_garbage(&self) {
@@ -111,10 +108,7 @@ impl Replica {
     }
 
     async fn checksum(&self) -> u64 {
-        compute(self.group.view(), CancellationToken::new())
-            .await
-            .unwrap()
-            .unwrap()
+        checksum(&self.dir).await
     }
 
     fn put(&self, key: &[u8], value: &[u8]) {
@@ -267,7 +261,8 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             .keys(&space.class_prefix(class), usize::MAX)
             .unwrap()
     };
-    let keys = [keys(0), keys(1)].concat();
+    let applied = replica.dir.group(LOG).space().applied_state();
+    let keys = [vec![applied], keys(0), keys(1)].concat();
     let mut local = 0;
     for key in &keys {
         let (_, parsed) = StateKey::parse(key).unwrap();

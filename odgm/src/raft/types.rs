@@ -15,40 +15,36 @@ use oprc_types::error::Problem;
 
 use crate::catalog::CatalogReply;
 use crate::commit::CommitReply;
-use crate::state_machine::messaging::{MessageCommand, MessageReply};
-use crate::storage::records::{
-    CatalogChange, CommitBatch, IndexChange, PurgeClass, SharedEntry, VerifyReplicas,
-};
+use crate::state_machine::messaging::MessageReply;
+use crate::storage::records::{CatalogChange, SharedEntry, SharedOperation, VerifyReplicas};
 
 /// The content of a log entry. Clones share it, because the entry cache, openraft and the state machine hold
 /// an entry at the same time.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Command {
-    /// Commits to a partition.
-    Commits(Arc<CommitBatch>),
+    /// Changes no state, and only advances the log.
+    Noop,
     /// A change of the catalog; only in group 0.
     Catalog(Arc<CatalogChange>),
-    /// A step in the delivery of a partition's messages.
-    Messages(Arc<MessageCommand>),
-    /// A step of the purge of a class from a partition.
-    Purge(Arc<PurgeClass>),
-    /// A change of the indexes of a class in a partition.
-    Indexes(Arc<IndexChange>),
     /// A step of the verification of the replicas.
     Verify(Arc<VerifyReplicas>),
-    /// An entry of a log that several partitions can share. It replaces commits, messages, purges
-    /// and changes of indexes.
+    /// A change of the partitions that share the log; never in group 0.
     Shared(Arc<SharedEntry>),
+}
+
+impl From<SharedOperation> for Command {
+    fn from(operation: SharedOperation) -> Self {
+        Self::Shared(Arc::new(SharedEntry {
+            operation: Some(operation),
+        }))
+    }
 }
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Commits(batch) => write!(f, "{} commits", batch.commits.len()),
+            Self::Noop => f.write_str("an empty entry"),
             Self::Catalog(_) => f.write_str("a catalog change"),
-            Self::Messages(_) => f.write_str("a step of messages"),
-            Self::Purge(_) => f.write_str("a step of a purge"),
-            Self::Indexes(_) => f.write_str("a change of indexes"),
             Self::Verify(_) => f.write_str("a step of a verification"),
             Self::Shared(_) => f.write_str("an entry of a shared log"),
         }

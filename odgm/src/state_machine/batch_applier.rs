@@ -14,10 +14,7 @@ use crate::storage::records::{CommitBatch, CommitRecord};
 
 /// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to
 /// `messages`.
-///
-/// # Errors
-/// The entry contains something that this build does not know, or a stored record cannot be read. The entry
-/// must not be skipped then: other replicas apply it.
+#[cfg(test)]
 pub(crate) fn apply_batch<'a>(
     committed: &(impl CommittedState + RetainedOutcomes + HeldTurns),
     messages: &mut MessageTransaction<'_>,
@@ -28,7 +25,10 @@ pub(crate) fn apply_batch<'a>(
     BatchApplier::new(committed, batch, term, index)?.finish(messages)
 }
 
-/// A batch whose first commits are applied. All methods fail like [`apply_batch`].
+/// A batch whose first commits are applied.
+///
+/// All methods fail if the entry contains something that this build does not know, or if a stored record cannot be read. The
+/// entry must not be skipped then: other replicas apply it.
 pub(crate) struct BatchApplier<'s, 'a, S> {
     batch: &'a CommitBatch,
     term: u64,

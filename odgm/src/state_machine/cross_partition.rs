@@ -27,7 +27,7 @@ pub(crate) struct PartitionBatch<'s, 'a, S> {
 /// `batches` has `None` for a partition that has left the log. Its part is stopped with the reply `moved`.
 ///
 /// # Errors
-/// Those of [`super::apply_batch`]; a part does not exist, or is out of order.
+/// Those of [`BatchApplier`]; a part does not exist, or is out of order.
 pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + HeldTurns>(
     batches: &mut [Option<PartitionBatch<'_, '_, S>>],
     commit: &CrossPartitionCommit,

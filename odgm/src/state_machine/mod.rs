@@ -6,7 +6,7 @@
 //! the traits [`CommittedState`], [`RetainedOutcomes`], [`holds::HeldTurns`] and [`messaging::MessageStore`], and returns the
 //! writes that `storage` then stores together with the index of the entry.
 //!
-//! There are two kinds of entries: commits of turns ([`apply_batch`]), and commands that change messages
+//! There are two kinds of entries: commits of turns ([`BatchApplier`]), and commands that change messages
 //! without a turn ([`messaging::apply_command`]).
 
 mod apply;
@@ -37,7 +37,9 @@ mod state_write;
 #[cfg(test)]
 mod test_model;
 
-pub(crate) use self::batch_applier::{BatchApplier, apply_batch};
+pub(crate) use self::batch_applier::BatchApplier;
+#[cfg(test)]
+pub(crate) use self::batch_applier::apply_batch;
 pub(crate) use self::committed_state::CommittedState;
 pub(crate) use self::cross_partition::{PartitionBatch, apply_cross_partition};
 pub(crate) use self::entry_numbers::{EntryNumbers, term_after_recovery};

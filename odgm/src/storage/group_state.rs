@@ -136,7 +136,7 @@ impl GroupState {
         checked(get(&self.db, &self.space().applied_state(), APPLIED_STATE)?)
     }
 
-    /// The partitions that use this group as their log, by the state in `space`. Empty if it is not shared.
+    /// The partitions that use this group as their log, by the state in `space`. Empty for the catalog.
     pub(crate) fn log_partitions(&self, space: KeySpace) -> Result<LogPartitions, OdgmError> {
         Ok(get(&self.db, &space.log_partitions(), "the partitions of a log")?.unwrap_or_default())
     }

@@ -23,7 +23,7 @@
 //! | `group, generation, 0, 17` | the last entry of the snapshot that began this generation |
 //! | `group, generation, 0, 18` | bounds of the audit log (group 0 only) |
 //! | `group, generation, 0, 18, number` | a record of the audit log |
-//! | `group, generation, 0, 19` | the partitions that use this log, if it can be shared |
+//! | `group, generation, 0, 19` | the partitions that use this log |
 //! | `group, generation, 0, 1a, class` | the indexes of a class |
 //! | `group, generation, 0, 1b, class, index, values` | an object in an index, see `index_keys.rs` |
 //! | `group, generation, class, object, 01` | the head of an object |
@@ -299,7 +299,7 @@ impl KeySpace {
         [self.audit_log_bounds().as_slice(), &number.to_be_bytes()].concat()
     }
 
-    /// The partitions that use this log, if it can be shared.
+    /// The partitions that use this log.
     pub(crate) fn log_partitions(self) -> Vec<u8> {
         self.group_record(LOG_PARTITIONS)
     }

@@ -1,4 +1,4 @@
-//! The partitions on this host whose logs can be shared: the state of each, and the log that changes it.
+//! The partitions on this host: the state of each, and the log that changes it.
 //!
 //! A partition's data stays where it is when the partition moves to another log. Only the record of its current
 //! generation names another log then, so a split copies nothing.
@@ -25,7 +25,7 @@ use super::records::{GenerationRecord, NO_LOG};
 use super::state_db::StateDb;
 use crate::error::OdgmError;
 
-/// The partitions with logs that can be shared.
+/// The partitions on this host.
 pub(crate) struct PartitionStates {
     db: Arc<StateDb>,
     claims: Mutex<HashMap<u64, Claim>>,

@@ -125,7 +125,7 @@ async fn restore(dir: &Path, states: Vec<(KeptState, Vec<Bytes>)>) {
         .await
         .unwrap();
     for (state, pieces) in states {
-        let mut log = cluster.begin_log(state.log, state.is_shared).await.unwrap();
+        let mut log = cluster.begin_log(state.log).await.unwrap();
         for piece in pieces {
             log.add(piece).await.unwrap();
         }

@@ -22,6 +22,8 @@ fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
         joining,
         replace_after,
         moves_max: 4,
+        // With many logs, four hosts can have the same number of replicas.
+        logs: 16,
         ..OdgmConfig::new(dir)
     }
 }
@@ -88,7 +90,12 @@ async fn three_hosts_found_one_cluster() {
     for host in &hosts {
         let own = wait_for(host, "the same catalog", settled).await;
         assert_eq!(own.founding, Some(founding));
-        assert_eq!(host.partitions().len(), 16);
+        let has_all = async {
+            while host.partitions().len() < 16 {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(TIMEOUT, has_all).await.unwrap();
     }
     for info in view.partitions() {
         set(&hosts, info.group, "1").await;

@@ -345,6 +345,7 @@ async fn quota_on_the_host_of_the_receiver_stops_messages_from_other_hosts() {
             joining: JoinConfig::Expect(2),
             replicas: 1,
             team_quota_bytes: Some(MIB_U64),
+            logs: 16,
             ..OdgmConfig::new(dir.path())
         };
         hosts::start(&network, config)

@@ -359,6 +359,8 @@ async fn messages_are_delivered_while_hosts_stop_and_start() {
     let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let config = |dir: &TempDir| OdgmConfig {
         joining: JoinConfig::Expect(3),
+        // Several leaders, so that messages cross hosts.
+        logs: 16,
         ..OdgmConfig::new(dir.path())
     };
     let mut hosts = join_all(dirs.iter().map(|dir| start(&network, config(dir)))).await;

@@ -14,7 +14,7 @@ use oprc_odgm::{
     Change, Commit, CommitOutcome, CommitReply, JoinConfig, MessageEffects, Odgm, OdgmConfig,
     Partition,
 };
-use oprc_types::catalog::{CatalogView, PartitionInfo};
+use oprc_types::catalog::CatalogView;
 use oprc_types::wire::{AuditedOperation, Consistency, SplitLog, Tag};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -23,7 +23,6 @@ use tokio::time::{Instant, sleep, timeout};
 pub(crate) fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
     OdgmConfig {
         joining,
-        logs: 1,
         ..OdgmConfig::new(dir)
     }
 }
@@ -71,7 +70,7 @@ pub(crate) async fn wait_for(
 }
 
 pub(crate) fn logs(view: &CatalogView) -> BTreeSet<u64> {
-    view.partitions().map(PartitionInfo::log_number).collect()
+    view.partitions().map(|info| info.log).collect()
 }
 
 /// Whether no partition moves, neither between hosts nor between logs.
@@ -86,10 +85,7 @@ pub(crate) fn is_settled(view: &CatalogView) -> bool {
 pub(crate) async fn split(hosts: &[Arc<Odgm>], log: u64) {
     let view = wait_for(&hosts[0], "settled", is_settled).await;
     let before = logs(&view).len();
-    let partitions = view
-        .partitions()
-        .filter(|info| info.log_number() == log)
-        .count() as u64;
+    let partitions = view.partitions().filter(|info| info.log == log).count() as u64;
     hosts[1]
         .catalog()
         .split_log(SplitLog { log, partitions }, &AuditedOperation::default())
@@ -218,7 +214,7 @@ async fn query_reads_only_the_partitions_of_one_log() {
     let first = view.partitions().next().unwrap();
     let same_log: Vec<u64> = view
         .partitions()
-        .filter(|info| info.log_number() == first.log_number())
+        .filter(|info| info.log == first.log)
         .map(|info| info.group)
         .collect();
     assert_eq!(same_log.len(), 8);
@@ -255,11 +251,7 @@ async fn query_reads_only_the_partitions_of_one_log() {
 
 /// A log that several partitions share.
 fn shared_log(view: &CatalogView) -> Option<u64> {
-    let users = |log: u64| {
-        view.partitions()
-            .filter(|info| info.log_number() == log)
-            .count()
-    };
+    let users = |log: u64| view.partitions().filter(|info| info.log == log).count();
     logs(view).into_iter().find(|log| users(*log) > 1)
 }
 
@@ -270,7 +262,7 @@ async fn split_is_completed_although_the_leader_of_the_log_fails() {
     let view = wait_for(&hosts[0], "settled", is_settled).await;
     let first = view.partitions().next().unwrap();
     let split = SplitLog {
-        log: first.log_number(),
+        log: first.log,
         partitions: 16,
     };
     let number = leader(&hosts, first.group).await;

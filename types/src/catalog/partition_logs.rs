@@ -7,24 +7,14 @@ use std::collections::BTreeMap;
 use super::view::{CatalogView, PartitionInfo};
 
 impl PartitionInfo {
-    /// The number of the partition's log.
-    pub fn log_number(&self) -> u64 {
-        if self.log == 0 { self.group } else { self.log }
-    }
-
     /// Whether the partition uses the log with this number, or moves to it.
     pub fn uses_log(&self, log: u64) -> bool {
-        self.log_number() == log || (self.next_log == log && log != 0)
+        self.log == log || (self.next_log == log && log != 0)
     }
 
     /// Whether the partition moves to another log by a split.
     pub fn is_changing_log(&self) -> bool {
         self.next_log != 0
-    }
-
-    /// Whether other partitions may use the same log.
-    pub fn has_shared_log(&self) -> bool {
-        self.log != 0
     }
 }
 
@@ -33,7 +23,7 @@ impl CatalogView {
     pub fn logs(&self) -> BTreeMap<u64, &PartitionInfo> {
         let mut logs = BTreeMap::new();
         for info in self.partitions() {
-            logs.entry(info.log_number()).or_insert(info);
+            logs.entry(info.log).or_insert(info);
             if info.next_log != 0 {
                 logs.entry(info.next_log).or_insert(info);
             }
@@ -44,7 +34,7 @@ impl CatalogView {
     /// Whether partitions move from this log to a new one.
     pub fn is_splitting(&self, log: u64) -> bool {
         self.partitions()
-            .any(|info| info.log_number() == log && info.next_log != 0)
+            .any(|info| info.log == log && info.next_log != 0)
     }
 
     /// A partition that uses the log with this number, or moves to it.
@@ -67,7 +57,7 @@ mod tests {
             ..PartitionInfo::default()
         };
         let partitions = vec![
-            partition(1, 0, 0),
+            partition(1, 7, 0),
             partition(2, 8, 0),
             partition(3, 8, 9),
             partition(4, 8, 9),
@@ -85,10 +75,10 @@ mod tests {
             .into_iter()
             .map(|(log, info)| (log, info.group))
             .collect();
-        assert_eq!(logs, [(1, 1), (8, 2), (9, 3)]);
+        assert_eq!(logs, [(7, 1), (8, 2), (9, 3)]);
         assert_eq!(view.log(9).map(|info| info.group), Some(3));
-        assert_eq!(view.log(2), None, "the partition has no log of its own");
+        assert_eq!(view.log(2), None, "this is the number of a partition");
         assert_eq!(view.log(0), None);
-        assert!(view.is_splitting(8) && !view.is_splitting(9) && !view.is_splitting(1));
+        assert!(view.is_splitting(8) && !view.is_splitting(9) && !view.is_splitting(7));
     }
 }

@@ -62,7 +62,7 @@ pub struct Founding {
     /// Replicas of each partition of the grid `default`, if there are enough hosts.
     #[prost(uint32, tag = "3")]
     pub replicas: u32,
-    /// Number of logs that the partitions of the grid `default` share; 0 if each has a log of its own.
+    /// Number of logs that the partitions of the grid `default` share at first.
     #[prost(uint32, tag = "4")]
     pub logs: u32,
 }
@@ -165,7 +165,7 @@ pub struct PartitionInfo {
     /// effect.
     #[prost(uint64, tag = "8")]
     pub placement_version: u64,
-    /// The Raft group of its log; 0 if only this partition uses it, and it has the number [`Self::group`].
+    /// The Raft group of its log. No partition has the same number.
     #[prost(uint64, tag = "9")]
     pub log: u64,
     /// The log that the partition moves to while its log is split; otherwise 0.

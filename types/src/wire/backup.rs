@@ -107,9 +107,6 @@ pub struct KeptState {
     /// The index of this entry.
     #[prost(uint64, tag = "3")]
     pub index: u64,
-    /// Several partitions can share the log.
-    #[prost(bool, tag = "4")]
-    pub is_shared: bool,
 }
 
 /// What else belongs to a backup, by its state of the catalog.

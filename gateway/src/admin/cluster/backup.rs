@@ -79,8 +79,6 @@ struct LogDocument {
     term: u64,
     /// The index of this entry.
     index: u64,
-    /// Whether several partitions can share the log.
-    shared: bool,
 }
 
 /// Let the hosts keep their states for a backup
@@ -137,7 +135,6 @@ pub(super) async fn take_states(
                     host: host.to_string(),
                     term: state.term,
                     index: state.index,
-                    shared: state.is_shared,
                 };
                 logs.extend(kept.logs.iter().map(|state| (state.log, document(state))));
                 catalog = catalog.or(kept.catalog);

@@ -101,7 +101,7 @@ pub(super) fn log_sizes(view: &CatalogView, reported: &Reports) -> HashMap<u64, 
     let mut sizes = HashMap::new();
     for info in view.partitions() {
         if let Some(Some(bytes)) = largest.get(&info.group) {
-            *sizes.entry(info.log_number()).or_default() += bytes;
+            *sizes.entry(info.log).or_default() += bytes;
         }
     }
     sizes

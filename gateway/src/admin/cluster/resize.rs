@@ -41,11 +41,8 @@ pub(crate) async fn split(
     Query(params): Query<SplitParams>,
 ) -> Result<(StatusCode, Json<BegunSplitDocument>)> {
     let view = context.state.catalog();
-    let log = find_partition(&view, &params.partition)?.log_number();
-    let partitions = view
-        .partitions()
-        .filter(|info| info.log_number() == log)
-        .count() as u64;
+    let log = find_partition(&view, &params.partition)?.log;
+    let partitions = view.partitions().filter(|info| info.log == log).count() as u64;
     let op = Op::SplitLog(SplitLog { log, partitions });
     let Answer::LogSplit(_) = change_catalog(&context, op, Idempotency::Natural).await? else {
         return Err(ApiError::unexpected_answer());

@@ -232,7 +232,7 @@ fn cluster_document(
     let partitions = partition_documents(view, reported, known_leader);
     let stalled = stalled_replicas(&partitions);
     let redundancy = Redundancy::of(view, is_alive, |partition, node| {
-        stalled.contains(&(partition.log_number(), node.to_string()))
+        stalled.contains(&(partition.log, node.to_string()))
     });
     ClusterDocument {
         id: view.founding.map(|first| format!("{:016x}", first.cluster)),
@@ -262,7 +262,7 @@ fn partition_documents(
                 let replicas = &reported.get(&node)?.replicas;
                 replicas.iter().find(|replica| replica.group == info.group)
             };
-            let (log, hosts) = (info.log_number(), info.replica_hosts());
+            let (log, hosts) = (info.log, info.replica_hosts());
             partitions.push(PartitionDocument {
                 grid: grid.name.clone(),
                 index,

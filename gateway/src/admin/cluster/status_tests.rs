@@ -36,6 +36,7 @@ fn view() -> CatalogView {
     let nodes = vec![1, 2, 3];
     let info = PartitionInfo {
         group: 7,
+        log: 7,
         slot_last: 4_095,
         desired_nodes: nodes,
         ..PartitionInfo::default()
@@ -124,7 +125,7 @@ fn log_has_the_commits_of_its_partitions_from_their_leaders() {
     view.grids[0].partitions = vec![
         partition(7),
         PartitionInfo {
-            log: 0,
+            log: 8,
             ..partition(8)
         },
         partition(10),

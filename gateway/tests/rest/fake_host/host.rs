@@ -69,6 +69,7 @@ impl FakeHost {
         let partitions = (0..PARTITIONS)
             .map(|n| PartitionInfo {
                 group: u64::from(n) + 1,
+                log: u64::from(n) + 1,
                 slot_first: bound(n),
                 slot_last: bound(n + 1) - 1,
                 desired_nodes: all.iter().map(|node| node.0).collect(),

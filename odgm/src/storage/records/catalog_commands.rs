@@ -128,7 +128,7 @@ impl KeepHost {
     /// Whether the host has the data of a partition.
     pub(crate) fn has_data(&self, info: &PartitionInfo) -> bool {
         let may_have_replica = self.restored.is_some() || info.may_have_replica(NodeId(self.node));
-        info.founded && may_have_replica && self.logs.contains(&info.log_number())
+        info.founded && may_have_replica && self.logs.contains(&info.log)
     }
 }
 

@@ -75,18 +75,6 @@ pub(crate) struct CommitRecord {
     pub(crate) cancels_invocation: bool,
 }
 
-impl CommitBatch {
-    /// Whether a commit changes a hold. Builds that do not know holds must not read such a batch.
-    pub(crate) fn has_holds(&self) -> bool {
-        self.commits.iter().any(|commit| commit.hold.is_some())
-    }
-
-    /// Whether a commit has linked ones. Builds that do not know them must not read such a batch.
-    pub(crate) fn has_linked_commits(&self) -> bool {
-        self.commits.iter().any(|commit| !commit.linked.is_empty())
-    }
-}
-
 impl CommitRecord {
     /// Positions in the entry that the commit takes; see [`crate::commit::ENTRY_COMMITS_MAX`].
     pub(crate) fn positions(&self) -> usize {

@@ -13,6 +13,17 @@ pub(crate) struct SharedEntry {
     pub(crate) operation: Option<SharedOperation>,
 }
 
+impl SharedEntry {
+    /// Whether this build knows the operation, and the step that it contains.
+    pub(crate) fn is_known(&self) -> bool {
+        match &self.operation {
+            Some(SharedOperation::Messages(messages)) => messages.command.operation.is_some(),
+            Some(SharedOperation::Indexes(indexes)) => indexes.change.operation.is_some(),
+            other => other.is_some(),
+        }
+    }
+}
+
 /// The content of a [`SharedEntry`].
 #[derive(Clone, PartialEq, prost::Oneof)]
 #[allow(

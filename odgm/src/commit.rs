@@ -41,9 +41,6 @@ pub struct Commit {
     pub messages: MessageEffects,
     /// Begins or ends the hold of the object.
     pub hold: Option<HoldChange>,
-    /// Commits to other objects of the partition. All take effect together with this one, or none does. They
-    /// have no outcomes, and no linked commits of their own.
-    pub linked: Vec<Commit>,
 }
 
 /// The outcome of a call, stored under its invocation id and returned to retries.

@@ -60,7 +60,7 @@ pub use failpoint::{activate_failpoint, failpoint};
 pub use node::Odgm;
 pub use partition::handle::Partition;
 pub use partition::held_turns::Withdrawal;
-pub use partition::submission::{CommitEnd, LinkedCommit, PendingCommit};
+pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
 pub use quorum_loss_recovery::SurvivingHost;
 pub use raft::{AwakeGuard, BackupObjects, ObjectPart, ReplayedLogs, RestoredLog};
 pub use restored_cluster::RestoredCluster;

@@ -51,7 +51,6 @@ fn set(partition: &Partition, object: &str, base: Tag, value: u64) -> Commit {
         emitted: Vec::new(),
         messages: MessageEffects::default(),
         hold: None,
-        linked: Vec::new(),
     }
 }
 
@@ -142,7 +141,7 @@ async fn full_disk_rejects_a_large_end_of_a_hold_unless_it_was_prepared() {
     let problem = partition.commit(end.clone()).await.unwrap_err();
     assert_eq!(problem.kind(), Code::DiskFull);
     assert!(partition.held_turn(1, &id("a")).unwrap().is_some());
-    let pending = partition.submit_prepared(end).await.unwrap();
+    let pending = partition.submit_prepared(end, Vec::new()).await.unwrap();
     let reply = pending.reply().await.unwrap();
     assert!(
         matches!(reply, CommitReply::Committed(Some(_))),

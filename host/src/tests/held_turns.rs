@@ -118,7 +118,6 @@ pub(super) async fn hold(
         emitted: Vec::new(),
         messages: MessageEffects::default(),
         hold: Some(HoldChange::Begin(begin)),
-        linked: Vec::new(),
     };
     assert_eq!(
         partition.commit(commit).await.unwrap(),

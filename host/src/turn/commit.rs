@@ -6,7 +6,7 @@ use std::any::Any;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, Head, LinkedCommit, MessageEffects, Rejection, StoredOutcome,
+    Change, Commit, CommitReply, Head, MessageEffects, OtherCommit, Rejection, StoredOutcome,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Problem};
@@ -172,7 +172,6 @@ pub(crate) fn empty_commit(class: u64, object: ObjectId, invocation: String) -> 
         emitted: Vec::new(),
         messages: MessageEffects::default(),
         hold: None,
-        linked: Vec::new(),
     }
 }
 
@@ -199,7 +198,6 @@ pub(super) fn commit_of(
         emitted: write_set.events,
         messages: write_set.messages,
         hold: write_set.hold,
-        linked: Vec::new(),
     }
 }
 
@@ -215,11 +213,15 @@ async fn propose(
     let visible = VisibleChange::of(&write_set, snapshot)?;
     let key = key.filter(|_| write_set.outcome.is_some());
     let invocation = key.map_or("", IdempotencyKey::invocation);
-    let mut commit = commit_of(snapshot, write_set, invocation);
+    let commit = commit_of(snapshot, write_set, invocation);
     // A turn that holds its object is certain of the state that it started from.
     let mut is_aborted = commit.hold.is_none() && snapshot.is_aborted();
     let mut others = Vec::with_capacity(linked.turns.len());
-    let mut linked_commits = Vec::with_capacity(linked.turns.len());
+    let mut other_commits = Vec::with_capacity(linked.turns.len());
+    other_commits.extend(linked.record.map(|commit| OtherCommit {
+        partition: snapshot.location.partition.clone(),
+        commit,
+    }));
     let mut linked_memory = Vec::with_capacity(linked.turns.len());
     for LinkedTurn {
         ticket,
@@ -230,13 +232,12 @@ async fn propose(
         is_aborted |= snapshot.is_aborted();
         linked_memory.push(write_set.memory.take());
         let visible = VisibleChange::of(&write_set, &snapshot)?;
-        linked_commits.push(LinkedCommit {
+        other_commits.push(OtherCommit {
             partition: snapshot.location.partition.clone(),
             commit: commit_of(&snapshot, write_set, ""),
         });
         others.push((ticket, snapshot, visible));
     }
-    commit.linked.extend(linked.record);
     if is_aborted {
         return Ok(CommitResult::Rejected(Rejection::Base {
             current: commit.base,
@@ -245,7 +246,7 @@ async fn propose(
     let pending = snapshot
         .location
         .partition
-        .submit_linked(commit, linked_commits)
+        .submit_together(commit, other_commits)
         .await?;
     // no await in between: the caller may disconnect at any of them
     let foreseen = visible.next_head.map(|head| head.tag);

@@ -232,7 +232,6 @@ fn creation(term: u64, object: &str) -> Commit {
         emitted: Vec::new(),
         messages: MessageEffects::default(),
         hold: None,
-        linked: Vec::new(),
     }
 }
 

@@ -38,12 +38,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// callers.
 const STOP_MAX: Duration = Duration::from_secs(8);
 
-/// A commit to one of the log's partitions, and its caller.
+/// Commits that take effect together, and their caller. Most callers have only one.
 pub(super) struct QueuedCommit {
     pub(super) partition: u64,
-    pub(super) commit: CommitRecord,
-    /// Commits that take effect together with it, each with the number of another partition.
-    pub(super) others: Vec<(u64, CommitRecord)>,
+    /// The commits to `partition`. The caller gets the reply of the first one.
+    pub(super) commits: Vec<CommitRecord>,
+    /// The numbers of other partitions of the log, each with its commits.
+    pub(super) others: Vec<(u64, Vec<CommitRecord>)>,
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
     /// Its positions in the entry, with those of `others`. At most [`ENTRY_COMMITS_MAX`].
@@ -220,7 +221,7 @@ impl Proposer {
         let mut shares = Vec::new();
         let mut large_commits = Vec::new();
         for queued in entry {
-            positions.push(builder.add(queued.partition, queued.commit, queued.others));
+            positions.push(builder.add(queued.partition, queued.commits, queued.others));
             callers.push(queued.caller);
             drop(queued.work.permit);
             large_commits.extend(queued.work.team_permit.and_then(TeamPermit::proposed));

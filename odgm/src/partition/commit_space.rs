@@ -13,35 +13,35 @@ use crate::storage::records::CommitRecord;
 const COMMIT_BYTES_MAX: usize = 192 * MIB;
 
 impl Partition {
-    /// Checks that there is space for a commit. Otherwise removes what the commit can do without, and checks again.
+    /// Checks that there is space for the commits of a part. Otherwise removes what the first one can do without, and checks again.
     ///
     /// # Errors
     /// `disk-full`. The database cannot be read.
-    pub(super) fn fit_into_space(&self, commit: &mut CommitRecord) -> Result<(), Problem> {
-        match self.check_growth(commit) {
-            Err(problem) if problem.kind() == Code::DiskFull && omit_details(commit) => {
-                self.check_growth(commit)
+    pub(super) fn fit_into_space(&self, commits: &mut [CommitRecord]) -> Result<(), Problem> {
+        match self.check_growth(commits) {
+            Err(problem) if problem.kind() == Code::DiskFull && omit_details(&mut commits[0]) => {
+                self.check_growth(commits)
             }
             checked => checked,
         }
     }
 
-    fn check_growth(&self, commit: &CommitRecord) -> Result<(), Problem> {
+    fn check_growth(&self, commits: &[CommitRecord]) -> Result<(), Problem> {
         let db = self.state().db();
-        let largest = commit.with_linked().filter_map(growth).max();
+        let largest = commits.iter().filter_map(growth).max();
         match largest {
             None => {}
             Some(Growth::Deletion) if db.disk.has_room_for_replication() => {}
             Some(Growth::Deletion | Growth::Cleanup | Growth::Data) => self.check_space()?,
         }
         // A message that is settled without a turn has no class in its commit.
-        if let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0)
+        if let Some(settle) = commits[0].settle.as_ref().filter(|_| commits[0].class == 0)
             && let Some(largest) = largest
             && let Some(ready) = self.state().ready_entries(settle.key, 1)?.pop()
         {
             self.check_quotas(|quotas| quotas.check_receiver(ready.class.as_str(), None, largest))?;
         }
-        self.check_quotas(|quotas| quotas.check_commit(commit))
+        self.check_quotas(|quotas| quotas.check_commits(commits))
     }
 
     /// Checks that the receivers of a commit's messages may store them. A transaction needs this before it prepares the commit,
@@ -63,7 +63,7 @@ impl Partition {
         self.check_quotas(|quotas| quotas.check_sends(sender, [receiver], Growth::Data))
     }
 
-    /// Returns the size of a commit in the log, with the `other_bytes` of its parts in other partitions.
+    /// Returns the size of a commit in the log, with the `other_bytes` of those that take effect together with it.
     ///
     /// # Errors
     /// `write-limit` above [`COMMIT_BYTES_MAX`].

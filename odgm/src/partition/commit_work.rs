@@ -23,7 +23,7 @@ const TIMER_OVERHEAD_BYTES: u64 = 512;
 const LOOKED_UP_BYTES_MAX: u64 = 1024 * 1024;
 /// Counted in the share of a team and in the size of an entry for each message that a commit sends, for the same reason.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
-/// The same for each field, event and linked commit. Replicas need time for each, however small it is.
+/// The same for each field, event and further commit of a part. Replicas need time for each, however small it is.
 const ITEM_OVERHEAD_BYTES: usize = 256;
 /// Commits up to this size, with their work and messages, do not use the share of their team. The places of hosts and gateways
 /// limit their number.
@@ -39,27 +39,27 @@ pub(super) struct CommitWork<'p> {
 impl CommitWork<'_> {
     /// Waits until a commit may enter the proposer's queue. Returns what it counts in its entry besides its own size, and
     /// what it has of the shares. `team` is the team of the commit's class. `others` are its parts in other partitions.
-    /// Like linked commits, they use the shares of `commit`: with a permit for each part, two commits could wait for each other.
+    /// All use the shares of the first commit: with a permit for each part, two commits could wait for each other.
     pub(super) async fn admit(
         &self,
-        commit: &CommitRecord,
-        others: &[(CommitWork<'_>, &CommitRecord)],
+        commits: &[CommitRecord],
+        others: &[(CommitWork<'_>, &[CommitRecord])],
         team: Option<Team>,
     ) -> Result<(usize, QueuedWork), OdgmError> {
         let mut work = QueuedWork::default();
         let count = |used: &mut Vec<Arc<WorkShare>>| -> Result<usize, OdgmError> {
-            let mut bytes = self.bytes(commit, used)?;
+            let mut bytes = self.bytes(commits, used)?;
             for (partition, part) in others {
                 bytes += partition.bytes(part, used)?;
             }
             Ok(bytes)
         };
         let mut bytes = count(&mut work.shares)?;
-        let mut overhead = overhead_bytes(commit);
-        let mut load = bytes + commit.bytes();
+        let mut overhead = overhead_bytes(commits);
+        let mut load = bytes + total_bytes(commits);
         for (_, part) in others {
             overhead += overhead_bytes(part);
-            load += part.bytes();
+            load += total_bytes(part);
         }
         load += overhead;
         if load > SMALL_COMMIT_BYTES_MAX
@@ -76,7 +76,7 @@ impl CommitWork<'_> {
         if bytes == 0 && !self.shares.has_closed() {
             return Ok((overhead, work));
         }
-        let share = self.shares.of(commit.class);
+        let share = self.shares.of(commits[0].class);
         let mut closings = share.closings();
         work.permit = share.acquire(bytes).await;
         // Each repetition needs another deployment of the class.
@@ -90,14 +90,14 @@ impl CommitWork<'_> {
         Ok((bytes + overhead, work))
     }
 
-    /// The work for a commit and its linked ones. Adds the shares of their classes with indexes to `used`.
+    /// The work for the commits of a part. Adds the shares of their classes with indexes to `used`.
     fn bytes(
         &self,
-        commit: &CommitRecord,
+        commits: &[CommitRecord],
         used: &mut Vec<Arc<WorkShare>>,
     ) -> Result<usize, OdgmError> {
-        let mut bytes = unless_small(self.old_value_bytes(commit)?);
-        for commit in commit.with_linked() {
+        let mut bytes = unless_small(self.old_value_bytes(commits)?);
+        for commit in commits {
             if let Some(settle) = &commit.settle {
                 bytes += unless_small(self.state.settled_bytes(settle)?);
             }
@@ -137,7 +137,7 @@ impl CommitWork<'_> {
         Ok(work.bytes)
     }
 
-    /// Size of the timers that a commit may cancel, replace or send, without its linked commits. With `scans`, deleted timers count
+    /// Size of the timers that a commit may cancel, replace or send. With `scans`, deleted timers count
     /// too.
     fn timer_bytes(&self, commit: &CommitRecord, scans: bool) -> Result<u64, OdgmError> {
         if !commit.ends_all_timers() && commit.timer_names().next().is_none() {
@@ -179,15 +179,15 @@ impl CommitWork<'_> {
         Ok(unless_small(bytes as usize) as u64)
     }
 
-    /// By how much the old values of a commit and its linked ones exceed the new ones, which count with the commit. Replicas read
+    /// By how much the old values of the commits of a part exceed the new ones, which count with the commit. Replicas read
     /// them for the events. The leader stops after [`LOOKED_UP_BYTES_MAX`], which fills an entry and a share.
     /// An absent or small value counts with the large blocks that its lookup reads.
     ///
     /// A value that is not applied yet is missing here. It has just counted with its own commit.
-    fn old_value_bytes(&self, commit: &CommitRecord) -> Result<usize, OdgmError> {
+    fn old_value_bytes(&self, commits: &[CommitRecord]) -> Result<usize, OdgmError> {
         let mut bytes = 0;
         let mut blocks = BlockMeter::new(|| self.state.db().decompressed_bytes());
-        for commit in commit.with_linked() {
+        for commit in commits {
             let is_compared = matches!(commit.change(), Change::Merge | Change::Replace);
             if !is_compared || commit.base == Tag::default() {
                 continue;
@@ -239,15 +239,21 @@ impl CommitWork<'_> {
     }
 }
 
-/// What the items and messages of a commit and its linked ones count besides their size.
-fn overhead_bytes(commit: &CommitRecord) -> usize {
+/// What the items and messages of the commits of a part count besides their size.
+fn overhead_bytes(commits: &[CommitRecord]) -> usize {
     let of_items = |commit: &CommitRecord| {
-        let items = commit.writes.len() + commit.emitted.len() + commit.linked.len();
+        let items = commit.writes.len() + commit.emitted.len();
         // The log has the id of the object once, but the database has it in the key of each field.
-        items * ITEM_OVERHEAD_BYTES + commit.writes.len() * commit.object.len()
+        items * ITEM_OVERHEAD_BYTES
+            + commit.writes.len() * commit.object.len()
+            + commit.sends.len() * MESSAGE_OVERHEAD_BYTES
     };
-    commit.with_linked().map(of_items).sum::<usize>()
-        + commit.sent_messages().count() * MESSAGE_OVERHEAD_BYTES
+    commits.iter().map(of_items).sum::<usize>() + (commits.len() - 1) * ITEM_OVERHEAD_BYTES
+}
+
+/// The size of commits in the log.
+pub(super) fn total_bytes(commits: &[CommitRecord]) -> usize {
+    commits.iter().map(CommitRecord::bytes).sum()
 }
 
 /// A small read costs no more than the others of a commit. It counts as 0, so that its commit needs no share.

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::slice::from_ref;
+
 use oprc_types::catalog::ClassSettings;
 use oprc_types::limits::OBJECT_ID_BYTES_MAX;
 use oprc_types::wire::FieldWrite;
@@ -23,7 +25,7 @@ fn sized(class: u64, bytes: usize) -> CommitRecord {
     };
     // The lengths in the encoding grow with the value.
     let mut value_bytes = bytes;
-    while commit.bytes() + overhead_bytes(&commit) != bytes {
+    while commit.bytes() + overhead_bytes(from_ref(&commit)) != bytes {
         commit.writes[0].value = Some(vec![0; value_bytes].into());
         value_bytes -= 1;
     }
@@ -55,12 +57,9 @@ fn commit_counts_with_the_timers_that_it_removes() {
         state: &group,
         shares: &WorkShares::default(),
     };
-    let counted_timers = |linked: CommitRecord| {
-        let commit = CommitRecord {
-            linked: vec![linked],
-            ..CommitRecord::default()
-        };
-        work.bytes(&commit, &mut Vec::new()).unwrap() as u64 / HALF
+    let counted_timers = |second: CommitRecord| {
+        let commits = [CommitRecord::default(), second];
+        work.bytes(&commits, &mut Vec::new()).unwrap() as u64 / HALF
     };
     let changing = |change| commit("o", Tag::default(), change, &[]);
     let cancelling = |names: &[&str]| CommitRecord {
@@ -90,7 +89,7 @@ fn commit_counts_with_the_timers_that_it_removes() {
 fn work_bytes(state: &Arc<GroupState>, commit: &CommitRecord) -> usize {
     let shares = &WorkShares::default();
     CommitWork { state, shares }
-        .bytes(commit, &mut Vec::new())
+        .bytes(from_ref(commit), &mut Vec::new())
         .unwrap()
 }
 
@@ -200,7 +199,7 @@ fn classes_of_a_team_have_one_share_of_the_queue() {
     };
     let admit = |commit: &CommitRecord, team: Option<&str>| {
         let team = team.and_then(|team| ClassSettings::of_team(team).team());
-        work.admit(commit, &[], team)
+        work.admit(from_ref(commit), &[], team)
             .now_or_never()
             .map(Result::unwrap)
     };
@@ -221,13 +220,13 @@ fn classes_of_a_team_have_one_share_of_the_queue() {
         writes: vec![FieldWrite::default(); SMALL_COMMIT_BYTES_MAX / ITEM_OVERHEAD_BYTES],
         ..CommitRecord::default()
     };
-    let linking = CommitRecord {
-        linked: vec![with_keys],
-        ..CommitRecord::default()
-    };
-    assert!(admit(&linking, red).is_none(), "each key has a cost");
-    let small = sized(3, SMALL_COMMIT_BYTES_MAX);
+    let small = [sized(3, SMALL_COMMIT_BYTES_MAX)];
     let team = ClassSettings::of_team("Red*").team();
+    let both = [CommitRecord::default(), with_keys];
+    assert!(
+        work.admit(&both, &[], team).now_or_never().is_none(),
+        "each key has a cost"
+    );
     let with_part = work.admit(&small, &[(work, &small)], team).now_or_never();
     assert!(with_part.is_none(), "parts in other partitions count too");
     drop((first, second));
@@ -250,8 +249,8 @@ fn tiny_fields_count_with_the_id_of_their_object_in_entry_and_share() {
         writes: vec![FieldWrite::default(); count],
         ..commit(&id, Tag::default(), Change::Merge, &[])
     };
-    let patch = with_fields(380);
-    let part = with_fields(20);
+    let patch = [with_fields(380)];
+    let part = [with_fields(20)];
     let without_team = work.admit(&patch, &[(work, &part)], None).now_or_never();
     assert_eq!(without_team.unwrap().unwrap().0, 400 * FIELD_BYTES);
 

@@ -3,9 +3,9 @@
 use oprc_types::access::Team;
 
 use crate::catalog::ClassTeams;
+use crate::state_machine::holds::{HoldChange, share_number};
 use crate::storage::records::{
-    CommitBatch, CommitPosition, CommitRecord, CrossPartitionCommit, PartitionCommits,
-    SharedCommits,
+    CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, PartitionCommits, SharedCommits,
 };
 
 /// The commits of the next entry.
@@ -25,18 +25,19 @@ impl<'t> EntryBuilder<'t> {
         }
     }
 
-    /// Adds a commit, and those to other partitions that take effect together with it. Returns where the first one is.
+    /// Adds commits that take effect together: `commits` to `partition`, and `others` to other partitions. No part may be empty.
+    /// Returns where `commits` are.
     pub(super) fn add(
         &mut self,
         partition: u64,
-        commit: CommitRecord,
-        others: Vec<(u64, CommitRecord)>,
-    ) -> CommitPosition {
-        let first = self.add_part(partition, commit);
-        if !others.is_empty() {
+        commits: Vec<CommitRecord>,
+        others: Vec<(u64, Vec<CommitRecord>)>,
+    ) -> CommitPart {
+        let first = self.add_part(partition, commits);
+        if first.count > 1 || !others.is_empty() {
             let others = others
                 .into_iter()
-                .map(|(partition, commit)| self.add_part(partition, commit));
+                .map(|(partition, commits)| self.add_part(partition, commits));
             let parts = [first].into_iter().chain(others).collect();
             self.commits
                 .cross_partition
@@ -45,8 +46,10 @@ impl<'t> EntryBuilder<'t> {
         first
     }
 
-    fn add_part(&mut self, partition: u64, mut commit: CommitRecord) -> CommitPosition {
-        commit.set_teams(&|class| self.teams.of(class).map_or(0, Team::number));
+    fn add_part(&mut self, partition: u64, mut added: Vec<CommitRecord>) -> CommitPart {
+        set_teams(&mut added, |class| {
+            self.teams.of(class).map_or(0, Team::number)
+        });
         let partitions = &mut self.commits.partitions;
         let known = partitions
             .iter()
@@ -60,16 +63,17 @@ impl<'t> EntryBuilder<'t> {
             partitions.len() - 1
         });
         let commits = &mut partitions[index].batch.commits;
-        let position = CommitPosition {
+        let position = CommitPart {
             batch: index as u32,
-            commit: commits.len() as u32,
+            first: commits.len() as u32,
+            count: added.len() as u32,
         };
-        commits.push(commit);
+        commits.append(&mut added);
         position
     }
 
-    /// The indexes of these commits among the replies of the entry, which has one for each commit, batch after batch.
-    pub(super) fn reply_indexes(&self, positions: &[CommitPosition]) -> Vec<usize> {
+    /// The indexes of the first commits of these parts among the replies of the entry, which has one for each commit, batch after batch.
+    pub(super) fn reply_indexes(&self, positions: &[CommitPart]) -> Vec<usize> {
         let mut firsts = Vec::with_capacity(self.commits.partitions.len());
         let mut replies = 0;
         for partition in &self.commits.partitions {
@@ -77,7 +81,7 @@ impl<'t> EntryBuilder<'t> {
             replies += partition.batch.commits.len();
         }
         let index =
-            |position: &CommitPosition| firsts[position.batch as usize] + position.commit as usize;
+            |position: &CommitPart| firsts[position.batch as usize] + position.first as usize;
         positions.iter().map(index).collect()
     }
 
@@ -86,9 +90,41 @@ impl<'t> EntryBuilder<'t> {
     }
 }
 
+/// Sets the teams of the commits of one part, if they use a share. `team_of` maps the number of a class to that of its team, or to 0.
+fn set_teams(commits: &mut [CommitRecord], team_of: impl Fn(u64) -> u64) {
+    let first_class = commits[0].class;
+    for (nth, commit) in commits.iter_mut().enumerate() {
+        if nth > 0 && commit.class == 0 {
+            // The decision of a transaction has no class. Otherwise those of all teams would use one share.
+            commit.team = share_number(first_class, team_of(first_class));
+        } else if commit.outcome.is_some() || matches!(commit.hold, Some(HoldChange::Begin(_))) {
+            commit.team = team_of(commit.class);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state_machine::holds::BeginHold;
+
+    #[test]
+    fn decision_uses_the_share_of_its_atomic_method() {
+        let decision = CommitRecord {
+            hold: Some(HoldChange::Begin(BeginHold::default())),
+            ..CommitRecord::default()
+        };
+        // Only class 1 has a team.
+        for (class, share) in [(1, 77), (2, 2)] {
+            let method = CommitRecord {
+                class,
+                ..CommitRecord::default()
+            };
+            let mut commits = [method, decision.clone()];
+            set_teams(&mut commits, |class| if class == 1 { 77 } else { 0 });
+            assert_eq!(share_number(commits[1].class, commits[1].team), share);
+        }
+    }
 
     #[test]
     fn commits_keep_their_order_and_callers_find_their_replies() {
@@ -99,10 +135,14 @@ mod tests {
         let teams = ClassTeams::default();
         let mut builder = EntryBuilder::new(0, &teams);
         let positions = [
-            builder.add(7, named("a"), Vec::new()),
-            builder.add(3, named("b"), vec![(7, named("b7")), (5, named("b5"))]),
-            builder.add(7, named("c"), Vec::new()),
-            builder.add(5, named("d"), vec![(3, named("d3"))]),
+            builder.add(7, vec![named("a")], Vec::new()),
+            builder.add(
+                3,
+                vec![named("b")],
+                vec![(7, vec![named("b7")]), (5, vec![named("b5")])],
+            ),
+            builder.add(7, vec![named("c"), named("c7")], Vec::new()),
+            builder.add(5, vec![named("d")], vec![(3, vec![named("d3")])]),
         ];
         let indexes = builder.reply_indexes(&positions);
         let SharedCommits {
@@ -111,23 +151,23 @@ mod tests {
         } = builder.finish();
         let commits = partitions.iter().flat_map(|one| &one.batch.commits);
         let objects: Vec<_> = commits.map(|commit| commit.object.as_str()).collect();
-        assert_eq!(objects, ["a", "b7", "c", "b", "d3", "b5", "d"]);
-        assert_eq!(indexes, [0, 3, 2, 6]);
-        let part = |at: &CommitPosition| {
+        assert_eq!(objects, ["a", "b7", "c", "c7", "b", "d3", "b5", "d"]);
+        assert_eq!(indexes, [0, 4, 2, 7]);
+        let part = |at: &CommitPart| {
             let PartitionCommits { partition, batch } = &partitions[at.batch as usize];
-            (
-                *partition,
-                batch.commits[at.commit as usize].object.as_str(),
-            )
+            batch.commits[at.commits()]
+                .iter()
+                .map(|commit| (*partition, commit.object.as_str()))
         };
         let parts: Vec<Vec<_>> = cross_partition
             .iter()
-            .map(|commit| commit.parts.iter().map(part).collect())
+            .map(|commit| commit.parts.iter().flat_map(part).collect())
             .collect();
         assert_eq!(
             parts,
             [
                 vec![(3, "b"), (7, "b7"), (5, "b5")],
+                vec![(7, "c"), (7, "c7")],
                 vec![(5, "d"), (3, "d3")]
             ]
         );

@@ -35,12 +35,12 @@ struct HoldEnd<'c> {
 }
 
 impl<'c> HoldEnds<'c> {
-    /// Adds a commit to a partition and its linked ones, if one of them ends a hold. Then none of them can be rejected.
-    pub(super) fn add(&mut self, partition: &'c Partition, commit: &'c CommitRecord) {
-        if !ends_hold(commit) {
+    /// Adds the commits to a partition, if one of them ends a hold. Then none of them can be rejected.
+    pub(super) fn add(&mut self, partition: &'c Partition, commits: &'c [CommitRecord]) {
+        if !ends_hold(commits) {
             return;
         }
-        for commit in commit.with_linked() {
+        for commit in commits {
             if let Some(team) = partition.sender_of(commit.class) {
                 self.ends.push(HoldEnd {
                     partition,

@@ -15,7 +15,6 @@ use super::write_rates::WriteRates;
 use crate::catalog::SharedCatalog;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::CommitRecord;
 
 /// A running log.
 pub(crate) struct LocalLog {
@@ -107,7 +106,7 @@ impl LocalLog {
             let (end, ended) = oneshot::channel();
             let marker = QueuedCommit {
                 partition: 0,
-                commit: CommitRecord::default(),
+                commits: Vec::new(),
                 others: Vec::new(),
                 bytes: 0,
                 positions: 0,

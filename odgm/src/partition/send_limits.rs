@@ -98,7 +98,7 @@ impl Window {
     }
 }
 
-/// What the classes of one team send in a commit and its linked ones.
+/// What the classes of one team send in the commits of one part.
 #[derive(Default)]
 struct Demand {
     /// Bytes for each other partition.
@@ -114,20 +114,25 @@ struct Demand {
 
 impl Demand {
     /// The demand of each team whose classes send a message or begin a hold.
-    fn by_team(commit: &CommitRecord, teams: &ClassTeams, own_group: u64) -> BTreeMap<Team, Self> {
+    fn by_team(
+        commits: &[CommitRecord],
+        teams: &ClassTeams,
+        own_group: u64,
+    ) -> BTreeMap<Team, Self> {
         // A turn that replaces its message by another one is never throttled, so that chains of messages drain. The messages of
         // all teams count here, or two teams could double theirs in each turn.
-        let backlog_max = match commit.settle {
-            Some(_) => commit
-                .sent_messages()
+        let backlog_max = match commits[0].settle {
+            Some(_) => commits
+                .iter()
+                .flat_map(|commit| &commit.sends)
                 .filter(|sent| is_call(sent))
                 .nth(1)
                 .map(|_| MESSAGE_BACKLOG_MAX),
             None => Some(CALL_BACKLOG_MAX),
         };
-        let ends_hold = ends_hold(commit);
+        let ends_hold = ends_hold(commits);
         let mut demands = BTreeMap::<Team, Self>::new();
-        for part in commit.with_linked().filter(|part| is_limited(part)) {
+        for part in commits.iter().filter(|part| is_limited(part)) {
             let Some(team) = teams.sender_of(part.class) else {
                 continue;
             };
@@ -157,14 +162,14 @@ fn is_call(sent: &OutgoingMessage) -> bool {
     !sent.message.is_expiry() && sent.message.expired_field().is_none()
 }
 
-/// Whether a commit or one of its linked ones ends a hold.
-pub(super) fn ends_hold(commit: &CommitRecord) -> bool {
-    commit
-        .with_linked()
+/// Whether one of the commits ends a hold.
+pub(super) fn ends_hold(commits: &[CommitRecord]) -> bool {
+    commits
+        .iter()
         .any(|part| matches!(part.hold, Some(HoldChange::End(_))))
 }
 
-/// The partitions whose windows a commit uses, without its linked ones.
+/// The partitions whose windows a commit uses.
 pub(super) fn receivers(commit: &CommitRecord, own_group: u64) -> BTreeSet<u64> {
     commit
         .sends
@@ -174,7 +179,7 @@ pub(super) fn receivers(commit: &CommitRecord, own_group: u64) -> BTreeSet<u64> 
         .collect()
 }
 
-/// Whether the limits apply to a commit without its linked ones.
+/// Whether the limits apply to a commit.
 fn is_limited(commit: &CommitRecord) -> bool {
     matches!(commit.hold, Some(HoldChange::Begin(_))) || !commit.sends.is_empty()
 }
@@ -183,7 +188,7 @@ fn is_limited(commit: &CommitRecord) -> bool {
 pub(super) struct SendingPart<'a> {
     pub(super) limits: &'a SendLimits,
     pub(super) state: &'a Arc<GroupState>,
-    pub(super) commit: &'a CommitRecord,
+    pub(super) commits: &'a [CommitRecord],
 }
 
 /// What the teams send in one part of a commit.
@@ -196,9 +201,12 @@ struct PartDemands<'a, O> {
 
 impl SendLimits {
     /// Whether [`Self::admit`] is needed for a commit. `team_of` returns the team of a class.
-    pub(super) fn apply_to(commit: &CommitRecord, team_of: impl Fn(u64) -> Option<Team>) -> bool {
-        commit
-            .with_linked()
+    pub(super) fn apply_to(
+        commits: &[CommitRecord],
+        team_of: impl Fn(u64) -> Option<Team>,
+    ) -> bool {
+        commits
+            .iter()
             .any(|part| is_limited(part) && team_of(part.class).is_some())
     }
 
@@ -223,7 +231,7 @@ impl SendLimits {
         Ok(window.bytes < END_WINDOW_BYTES)
     }
 
-    /// Counts the messages of a commit and its linked ones, each for the team and in the partition of its sender. Each part
+    /// Counts the messages of a commit, each for the team and in the partition of its sender. Each part
     /// must be in another partition.
     ///
     /// # Errors
@@ -238,10 +246,10 @@ impl SendLimits {
         for SendingPart {
             limits,
             state,
-            commit,
+            commits,
         } in parts
         {
-            let by_team = Demand::by_team(commit, teams, state.space().group);
+            let by_team = Demand::by_team(commits, teams, state.space().group);
             for team in by_team.keys() {
                 limits.count_backlog_if_due(state, teams, *team).await?;
             }

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
+use std::slice::from_ref;
+
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{Class, ClassSettings};
 
@@ -27,8 +29,8 @@ fn teams() -> ClassTeams {
     ClassTeams::new(classes.iter().chain([&without_team]))
 }
 
-fn applies_to(commit: &CommitRecord) -> bool {
-    SendLimits::apply_to(commit, |class| teams().of(class))
+fn applies_to(commits: &[CommitRecord]) -> bool {
+    SendLimits::apply_to(commits, |class| teams().of(class))
 }
 
 fn message(from_class: &str, class: &str, to_group: u64) -> OutgoingMessage {
@@ -77,6 +79,10 @@ fn admits(sends: &mut TeamSends, commit: &CommitRecord, trimmed: u64) -> bool {
 }
 
 fn admits_at(sends: &mut TeamSends, commit: &CommitRecord, trimmed: u64, now: Instant) -> bool {
+    admits_all(sends, from_ref(commit), trimmed, now)
+}
+
+fn admits_all(sends: &mut TeamSends, commits: &[CommitRecord], trimmed: u64, now: Instant) -> bool {
     let outbox = |_| {
         Ok(OutboxRecord {
             last: 10,
@@ -90,7 +96,7 @@ fn admits_at(sends: &mut TeamSends, commit: &CommitRecord, trimmed: u64, now: In
     limits.0.lock().insert(red, std::mem::take(sends));
     let part = PartDemands {
         limits: &limits,
-        by_team: Demand::by_team(commit, &teams, OWN_GROUP),
+        by_team: Demand::by_team(commits, &teams, OWN_GROUP),
         outbox,
     };
     let admitted = SendLimits::admit_demands(vec![part], now);
@@ -161,7 +167,7 @@ fn held_turn_that_exceeds_a_limit_ends_but_the_next_one_waits() {
         hold: Some(HoldChange::End(1)),
         ..call(WINDOW_BYTES / MESSAGE_BYTES_MIN, 2)
     };
-    assert!(applies_to(&begin) && !applies_to(&call(0, 2)));
+    assert!(applies_to(from_ref(&begin)) && !applies_to(&[call(0, 2)]));
     // The backlog needs time, and the window a delivery.
     let later = now + Duration::from_mins(1);
     for (mut sends, trimmed, at) in [(full_backlog(), 10, later), (TeamSends::default(), 0, now)] {
@@ -241,33 +247,22 @@ fn held_senders_stop_the_holds_of_calls_before_those_of_messages() {
 }
 
 #[test]
-fn linked_commits_count_for_the_teams_of_their_own_classes() {
+fn commits_of_a_part_count_for_the_teams_of_their_own_classes() {
     let messages = WINDOW_BYTES / MESSAGE_BYTES_MIN;
     let sending = |class, messages| CommitRecord {
         class,
         ..call(messages, 2)
     };
-    let joint = |first, linked| CommitRecord {
-        linked: vec![linked],
-        ..first
-    };
     let sends = &mut TeamSends::default();
+    let mut admits = |commits: &[CommitRecord]| admits_all(sends, commits, 0, Instant::now());
     for other in [NO_TEAM, BLUE] {
-        assert!(admits(
-            sends,
-            &joint(sending(RED, 0), sending(other, messages)),
-            0
-        ));
-        let of_red = joint(sending(other, 0), sending(RED, messages));
-        assert!(applies_to(&of_red) && admits(sends, &of_red, 0));
+        assert!(admits(&[sending(RED, 0), sending(other, messages)]));
+        let of_red = [sending(other, 0), sending(RED, messages)];
+        assert!(applies_to(&of_red) && admits(&of_red));
     }
-    assert!(!admits(
-        sends,
-        &joint(sending(NO_TEAM, 0), sending(RED, 1)),
-        0
-    ));
-    assert!(admits(sends, &joint(sending(RED, 0), sending(BLUE, 1)), 0));
-    assert!(!applies_to(&joint(sending(RED, 0), sending(NO_TEAM, 1))));
+    assert!(!admits(&[sending(NO_TEAM, 0), sending(RED, 1)]));
+    assert!(admits(&[sending(RED, 0), sending(BLUE, 1)]));
+    assert!(!applies_to(&[sending(RED, 0), sending(NO_TEAM, 1)]));
 }
 
 #[test]
@@ -276,9 +271,9 @@ fn commit_that_one_team_must_not_send_counts_for_no_team_in_any_partition() {
     let teams = teams();
     let commit = CommitRecord {
         class: BLUE,
-        linked: vec![call(1, OWN_GROUP)],
         ..message_turn(1)
     };
+    let commits = [commit, call(1, OWN_GROUP)];
     for class in [RED, BLUE] {
         let throttled = TeamSends {
             backlog: MESSAGE_BACKLOG_MAX,
@@ -290,7 +285,7 @@ fn commit_that_one_team_must_not_send_counts_for_no_team_in_any_partition() {
         let unused = SendLimits::default();
         let parts = [&unused, &limits].map(|limits| PartDemands {
             limits,
-            by_team: Demand::by_team(&commit, &teams, OWN_GROUP),
+            by_team: Demand::by_team(&commits, &teams, OWN_GROUP),
             outbox: |_: u64| Ok(OutboxRecord::default()),
         });
         assert!(SendLimits::admit_demands(parts.into(), now).is_err());
@@ -350,7 +345,7 @@ async fn backlog_has_the_messages_among_all_classes_of_the_team() {
         let part = SendingPart {
             limits: &limits,
             state: &state,
-            commit: &commit,
+            commits: from_ref(&commit),
         };
         SendLimits::admit(vec![part], &teams).await.unwrap();
     }

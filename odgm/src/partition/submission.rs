@@ -7,7 +7,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use tokio::sync::oneshot;
 
 use super::batch_proposer::QueuedCommit;
-use super::commit_work::CommitWork;
+use super::commit_work::{CommitWork, total_bytes};
 use super::handle::Partition;
 use super::hold_ends::HoldEnds;
 use super::pending_entries::{CommitCaller, CommitResult};
@@ -21,33 +21,33 @@ use crate::state_machine::ObjectWrite;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
 
-/// A commit for [`Partition::submit_linked`].
-pub struct LinkedCommit {
+/// A commit that takes effect together with another one; see [`Partition::submit_together`].
+pub struct OtherCommit {
     /// The partition of its object.
     pub partition: Arc<Partition>,
-    /// It has no outcome, and no linked commits of its own.
+    /// It has no outcome.
     pub commit: Commit,
 }
 
 /// What a cross-partition commit changes in one of the other partitions.
 struct OtherPart {
     partition: Arc<Partition>,
-    commit: CommitRecord,
+    commits: Vec<CommitRecord>,
 }
 
 /// Returns the positions that a commit and its other parts take in an entry.
 ///
 /// # Errors
 /// `write-limit` if no entry has room for them. The commit would block all later ones of its log.
-fn checked_positions(commit: &CommitRecord, others: &[OtherPart]) -> Result<usize, Problem> {
-    let of_others: usize = others.iter().map(|other| other.commit.positions()).sum();
-    let positions = commit.positions() + of_others;
+fn checked_positions(commits: &[CommitRecord], others: &[OtherPart]) -> Result<usize, Problem> {
+    let of_others: usize = others.iter().map(|other| other.commits.len()).sum();
+    let positions = commits.len() + of_others;
     if positions <= ENTRY_COMMITS_MAX {
         return Ok(positions);
     }
     let detail = format!(
         "the commit of object {:?} changes {positions} objects; {ENTRY_COMMITS_MAX} are allowed",
-        commit.object
+        commits[0].object
     );
     Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
 }
@@ -115,7 +115,7 @@ impl Partition {
 
     pub(super) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
         let pending = self
-            .submit_record(commit, Vec::new(), Space::Needed)
+            .submit_parts(vec![commit], Vec::new(), Space::Needed)
             .await?;
         pending.reply().await
     }
@@ -126,17 +126,21 @@ impl Partition {
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
     pub fn submit(&self, commit: Commit) -> impl Future<Output = Result<PendingCommit, Problem>> {
-        self.submit_record(commit.into(), Vec::new(), Space::Needed)
+        self.submit_together(commit, Vec::new())
     }
 
-    /// Like [`Self::submit`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
+    /// Like [`Self::submit_together`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
     /// transaction is decided, and its changes were checked and stored when they were prepared.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
-    pub async fn submit_prepared(&self, commit: Commit) -> Result<PendingCommit, Problem> {
-        self.submit_record(commit.into(), Vec::new(), Space::Granted)
-            .await
+    pub async fn submit_prepared(
+        &self,
+        commit: Commit,
+        others: Vec<OtherCommit>,
+    ) -> Result<PendingCommit, Problem> {
+        let (commits, others) = self.parts(commit, others);
+        self.submit_parts(commits, others, Space::Granted).await
     }
 
     /// Whether commits to this partition and to `other` can take effect together: they share a log.
@@ -149,28 +153,37 @@ impl Partition {
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commits have no effect then.
-    pub fn submit_linked(
+    pub fn submit_together(
         &self,
         commit: Commit,
-        linked: Vec<LinkedCommit>,
+        others: Vec<OtherCommit>,
     ) -> impl Future<Output = Result<PendingCommit, Problem>> {
-        let mut first = CommitRecord::from(commit);
+        let (commits, others) = self.parts(commit, others);
+        self.submit_parts(commits, others, Space::Needed)
+    }
+
+    /// Arranges commits by partition: those to this one, beginning with `first`, and the other parts. No part is empty.
+    fn parts(&self, first: Commit, rest: Vec<OtherCommit>) -> (Vec<CommitRecord>, Vec<OtherPart>) {
+        let mut own = vec![CommitRecord::from(first)];
         let mut others: Vec<OtherPart> = Vec::new();
-        for LinkedCommit { partition, commit } in linked {
+        for OtherCommit { partition, commit } in rest {
             let commit = CommitRecord::from(commit);
             let number = partition.group();
             if number == self.group() {
-                first.linked.push(commit);
+                own.push(commit);
             } else if let Some(part) = others
                 .iter_mut()
                 .find(|part| part.partition.group() == number)
             {
-                part.commit.linked.push(commit);
+                part.commits.push(commit);
             } else {
-                others.push(OtherPart { partition, commit });
+                others.push(OtherPart {
+                    partition,
+                    commits: vec![commit],
+                });
             }
         }
-        self.submit_record(first, others, Space::Needed)
+        (own, others)
     }
 
     /// Counts an entry of background work for the write rate of the class's team.
@@ -186,9 +199,10 @@ impl Partition {
             .admit_background(self.raft(), team, bytes)
     }
 
-    async fn submit_record(
+    /// Checks the parts of a commit, and queues them. The first of `commits` decides which class and team they count for.
+    async fn submit_parts(
         &self,
-        mut commit: CommitRecord,
+        mut commits: Vec<CommitRecord>,
         mut others: Vec<OtherPart>,
         space: Space,
     ) -> Result<PendingCommit, Problem> {
@@ -196,37 +210,38 @@ impl Partition {
         if self.log.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        self.check_part(&mut commit, space)?;
-        let mut other_bytes = 0;
+        self.check_part(&mut commits, space)?;
+        let mut other_bytes = total_bytes(&commits[1..]);
         for other in &mut others {
             // The term fence would compare the terms of two logs.
             if !Arc::ptr_eq(&self.log, &other.partition.log) {
-                let problem = Problem::new(Code::Internal, "linked commits need one log");
+                let problem = Problem::new(Code::Internal, "the parts of a commit need one log");
                 return Err(problem.with_execution(Execution::NotRun));
             }
-            other.partition.check_part(&mut other.commit, space)?;
-            other_bytes += other.commit.bytes();
+            other.partition.check_part(&mut other.commits, space)?;
+            other_bytes += total_bytes(&other.commits);
         }
-        let bytes = Self::checked_bytes(&commit, other_bytes)?;
-        let positions = checked_positions(&commit, &others)?;
-        let team = self.team_of_commit(&commit);
+        let first = &commits[0];
+        let bytes = Self::checked_bytes(first, other_bytes)?;
+        let positions = checked_positions(&commits, &others)?;
+        let team = self.team_of_commit(first);
         if space == Space::Needed
             && let Some(team) = team
         {
-            let bytes = bytes + self.work().rewritten_bytes(&commit);
+            let bytes = bytes + self.work().rewritten_bytes(first);
             let rates = &self.log.write_rates;
             rates
-                .admit(self.raft(), team, bytes, WriteKind::of(&commit))
+                .admit(self.raft(), team, bytes, WriteKind::of(first))
                 .await?;
         }
-        let (work_bytes, work) = self.admit_work(&commit, &others, team).await?;
+        let (work_bytes, work) = self.admit_work(&commits, &others, team).await?;
         // Without this, each commit that waits for the share would need its own round of the proposer to fail.
         let has_share = work.permit.is_some() || work.team_permit.is_some();
         if has_share && self.log.group.has_lost_quorum() {
             return Err(no_quorum());
         }
         // After the share, which limits how many admitted messages are not stored yet.
-        self.admit_messages(&commit, &others).await?;
+        self.admit_messages(&commits, &others).await?;
         // Not `send`, whose future would store the large commit several times.
         let Ok(place) = self.log.commits.reserve().await else {
             return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
@@ -239,10 +254,10 @@ impl Partition {
         };
         let others = others
             .into_iter()
-            .map(|other| (other.partition.group(), other.commit));
+            .map(|other| (other.partition.group(), other.commits));
         place.send(QueuedCommit {
             partition: self.group(),
-            commit,
+            commits,
             others: others.collect(),
             bytes: bytes + work_bytes,
             positions,
@@ -256,10 +271,10 @@ impl Partition {
         })
     }
 
-    /// Checks the space for a commit to this partition.
-    fn check_part(&self, commit: &mut CommitRecord, space: Space) -> Result<(), Problem> {
+    /// Checks the space for commits to this partition.
+    fn check_part(&self, commits: &mut [CommitRecord], space: Space) -> Result<(), Problem> {
         match space {
-            Space::Needed => self.fit_into_space(commit),
+            Space::Needed => self.fit_into_space(commits),
             Space::Granted => Ok(()),
         }
     }
@@ -268,19 +283,19 @@ impl Partition {
     /// [`CommitWork::admit`].
     async fn admit_work(
         &self,
-        commit: &CommitRecord,
+        commits: &[CommitRecord],
         others: &[OtherPart],
         team: Option<Team>,
     ) -> Result<(usize, QueuedWork), Problem> {
         let mut ends = HoldEnds::default();
-        ends.add(self, commit);
+        ends.add(self, commits);
         let mut parts = Vec::with_capacity(others.len());
         for other in others {
-            ends.add(&other.partition, &other.commit);
-            parts.push((other.partition.work(), &other.commit));
+            ends.add(&other.partition, &other.commits);
+            parts.push((other.partition.work(), &other.commits[..]));
         }
         loop {
-            let admitted = self.work().admit(commit, &parts, team).await?;
+            let admitted = self.work().admit(commits, &parts, team).await?;
             // After the share, which limits how many admitted messages are not in the outbox yet.
             if ends.admit().await? {
                 return Ok(admitted);
@@ -294,10 +309,10 @@ impl Partition {
     /// Counts the messages of all parts of a commit for the [`SendLimits`] of their partitions, or those of none.
     async fn admit_messages(
         &self,
-        commit: &CommitRecord,
+        commits: &[CommitRecord],
         others: &[OtherPart],
     ) -> Result<(), Problem> {
-        let parts = self.sending_parts(commit, others);
+        let parts = self.sending_parts(commits, others);
         if !parts.is_empty() {
             let teams = self.log.catalog.teams();
             // Boxed, because it would make the future of the usual case larger.
@@ -309,19 +324,19 @@ impl Partition {
     /// The parts of a commit that [`SendLimits`] apply to.
     fn sending_parts<'a>(
         &'a self,
-        commit: &'a CommitRecord,
+        commits: &'a [CommitRecord],
         others: &'a [OtherPart],
     ) -> Vec<SendingPart<'a>> {
         let others = others
             .iter()
-            .map(|other| (&*other.partition, &other.commit));
-        std::iter::once((self, commit))
+            .map(|other| (&*other.partition, &other.commits[..]));
+        std::iter::once((self, commits))
             .chain(others)
-            .filter(|(_, commit)| SendLimits::apply_to(commit, |class| self.sender_of(class)))
-            .map(|(partition, commit)| SendingPart {
+            .filter(|(_, commits)| SendLimits::apply_to(commits, |class| self.sender_of(class)))
+            .map(|(partition, commits)| SendingPart {
                 limits: &partition.send_limits,
                 state: partition.state(),
-                commit,
+                commits,
             })
             .collect()
     }

@@ -14,7 +14,7 @@ use super::types::{Command, RaftEntry, Reply};
 use crate::commit::{Change, CommitOutcome, CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::{
-    CommitBatch, CommitPosition, CommitRecord, CrossPartitionCommit, LogIdRecord, PartitionCommits,
+    CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, LogIdRecord, PartitionCommits,
     SharedCommits, SharedEntry, SharedOperation,
 };
 use crate::testing::{TestDataDir, commit};
@@ -53,7 +53,11 @@ fn entry(batches: [Vec<CommitRecord>; 3], together: &[&[(u32, u32)]]) -> SharedC
     let cross_partition = together.iter().map(|parts| CrossPartitionCommit {
         parts: parts
             .iter()
-            .map(|&(batch, commit)| CommitPosition { batch, commit })
+            .map(|&(batch, first)| CommitPart {
+                batch,
+                first,
+                count: 1,
+            })
             .collect(),
     });
     SharedCommits {
@@ -111,28 +115,24 @@ async fn all_parts_take_effect_or_none() {
             vec![outdated(1); 3]
         );
     }
-    let with_linked = |base| {
-        let linked = vec![commit("b", base, Change::Merge, &[("x", Some("linked"))])];
-        let last = CommitRecord {
-            linked,
-            ..set(1, "new")
-        };
-        entry(
-            [vec![set(1, "new")], vec![set(1, "new")], vec![last]],
-            &[ALL_FIRST],
-        )
+    let with_second = |base| {
+        let mut batches = [(); 3].map(|()| vec![set(1, "new")]);
+        batches[2].push(commit("b", base, Change::Merge, &[("x", Some("second"))]));
+        let mut entry = entry(batches, &[ALL_FIRST]);
+        entry.cross_partition[0].parts[2].count = 2;
+        entry
     };
-    apply(&mut log, 7, with_linked(tag(1))).unwrap();
+    apply(&mut log, 7, with_second(tag(1))).unwrap();
     assert_eq!(values(&dir), UNCHANGED);
     assert_eq!(events(&dir), events_before);
     assert_eq!(dir.store.state.counters.cross_partition.get(), 0);
 
     assert_eq!(
-        apply(&mut log, 8, with_linked(Tag::default())).unwrap(),
+        apply(&mut log, 8, with_second(Tag::default())).unwrap()[..3],
         vec![committed(2); 3]
     );
     assert_eq!(values(&dir), ["new"; 3]);
-    assert_eq!(value(&dir, 3, "b")[0].1, "linked");
+    assert_eq!(value(&dir, 3, "b")[0].1, "second");
     assert_eq!(
         events(&dir),
         [

@@ -52,7 +52,6 @@ async fn commit_to(partition: &Partition, object: &str) -> Result<CommitReply, P
             emitted: Vec::new(),
             messages: crate::state_machine::messaging::MessageEffects::default(),
             hold: None,
-            linked: Vec::new(),
         })
         .await
 }

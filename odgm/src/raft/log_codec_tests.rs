@@ -14,7 +14,7 @@ use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, v
 use super::types::{Command, Membership, RaftEntry};
 use crate::commit::Change;
 use crate::storage::records::{
-    BuildIndex, CatalogChange, CatalogCommand, CommitBatch, CommitPosition, CrossPartitionCommit,
+    BuildIndex, CatalogChange, CatalogCommand, CommitBatch, CommitPart, CrossPartitionCommit,
     IndexChange, IndexOperation, LogIdRecord, PartitionCommits, PartitionIndexes, SharedCommits,
     SharedEntry, SharedOperation, SplitLog, VerifyReplicas, VoteRecord,
 };
@@ -29,7 +29,11 @@ fn cross_partition_commit() -> Command {
         },
     };
     let parts = [1, 0]
-        .map(|batch| CommitPosition { batch, commit: 0 })
+        .map(|batch| CommitPart {
+            batch,
+            first: 0,
+            count: 1,
+        })
         .into();
     let commits = SharedCommits {
         partitions: [4, 6].map(commits).into(),

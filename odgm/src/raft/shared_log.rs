@@ -163,7 +163,8 @@ impl SharedLog {
             batches.push(begun.transpose()?);
         }
         for commit in &commits.cross_partition {
-            if apply_cross_partition(&mut batches, commit, &moved_reply(at))? {
+            let is_applied = apply_cross_partition(&mut batches, commit, &moved_reply(at))?;
+            if is_applied && commit.parts.len() > 1 {
                 self.log.db().counters.cross_partition.increment();
             }
         }

@@ -19,8 +19,7 @@
 //!
 //! The order is part of the log's meaning: all versions of this program must reach the same reply.
 //!
-//! A commit may have linked commits to other objects. They take effect together with it if all of them pass the
-//! fences; otherwise none does. [`super::cross_partition`] does the same for commits to several partitions.
+//! [`super::cross_partition`] applies commits to several objects together, if all of them pass the fences.
 
 use oprc_types::wire::Tag;
 
@@ -34,7 +33,7 @@ use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
-/// Checks the fences of a commit and its linked ones. `has_outcome_room` says whether its outcome can be stored.
+/// Checks the fences of a commit. `has_outcome_room` says whether its outcome can be stored.
 pub(super) fn check_commit(
     state: &(impl CommittedState + HeldTurns),
     messages: &MessageTransaction<'_>,
@@ -42,21 +41,12 @@ pub(super) fn check_commit(
     has_outcome_room: bool,
     term: u64,
 ) -> Result<Fences, OdgmError> {
-    let target = match check_fences(state, messages, commit, term)? {
+    Ok(match check_fences(state, messages, commit, term)? {
         Fences::Passed(_) if !has_outcome_room => {
-            return Ok(Fences::Stopped(CommitReply::Rejected(
-                Rejection::TooManyOutcomes,
-            )));
+            Fences::Stopped(CommitReply::Rejected(Rejection::TooManyOutcomes))
         }
-        Fences::Passed(target) => target,
-        stopped @ Fences::Stopped(_) => return Ok(stopped),
-    };
-    for linked in &commit.linked {
-        if let stopped @ Fences::Stopped(_) = check_fences(state, messages, linked, term)? {
-            return Ok(stopped);
-        }
-    }
-    Ok(Fences::Passed(target))
+        fences => fences,
+    })
 }
 
 /// Applies a commit that has passed the fences. Returns the object's head after it. `old_values_bytes` is the size of the old
@@ -177,7 +167,7 @@ fn change_of(commit: &CommitRecord) -> Result<Change, OdgmError> {
     })
 }
 
-/// What a linked commit applies to, after the commits before it.
+/// What a commit applies to now. Commits that take effect together with it may have changed that since its fences.
 pub(super) fn target(
     state: &impl CommittedState,
     commit: &CommitRecord,

@@ -387,10 +387,9 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
     let half = "v".repeat(OLD_VALUES_BYTES_MAX / 2);
     assert_eq!(half.len(), 16 * MIB, "part of the log's meaning");
     let mut model = Model::default();
-    let entry = |model: &Model, commits| {
+    let entry = |model: &Model, commits, groups: &[usize]| {
         let batch = CommitBatch { commits, now_ms: 0 };
-        let mut messages = MessageTransaction::new(&NoMessages, 1, 1, 0);
-        let (writes, replies) = apply_batch(model, &mut messages, &batch, 1, 1).unwrap();
+        let (writes, replies) = model.decide_groups(&batch, groups, 1, 1);
         let unlisted = writes.iter().filter_map(|write| match write {
             StateWrite::AppendEvent(stored) => Some(stored.event.unlisted),
             _ => None,
@@ -434,13 +433,8 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
             &[("large", None), ("new", Some("1"))],
         )
     };
-    let linked = |object| {
-        vec![CommitRecord {
-            linked: vec![change(object)],
-            ..change("a")
-        }]
-    };
-    assert_eq!(entry(&model, linked("c")), [0, 0]);
-    assert_eq!(entry(&model, linked("b")), [0, 1]);
-    assert_eq!(entry(&model, vec![change("a"), change("b")]), [0, 0]);
+    let with = |object| vec![change("a"), change(object)];
+    assert_eq!(entry(&model, with("c"), &[2]), [0, 0]);
+    assert_eq!(entry(&model, with("b"), &[2]), [0, 1]);
+    assert_eq!(entry(&model, with("b"), &[]), [0, 0]);
 }

@@ -92,19 +92,26 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
         Ok(())
     }
 
-    /// Checks the fences of the next commit, whose index is `nth`. [`Self::apply`] or [`Self::skip`] must follow.
+    /// Checks the fences of the commit with index `nth` against the state so far. Only commits that take effect together with it
+    /// may be applied before it.
     pub(super) fn check(
         &mut self,
         messages: &MessageTransaction<'_>,
         nth: usize,
     ) -> Result<Fences, OdgmError> {
-        let commit = self.next_commit(nth)?;
+        let commit = self.commit(nth)?;
         self.show_writes();
         let has_outcome_room = self.retention.has_room(commit)?;
         check_commit(&self.state, messages, commit, has_outcome_room, self.term)
     }
 
-    /// Applies the next commit and its linked ones. They have passed the fences.
+    /// What the next commit applies to.
+    pub(super) fn target(&mut self, nth: usize) -> Result<Target, OdgmError> {
+        self.show_writes();
+        target(&self.state, self.next_commit(nth)?)
+    }
+
+    /// Applies the next commit, which has passed the fences.
     pub(super) fn apply(
         &mut self,
         messages: &mut MessageTransaction<'_>,
@@ -126,32 +133,30 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
         let tag = after.map(|head| head.tag);
         self.writes
             .extend(self.retention.store(commit, tag, new_number)?);
-        for (linked, new_number) in commit.linked.iter().zip(new_number + 1..) {
-            self.show_writes();
-            let target = target(&self.state, linked)?;
-            apply_to(
-                &self.state,
-                messages,
-                linked,
-                target,
-                old_values_bytes,
-                new_number,
-                &mut self.writes,
-            )?;
-        }
-        self.end_commit(commit, CommitReply::Committed(tag));
+        self.end_commit(CommitReply::Committed(tag));
         Ok(())
     }
 
     /// Ends the next commit without an effect.
     pub(super) fn skip(&mut self, nth: usize, reply: CommitReply) -> Result<(), OdgmError> {
-        self.end_commit(self.next_commit(nth)?, reply);
+        self.next_commit(nth)?;
+        self.end_commit(reply);
         Ok(())
     }
 
-    fn end_commit(&mut self, commit: &CommitRecord, reply: CommitReply) {
-        self.new_number += commit.positions() as u64;
+    fn end_commit(&mut self, reply: CommitReply) {
+        self.new_number += 1;
         self.replies.push(reply);
+    }
+
+    fn commit(&self, nth: usize) -> Result<&'a CommitRecord, OdgmError> {
+        let absent = || {
+            OdgmError::corrupt(
+                "a commit in the log",
+                format!("its partition has no commit {nth}"),
+            )
+        };
+        self.batch.commits.get(nth).ok_or_else(absent)
     }
 
     /// The next commit. Fails unless its index is `nth`, because this number may come from the entry.

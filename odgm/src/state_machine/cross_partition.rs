@@ -1,6 +1,6 @@
-//! Applies commits to several partitions of one log: all of them, or none.
+//! Applies commits to several objects in the partitions of one log: all of them, or none.
 //!
-//! Each part is an ordinary commit in the batch of its partition, so it keeps its place among the commits to that partition.
+//! The commits to one partition are a part: consecutive, ordinary commits in its batch, which keep their place among the others.
 //! The batches advance to their parts and wait there, until the fences of all parts are checked. Batches depend on each other
 //! only at these points. So the result is that of applying all commits of the entry in the order of their submission.
 
@@ -13,7 +13,7 @@ use super::messaging::MessageTransaction;
 use super::outcome_retention::RetainedOutcomes;
 use crate::commit::CommitReply;
 use crate::error::OdgmError;
-use crate::storage::records::{CommitPosition, CrossPartitionCommit};
+use crate::storage::records::{CommitPart, CrossPartitionCommit};
 
 /// The batch of one partition while its entry is applied.
 pub(crate) struct PartitionBatch<'s, 'a, S> {
@@ -21,7 +21,7 @@ pub(crate) struct PartitionBatch<'s, 'a, S> {
     pub(crate) messages: MessageTransaction<'s>,
 }
 
-/// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all parts
+/// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all its commits
 /// get the reply of the first one that a fence has stopped.
 ///
 /// `batches` has `None` for a partition that has left the log. Its part is stopped with the reply `moved`.
@@ -33,45 +33,46 @@ pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + HeldT
     commit: &CrossPartitionCommit,
     moved: &CommitReply,
 ) -> Result<bool, OdgmError> {
-    let mut targets = Vec::with_capacity(commit.parts.len());
     let mut stopped = None;
     for part in &commit.parts {
         let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? else {
             stopped.get_or_insert_with(|| moved.clone());
             continue;
         };
-        applier.apply_before(messages, part.commit as usize)?;
-        if stopped.is_none() {
-            match applier.check(messages, part.commit as usize)? {
-                Fences::Passed(target) => targets.push(target),
-                Fences::Stopped(reply) => stopped = Some(reply),
+        applier.apply_before(messages, part.commits().start)?;
+        for nth in part.commits() {
+            if stopped.is_some() {
+                break;
+            }
+            if let Fences::Stopped(reply) = applier.check(messages, nth)? {
+                stopped = Some(reply);
             }
         }
     }
     if let Some(reply) = stopped {
         for part in &commit.parts {
             if let Some(batch) = batch_of(batches, *part)? {
-                batch.applier.skip(part.commit as usize, reply.clone())?;
+                for nth in part.commits() {
+                    batch.applier.skip(nth, reply.clone())?;
+                }
             }
         }
         return Ok(false);
     }
-    // One limit for all parts, so that the entry costs no more than with a single partition.
+    // One limit for all commits, so that the entry costs no more than with a single object.
     let mut old_values_bytes = OLD_VALUES_BYTES_MAX;
-    for (part, target) in commit.parts.iter().zip(targets) {
+    for part in &commit.parts {
         if let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? {
-            applier.apply(
-                messages,
-                part.commit as usize,
-                target,
-                &mut old_values_bytes,
-            )?;
+            for nth in part.commits() {
+                let target = applier.target(nth)?;
+                applier.apply(messages, nth, target, &mut old_values_bytes)?;
+            }
         }
     }
     Ok(true)
 }
 
-fn batch_of<B>(batches: &mut [B], part: CommitPosition) -> Result<&mut B, OdgmError> {
+fn batch_of<B>(batches: &mut [B], part: CommitPart) -> Result<&mut B, OdgmError> {
     batches.get_mut(part.batch as usize).ok_or_else(|| {
         OdgmError::corrupt(
             "a commit in the log",

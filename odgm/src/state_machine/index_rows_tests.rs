@@ -155,9 +155,7 @@ fn commits_of_one_entry_see_the_rows_of_earlier_ones() {
         );
         check(&model);
     }
-    let mut linked = commits[0].clone();
-    linked.linked = vec![commits[4].clone()];
-    model.apply(&[linked], 5);
+    model.apply_together(&[commits[0].clone(), commits[4].clone()], 5);
     assert_eq!(model.index_rows.len(), 4);
     check(&model);
 }

@@ -19,6 +19,8 @@ mod atomic_methods_model;
 mod batch_applier;
 mod committed_state;
 mod cross_partition;
+#[cfg(test)]
+mod cross_partition_tests;
 mod entry_numbers;
 mod entry_state;
 pub(crate) mod events;
@@ -27,8 +29,6 @@ mod index_rows;
 #[cfg(test)]
 mod index_rows_tests;
 mod index_values;
-#[cfg(test)]
-mod linked_commits_tests;
 pub(crate) mod messaging;
 #[cfg(test)]
 mod model_checker;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use oprc_types::wire::Tag;
 
-use super::batch_applier::apply_batch;
+use super::batch_applier::{BatchApplier, apply_batch};
 use super::committed_state::CommittedState;
+use super::cross_partition::{PartitionBatch, apply_cross_partition};
 use super::events::StoredEvent;
 use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals, ShareChange};
 use super::messaging::{MessageTransaction, ReadyKey};
@@ -18,8 +19,8 @@ use super::state_write::StateWrite;
 use crate::commit::{CommitReply, Head, StoredOutcome};
 use crate::error::OdgmError;
 use crate::storage::records::{
-    ClassIndexes, ClassShare, ClassUsageRecord, CommitBatch, CommitRecord, OutcomeSpaces,
-    RetentionRecord,
+    ClassIndexes, ClassShare, ClassUsageRecord, CommitBatch, CommitPart, CommitRecord,
+    CrossPartitionCommit, OutcomeSpaces, RetentionRecord,
 };
 use crate::testing::NoMessages;
 
@@ -270,6 +271,40 @@ impl Model {
         let (writes, replies) = apply_batch(&before, &mut messages, batch, 1, index).unwrap();
         self.store(writes);
         replies
+    }
+
+    /// Applies commits that take effect together. Returns the reply of the first one.
+    pub(super) fn apply_together(&mut self, commits: &[CommitRecord], index: u64) -> CommitReply {
+        let batch = CommitBatch {
+            commits: commits.to_vec(),
+            ..CommitBatch::default()
+        };
+        let (writes, mut replies) = self.decide_groups(&batch, &[commits.len()], 1, index);
+        self.store(writes);
+        replies.remove(0)
+    }
+
+    /// The writes and replies of an entry that begins with groups of these sizes. The commits of a group take effect together.
+    pub(super) fn decide_groups<'a>(
+        &self,
+        batch: &'a CommitBatch,
+        sizes: &[usize],
+        term: u64,
+        index: u64,
+    ) -> (Vec<StateWrite<'a>>, Vec<CommitReply>) {
+        let messages = MessageTransaction::new(&NoMessages, 1, index, batch.now_ms);
+        let applier = BatchApplier::new(self, batch, term, index).unwrap();
+        let mut batches = [Some(PartitionBatch { applier, messages })];
+        let mut part = CommitPart::default();
+        for size in sizes {
+            part.first += part.count;
+            part.count = *size as u32;
+            let group = CrossPartitionCommit { parts: vec![part] };
+            let unused = CommitReply::Committed(None);
+            apply_cross_partition(&mut batches, &group, &unused).unwrap();
+        }
+        let mut only = batches[0].take().unwrap();
+        only.applier.finish(&mut only.messages).unwrap()
     }
 
     /// The fields that a reader sees.

@@ -67,7 +67,7 @@ enum Deleted {
     Object,
 }
 
-/// What a commit does to the stored data, without its linked commits. Sizes are encoded lengths.
+/// What a commit does to the stored data. Sizes are encoded lengths.
 struct Contents<'c> {
     hold: Option<&'c HoldChange>,
     creates_object: bool,
@@ -87,7 +87,7 @@ struct Contents<'c> {
     release_bytes: Option<usize>,
 }
 
-/// Why a commit needs space, without its linked commits. `None` if it is exempt.
+/// Why a commit needs space. `None` if it is exempt.
 pub(crate) fn growth(commit: &CommitRecord) -> Option<Growth> {
     // The usual commit needs no closer look.
     if commit.hold.is_none() && commit.writes.iter().any(|write| write.value.is_some()) {
@@ -168,7 +168,6 @@ impl<'c> Contents<'c> {
             invocation: _,
             cancels_invocation: _,
             // Each of them has its own growth.
-            linked: _,
             base,
             change: _,
             ignores_version,

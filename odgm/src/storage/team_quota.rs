@@ -336,12 +336,12 @@ impl QuotaChecks<'_> {
         all_hosts(&self.usage, &self.reports)
     }
 
-    /// Checks that the classes of a commit, and the receivers of its messages, may store what it adds.
-    pub(crate) fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
-        for commit in commit.with_linked() {
-            self.check_part(commit)?;
+    /// Checks that the classes of commits, and the receivers of their messages, may store what the commits add.
+    pub(crate) fn check_commits(&self, commits: &[CommitRecord]) -> Result<(), Problem> {
+        for commit in commits {
+            self.check_commit(commit)?;
         }
-        for commit in commit.with_linked() {
+        for commit in commits {
             if matches!(commit.hold, Some(HoldChange::End(_))) {
                 self.add_overdrafts(commit);
             }
@@ -356,8 +356,7 @@ impl QuotaChecks<'_> {
         Ok(())
     }
 
-    /// Checks a commit without its linked commits.
-    fn check_part(&self, commit: &CommitRecord) -> Result<(), Problem> {
+    fn check_commit(&self, commit: &CommitRecord) -> Result<(), Problem> {
         let Some(growth) = growth(commit) else {
             return Ok(());
         };

@@ -57,6 +57,10 @@ fn quotas(bytes: u64) -> TeamQuotas {
 
 /// Class 1 is of the team `Shop*`. Classes 2 and 5 are of another team, and class 3 of none. All others are purged.
 fn check(quotas: &TeamQuotas, commit: &CommitRecord) -> Result<(), Problem> {
+    check_all(quotas, std::slice::from_ref(commit))
+}
+
+fn check_all(quotas: &TeamQuotas, commits: &[CommitRecord]) -> Result<(), Problem> {
     let classes = [
         class(1, "ShopOrder", "deploy:Shop*"),
         class(2, "PayAccount", "deploy:Pay*"),
@@ -64,7 +68,7 @@ fn check(quotas: &TeamQuotas, commit: &CommitRecord) -> Result<(), Problem> {
         class(5, "PayCard", "deploy:Pay*"),
     ];
     let checks = quotas.checks(|| Arc::new(ClassTeams::new(classes.iter())));
-    checks.map_or(Ok(()), |checks| checks.check_commit(commit))
+    checks.map_or(Ok(()), |checks| checks.check_commits(commits))
 }
 
 /// At the quota, one byte past it, at twice the quota, and one byte past that.
@@ -386,11 +390,11 @@ fn other_classes_are_refused_only_if_they_add_to_the_team() {
     for class in [2, 3] {
         assert_eq!(accepted(&sending(write(class), "PayAccount")), ALWAYS);
         assert_eq!(accepted(&sending(write(class), "ShopOrder")), DATA);
-        let atomic = CommitRecord {
-            linked: vec![write(1)],
-            ..write(class)
-        };
-        assert_eq!(accepted(&atomic), DATA);
+        let atomic = [write(class), write(1)];
+        assert_eq!(
+            USAGES.map(|bytes| check_all(&quotas(bytes), &atomic).is_ok()),
+            DATA
+        );
     }
 }
 

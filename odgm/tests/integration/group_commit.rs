@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{Change, Commit};
+use oprc_odgm::{Change, CommitReply, OtherCommit};
 use oprc_types::error::Code;
 use oprc_types::wire::Tag;
 use tokio::time::timeout;
 
-use crate::common::{commit, committed, increment, open, write};
+use crate::common::{commit, increment, open, write};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_commits_of_many_partitions_share_fsyncs() {
@@ -60,12 +60,16 @@ async fn commit_with_more_objects_than_an_entry_is_rejected_and_blocks_no_other(
             writes,
         )
     };
-    let create_all = |objects| Commit {
-        linked: (1..objects).map(create).collect(),
-        ..create(0)
+    let create_all = |objects| {
+        let others = (1..objects).map(|number| OtherCommit {
+            partition: partition.clone(),
+            commit: create(number),
+        });
+        partition.submit_together(create(0), others.collect())
     };
-    let oversized = timeout(Duration::from_secs(30), partition.commit(create_all(4_097))).await;
-    assert_eq!(oversized.unwrap().unwrap_err().kind(), Code::WriteLimit);
-    assert_eq!(committed(&partition, create_all(4_096)).await.version, 1);
+    let oversized = timeout(Duration::from_secs(30), create_all(4_097)).await;
+    assert_eq!(oversized.unwrap().err().unwrap().kind(), Code::WriteLimit);
+    let reply = create_all(4_096).await.unwrap().reply().await.unwrap();
+    assert!(matches!(reply, CommitReply::Committed(Some(tag)) if tag.version == 1));
     odgm.shutdown().await;
 }

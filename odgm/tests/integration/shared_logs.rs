@@ -185,7 +185,6 @@ fn increment_of(term: u64, base: Tag, nth: u64) -> Commit {
         emitted: Vec::new(),
         messages: MessageEffects::default(),
         hold: None,
-        linked: Vec::new(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    BeginHold, Change, Commit, CommitReply, HoldChange, NewInputs, NewRevision, Odgm,
+    BeginHold, Change, Commit, CommitReply, HoldChange, NewInputs, NewRevision, Odgm, OtherCommit,
     OutgoingMessage, Partition, ReadyEntry, ReadyKey,
 };
 use oprc_types::catalog::{Class, ClassSettings};
@@ -263,11 +263,12 @@ async fn holds_count_for_the_teams_of_their_classes() {
         hold: Some(HoldChange::Begin(BeginHold::default())),
         ..with(&partition, "o", sending(Vec::new()))
     };
-    let both = Commit {
-        linked: vec![begin(&blue)],
-        ..begin(&red)
+    let other = OtherCommit {
+        partition: partition.clone(),
+        commit: begin(&blue),
     };
-    partition.commit(both).await.unwrap();
+    let pending = partition.submit_together(begin(&red), vec![other]).await;
+    pending.unwrap().reply().await.unwrap();
     let held = partition.held_turns(None, 3).unwrap();
     let teams: Vec<_> = held.iter().map(|object| object.held.team).collect();
     assert_eq!(teams, [red.share_number(), blue.share_number()]);

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use oprc_odgm::{Change, Commit, CommitReply, HoldChange, MessageEffects, Partition, Rejection};
+use oprc_odgm::{
+    Change, Commit, CommitReply, HoldChange, MessageEffects, OtherCommit, Partition, Rejection,
+};
 use oprc_types::error::{Code, Problem};
 use tokio_util::task::TaskTracker;
 
@@ -85,20 +87,25 @@ fn without_effects(term: u64, change: Commit) -> Commit {
 /// Those of [`Partition::commit`].
 pub(super) async fn submit(
     tasks: &TaskTracker,
-    partition: &Partition,
+    partition: &Arc<Partition>,
     tickets: Vec<&MailboxTicket>,
-    mut commits: Vec<Commit>,
+    commits: Vec<Commit>,
 ) -> Result<CommitReply, Problem> {
-    let linked = commits.split_off(commits.len().min(1));
-    let Some(first) = commits.pop() else {
+    let mut commits = commits.into_iter();
+    let Some(commit) = commits.next() else {
         return Ok(CommitReply::Committed(None));
     };
-    let term = first.term;
-    let commit = Commit { linked, ..first };
+    let term = commit.term;
+    let others = commits
+        .map(|commit| OtherCommit {
+            partition: partition.clone(),
+            commit,
+        })
+        .collect();
     let pending = if matches!(commit.hold, Some(HoldChange::End(_))) {
-        partition.submit_prepared(commit).await?
+        partition.submit_prepared(commit, others).await?
     } else {
-        partition.submit(commit).await?
+        partition.submit_together(commit, others).await?
     };
     let mut pipelined: Vec<_> = tickets
         .into_iter()

@@ -80,7 +80,8 @@ async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Pro
         ..empty_commit(request.class, object, String::new())
     };
     // Not `submit`: a purge is the remedy for a full disk.
-    match partition.submit_prepared(commit).await?.reply().await? {
+    let pending = partition.submit_prepared(commit, Vec::new()).await?;
+    match pending.reply().await? {
         CommitReply::Committed(_) | CommitReply::Rejected(Rejection::Revision { .. }) => Ok(()),
         CommitReply::Rejected(_) | CommitReply::Duplicate(_) => {
             let detail = "the leader of the partition has changed";

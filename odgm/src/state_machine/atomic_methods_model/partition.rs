@@ -1,4 +1,4 @@
-//! A partition of the model. It applies one commit in each log entry, with the commits that are linked to it.
+//! A partition of the model. The commits of each log entry take effect together.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,11 +9,9 @@ use super::records::{BALANCE, CLASS, NO_CLASS, read_change, read_hold};
 use super::transaction::TransactionId;
 use super::transfers::{ACCOUNTS, accounts_of};
 use crate::commit::{Change, CommitReply};
-use crate::state_machine::apply_batch;
-use crate::state_machine::messaging::MessageTransaction;
 use crate::state_machine::test_model::Model;
 use crate::storage::records::{CommitBatch, CommitRecord};
-use crate::testing::{NoMessages, commit};
+use crate::testing::commit;
 
 #[derive(Clone)]
 pub(super) struct Partition {
@@ -72,22 +70,16 @@ impl Partition {
         partition
     }
 
-    /// Applies linked commits as an entry of the current term.
-    pub(super) fn apply(&mut self, mut commits: Vec<CommitRecord>) -> CommitReply {
-        let linked = commits.split_off(1);
-        let first = CommitRecord {
-            linked,
-            ..commits.remove(0)
-        };
+    /// Applies commits together, as an entry of the current term.
+    pub(super) fn apply(&mut self, commits: Vec<CommitRecord>) -> CommitReply {
         self.last_index += 1;
         let batch = CommitBatch {
-            commits: vec![first],
+            commits,
             ..CommitBatch::default()
         };
-        let mut messages = MessageTransaction::new(&NoMessages, 1, self.last_index, 0);
         let before = self.store.clone();
         let (writes, mut replies) =
-            apply_batch(&*before, &mut messages, &batch, self.term, self.last_index).unwrap();
+            before.decide_groups(&batch, &[batch.commits.len()], self.term, self.last_index);
         if !writes.is_empty() {
             let mut after = Model::clone(&before);
             after.store(writes);

@@ -70,7 +70,7 @@ impl World {
         self.leader(host.partition) == host
     }
 
-    /// Applies linked commits as an entry of the partition's current term.
+    /// Applies commits together, as an entry of the partition's current term.
     pub(super) fn commit(
         &mut self,
         partition: usize,

@@ -8,7 +8,7 @@ use crate::commit::{Change, Head};
 use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
-/// Size of the old values that a commit and its linked ones read for their events: the database reads a value even to find
+/// Size of the old values that commits that take effect together read for their events: the database reads a value even to find
 /// its key. The events only count further fields. This number is part of the log's meaning.
 pub(crate) const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
 

@@ -415,22 +415,19 @@ fn number_of_held_turns_of_a_class_is_limited() {
     );
 }
 
-/// The objects of a transaction in one partition are held by linked commits.
+/// The objects of a transaction in one partition are held by commits that take effect together.
 #[test]
-fn linked_commits_begin_all_their_holds_or_none() {
-    let linked = CommitRecord {
-        linked: vec![begin_in(1, "b"), begin_in(2, "c")],
-        ..begin_in(2, "a")
-    };
+fn commits_of_a_part_begin_all_their_holds_or_none() {
+    let commits = [begin_in(2, "a"), begin_in(1, "b"), begin_in(2, "c")];
     let mut model = Model::default();
     insert_hold(&mut model, HOLD_BYTES_MAX / 2);
-    let replies = model.apply(std::slice::from_ref(&linked), 1);
+    let replies = [model.apply_together(&commits, 1)];
     assert_eq!(rejected(&replies), Some(Rejection::TooManyHolds));
     assert_eq!(model.held.len(), 1);
     insert_hold(&mut model, HOLD_BYTES_MAX / 2 - 1);
     assert!(matches!(
-        model.apply(&[linked], 1)[..],
-        [CommitReply::Committed(_)]
+        model.apply_together(&commits, 1),
+        CommitReply::Committed(_)
     ));
     assert_eq!(model.held.len(), 4);
 }

@@ -7,12 +7,12 @@ use prost::Message as _;
 
 use crate::commit::{Change, Commit, CommitOutcome};
 use crate::error::OdgmError;
-use crate::state_machine::holds::{HoldChange, share_number};
+use crate::state_machine::holds::HoldChange;
 use crate::state_machine::messaging::{
     MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage,
 };
 
-/// The commits of one Raft entry. Each of them is accepted or rejected on its own, unless it is a part of a
+/// The commits of one Raft entry. Each of them is accepted or rejected on its own, unless it belongs to a
 /// [`super::CrossPartitionCommit`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CommitBatch {
@@ -61,9 +61,6 @@ pub(crate) struct CommitRecord {
     pub(crate) ignores_version: bool,
     #[prost(oneof = "HoldChange", tags = "20, 21, 22, 23")]
     pub(crate) hold: Option<HoldChange>,
-    /// See [`Commit::linked`]. Entries with such a commit are of another kind, too.
-    #[prost(message, repeated, tag = "24")]
-    pub(crate) linked: Vec<CommitRecord>,
     /// See [`MessageEffects::released`].
     #[prost(message, optional, boxed, tag = "25")]
     pub(crate) released: Option<Box<ReleasedCall>>,
@@ -76,36 +73,6 @@ pub(crate) struct CommitRecord {
 }
 
 impl CommitRecord {
-    /// Positions in the entry that the commit takes; see [`crate::commit::ENTRY_COMMITS_MAX`].
-    pub(crate) fn positions(&self) -> usize {
-        1 + self.linked.len()
-    }
-
-    /// Sets the team of this commit and the linked ones, if they use a share. `team_of` maps the number of a class to that
-    /// of its team, or to 0.
-    pub(crate) fn set_teams(&mut self, team_of: &impl Fn(u64) -> u64) {
-        if self.outcome.is_some() || matches!(self.hold, Some(HoldChange::Begin(_))) {
-            self.team = team_of(self.class);
-        }
-        for linked in &mut self.linked {
-            linked.set_teams(team_of);
-            // The decision of a transaction has no class. Otherwise those of all teams would use one share.
-            if linked.class == 0 {
-                linked.team = share_number(self.class, team_of(self.class));
-            }
-        }
-    }
-
-    /// The linked commits, and then this one.
-    pub(crate) fn with_linked(&self) -> impl Iterator<Item = &Self> {
-        self.linked.iter().chain([self])
-    }
-
-    /// The messages and timers of this commit and the linked ones.
-    pub(crate) fn sent_messages(&self) -> impl Iterator<Item = &OutgoingMessage> {
-        self.with_linked().flat_map(|commit| &commit.sends)
-    }
-
     /// Whether the commit may cancel or send all timers of its object.
     pub(crate) fn ends_all_timers(&self) -> bool {
         self.change == Change::Delete as i32 || matches!(self.hold, Some(HoldChange::End(_)))
@@ -117,7 +84,7 @@ impl CommitRecord {
         self.cancels.iter().map(String::as_str).chain(replaced)
     }
 
-    /// The size in the log, with the linked commits.
+    /// The size in the log.
     pub(crate) fn bytes(&self) -> usize {
         self.encoded_len()
     }
@@ -141,7 +108,6 @@ impl From<Commit> for CommitRecord {
             cancels: commit.messages.cancels,
             settle: commit.messages.settle.map(SettleMessage::shortened),
             hold: commit.hold,
-            linked: commit.linked.into_iter().map(Self::from).collect(),
             released: commit.messages.released,
             team: 0,
             cancels_invocation: false,
@@ -182,32 +148,6 @@ impl Commit {
                 released: record.released,
             },
             hold: record.hold,
-            linked: Vec::new(),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::state_machine::holds::BeginHold;
-
-    #[test]
-    fn decision_uses_the_share_of_its_atomic_method() {
-        let decision = CommitRecord {
-            hold: Some(HoldChange::Begin(BeginHold::default())),
-            ..CommitRecord::default()
-        };
-        // Only class 1 has a team.
-        for (class, share) in [(1, 77), (2, 2)] {
-            let mut commit = CommitRecord {
-                class,
-                linked: vec![decision.clone()],
-                ..CommitRecord::default()
-            };
-            commit.set_teams(&|class| if class == 1 { 77 } else { 0 });
-            let linked = &commit.linked[0];
-            assert_eq!(share_number(linked.class, linked.team), share);
-        }
     }
 }

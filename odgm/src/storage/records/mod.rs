@@ -38,8 +38,8 @@ pub(crate) use self::raft::{
     VoteRecord, VoterSet,
 };
 pub(crate) use self::shared_logs::{
-    CommitPosition, CrossPartitionCommit, GenerationRecord, LogPartitions, NO_LOG,
-    PartitionCommits, PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits,
-    SharedEntry, SharedOperation, SplitLog,
+    CommitPart, CrossPartitionCommit, GenerationRecord, LogPartitions, NO_LOG, PartitionCommits,
+    PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits, SharedEntry,
+    SharedOperation, SplitLog,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};

@@ -1,5 +1,7 @@
 //! The entries of a log that several partitions share, and which partitions use it.
 
+use std::ops::Range;
+
 use super::class_purge::PurgeClass;
 use super::commits::CommitBatch;
 use super::indexes::IndexChange;
@@ -62,23 +64,34 @@ pub(crate) struct SharedCommits {
     pub(crate) cross_partition: Vec<CrossPartitionCommit>,
 }
 
-/// Commits to different partitions in one entry. All of them take effect, or none does.
+/// Commits to different objects in one entry, in one or more partitions. All of them take effect, or none does.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct CrossPartitionCommit {
-    /// Their fences are checked in this order. Only the first one has a caller and an outcome.
+    /// One for each partition. Their fences are checked in this order. Only the first commit has a caller and an outcome.
     #[prost(message, repeated, tag = "1")]
-    pub(crate) parts: Vec<CommitPosition>,
+    pub(crate) parts: Vec<CommitPart>,
 }
 
-/// Where a commit is in [`SharedCommits`].
+/// Consecutive commits to one partition in [`SharedCommits`].
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct CommitPosition {
+pub(crate) struct CommitPart {
     /// An index of [`SharedCommits::partitions`].
     #[prost(uint32, tag = "1")]
     pub(crate) batch: u32,
-    /// An index of [`CommitBatch::commits`].
+    /// The index of the first one in [`CommitBatch::commits`].
     #[prost(uint32, tag = "2")]
-    pub(crate) commit: u32,
+    pub(crate) first: u32,
+    /// At least 1.
+    #[prost(uint32, tag = "3")]
+    pub(crate) count: u32,
+}
+
+impl CommitPart {
+    /// The indexes of its commits in their batch.
+    pub(crate) fn commits(self) -> Range<usize> {
+        let first = self.first as usize;
+        first..first + self.count as usize
+    }
 }
 
 /// The commits to one partition.

@@ -90,7 +90,6 @@ pub(crate) fn commit(
         emitted: Vec::new(),
         messages: MessageEffects::default(),
         hold: None,
-        linked: Vec::new(),
     }
 }
 

@@ -1,6 +1,8 @@
-//! Linked commits take effect together or not at all.
+//! Commits to several objects of one partition take effect together or not at all.
 
 #![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeSet;
 
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
@@ -8,7 +10,7 @@ use proptest::prelude::*;
 use super::holds::{BeginHold, HoldChange};
 use super::test_model::Model;
 use crate::commit::{Change, CommitReply, Rejection};
-use crate::storage::records::CommitRecord;
+use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::commit;
 
 const ABSENT: Tag = Tag {
@@ -21,28 +23,22 @@ fn set(object: &str, base: Tag, value: &str) -> CommitRecord {
     commit(object, base, Change::Merge, &[("x", Some(value))])
 }
 
-fn linked(first: CommitRecord, others: &[CommitRecord]) -> CommitRecord {
-    CommitRecord {
-        linked: others.to_vec(),
-        ..first
-    }
-}
-
 #[test]
 fn objects_change_together() {
     let mut model = Model::default();
-    let replies = model.apply(
-        &[linked(
+    let reply = model.apply_together(
+        &[
             set("a", ABSENT, "1"),
-            &[set("b", ABSENT, "2"), set("c", ABSENT, "3")],
-        )],
+            set("b", ABSENT, "2"),
+            set("c", ABSENT, "3"),
+        ],
         5,
     );
     let created = |position: u64| Tag {
         incarnation: (5 << 12) | position,
         version: 1,
     };
-    assert_eq!(replies, [CommitReply::Committed(Some(created(0)))]);
+    assert_eq!(reply, CommitReply::Committed(Some(created(0))));
     assert_eq!(
         [model.tag("a"), model.tag("b"), model.tag("c")],
         [created(0), created(1), created(2)]
@@ -63,24 +59,16 @@ fn one_outdated_object_rejects_all() {
             ..set("b", current, "2")
         },
     ] {
-        let replies = model.apply(
-            &[linked(
-                set("a", ABSENT, "2"),
-                &[set("c", ABSENT, "2"), outdated],
-            )],
-            2,
-        );
-        assert!(
-            matches!(replies[..], [CommitReply::Rejected(_)]),
-            "{replies:?}"
-        );
+        let reply =
+            model.apply_together(&[set("a", ABSENT, "2"), set("c", ABSENT, "2"), outdated], 2);
+        assert!(matches!(reply, CommitReply::Rejected(_)), "{reply:?}");
         assert_eq!(model, before);
     }
     let fence = commit("b", ABSENT, Change::Keep, &[]);
-    let replies = model.apply(&[linked(set("a", ABSENT, "2"), &[fence])], 2);
+    let reply = model.apply_together(&[set("a", ABSENT, "2"), fence], 2);
     assert_eq!(
-        replies,
-        [CommitReply::Rejected(Rejection::Base { current })],
+        reply,
+        CommitReply::Rejected(Rejection::Base { current }),
         "what was only read counts too"
     );
 }
@@ -98,13 +86,10 @@ fn held_object_rejects_all() {
         invocation: "holder".into(),
         ..commit("b", ABSENT, Change::Keep, &[])
     };
-    model.apply(&[linked(set("c", ABSENT, "1"), &[hold])], 1);
-    assert_eq!(model.held.len(), 1, "a linked commit can begin a hold");
-    let replies = model.apply(
-        &[linked(set("a", ABSENT, "2"), &[set("b", ABSENT, "2")])],
-        2,
-    );
-    assert_eq!(replies, [CommitReply::Rejected(Rejection::Held)]);
+    model.apply_together(&[set("c", ABSENT, "1"), hold], 1);
+    assert_eq!(model.held.len(), 1, "a later commit can begin a hold");
+    let reply = model.apply_together(&[set("a", ABSENT, "2"), set("b", ABSENT, "2")], 2);
+    assert_eq!(reply, CommitReply::Rejected(Rejection::Held));
     assert_eq!(model.tag("a"), ABSENT);
 }
 
@@ -115,8 +100,8 @@ fn newest_revision_of_a_class_remains() {
         revision,
         ..set(object, ABSENT, "1")
     };
-    let replies = model.apply(&[linked(of(6, "a"), &[of(5, "b")])], 1);
-    assert!(matches!(replies[..], [CommitReply::Committed(_)]));
+    let reply = model.apply_together(&[of(6, "a"), of(5, "b")], 1);
+    assert!(matches!(reply, CommitReply::Committed(_)));
     assert_eq!(
         model.apply(&[of(5, "c")], 2),
         [CommitReply::Rejected(Rejection::Revision { current: 6 })]
@@ -124,9 +109,9 @@ fn newest_revision_of_a_class_remains() {
 }
 
 proptest! {
-    /// Each commit of an entry sees all linked commits before it.
+    /// Each commit of an entry sees all groups before it.
     #[test]
-    fn commits_of_an_entry_build_on_linked_ones(
+    fn commits_of_an_entry_build_on_earlier_groups(
         groups in prop::collection::vec(prop::collection::btree_set(0..OBJECTS, 1..4), 1..8),
     ) {
         let name = |id: usize| format!("o{id}");
@@ -135,15 +120,16 @@ proptest! {
         model.apply(&created, 1);
         let mut tags: Vec<_> = (0..OBJECTS).map(|id| model.tag(&name(id))).collect();
         let mut commits = Vec::new();
+        let sizes: Vec<_> = groups.iter().map(BTreeSet::len).collect();
         for group in groups {
-            let mut parts = Vec::new();
             for id in group {
-                parts.push(set(&name(id), tags[id], "1"));
+                commits.push(set(&name(id), tags[id], "1"));
                 tags[id].version += 1;
             }
-            commits.push(linked(parts[0].clone(), &parts[1..]));
         }
-        let replies = model.apply(&commits, 2);
+        let batch = CommitBatch { commits, ..CommitBatch::default() };
+        let (writes, replies) = model.decide_groups(&batch, &sizes, 1, 2);
+        model.store(writes);
         prop_assert!(replies.iter().all(|reply| matches!(reply, CommitReply::Committed(_))), "{replies:?}");
         let found: Vec<_> = (0..OBJECTS).map(|id| model.tag(&name(id))).collect();
         prop_assert_eq!(found, tags);

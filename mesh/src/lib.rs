@@ -40,7 +40,6 @@ pub use config::MeshConfig;
 pub use error::MeshError;
 pub use mesh::Mesh;
 pub use mesh_secret::{MeshSecret, SecretError};
-pub use node::current_caller::for_caller;
 pub use node::request_server::request_cancelled;
 pub use operation_handler::OperationHandler;
 pub use peer_network::{DatagramReceiver, PeerNetwork, Priority};

@@ -20,9 +20,9 @@ use crate::node::request_server::RequestServer;
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
 use crate::transport::key_expressions::{Route, alive_key};
-use crate::transport::owner::Owner;
 use crate::transport::send_queue::QueueLoad;
 use crate::transport::session::MeshSession;
+use crate::transport::traffic_class::TrafficClass;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
@@ -227,7 +227,7 @@ impl Mesh {
             return;
         };
         let Some(node) = self.node.id else { return };
-        if let Err(error) = session.send(&route(node), Owner::NONE, message) {
+        if let Err(error) = session.send(&route(node), TrafficClass::Data, message) {
             tracing::warn!(%error, "an announcement was lost; others learn of the change later");
         }
     }
@@ -270,7 +270,7 @@ impl PeerNetwork for Mesh {
             .peer_routes
             .get(to)
             .apply(Route::Datagrams(to, priority));
-        session.send(&route, Owner::NONE, message)
+        session.send(&route, TrafficClass::Data, message)
     }
 
     fn call(

@@ -279,8 +279,7 @@ impl TurnExecutor {
                     yields += 1;
                     ticket.release_turn();
                     self.metrics.yields.increment();
-                    let share = self.locator.share_number(request.class);
-                    let turn = YieldedTurn::new(request, share, yields);
+                    let turn = YieldedTurn::new(request, yields);
                     let wait = turn.wait(&self.guests.objects, request.class, &problem);
                     // boxed, so that the future of other turns stays small
                     history.repeat_after(Box::pin(wait).await?);

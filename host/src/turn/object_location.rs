@@ -60,12 +60,6 @@ impl ObjectLocation {
 }
 
 impl ObjectLocator {
-    /// The share number of a class; 0 if it is not deployed.
-    pub(crate) fn share_number(&self, class: &ClassName) -> u64 {
-        let share = self.catalog().classes.share_number(class.as_str());
-        share.unwrap_or(0)
-    }
-
     pub(crate) fn new(odgm: Arc<Odgm>, mesh: Mesh) -> Self {
         Self { odgm, mesh }
     }

@@ -13,7 +13,6 @@ use tokio_util::task::TaskTracker;
 use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::node::current_caller::current_caller;
 use crate::node::lost_replies::LostReplies;
 use crate::node::pending_calls::{PendingCalls, decode_reply};
 use crate::operation_handler::OperationHandler;
@@ -21,8 +20,8 @@ use crate::peer_network::{DatagramReceiver, Priority};
 use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
-use crate::transport::owner::Owner;
 use crate::transport::session::MeshSession;
+use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
@@ -267,7 +266,7 @@ impl MeshNode {
             return Err(unreachable(node));
         }
         let is_catalog = matches!(op, Some(Op::ReadCatalog(_)));
-        let owner = Owner::of(op.as_ref(), &self.directory.catalog());
+        let class = TrafficClass::of(op.as_ref());
         let request = Request {
             version: VERSION,
             correlation: call.correlation,
@@ -276,17 +275,16 @@ impl MeshNode {
             trace: Span::current().to_wire(),
             op,
             cancelled: false,
-            caller: current_caller(),
         };
         let route = peer_route.apply(Route::Requests(node));
-        if let Err(error) = session.send(&route, owner, request.encode_to_vec()) {
+        if let Err(error) = session.send(&route, class, request.encode_to_vec()) {
             return Err(Problem::new(Code::Unavailable, error.to_string())
                 .with_execution(Execution::NotRun));
         }
         let mut cancel = CancelGuard {
             node: self,
             route: Some(route),
-            owner,
+            class,
             correlation: call.correlation,
         };
         let Ok(reply) = timeout_at(deadline, &mut call.reply).await else {
@@ -305,7 +303,7 @@ struct CancelGuard<'a> {
     /// The route of the request; `None` after the reply.
     route: Option<Route>,
     /// That of the request, so that the cancellation does not overtake it.
-    owner: Owner,
+    class: TrafficClass,
     correlation: u64,
 }
 
@@ -322,7 +320,7 @@ impl Drop for CancelGuard<'_> {
         };
         if let Some(session) = &self.node.session {
             // the message may be lost: the request also ends at its deadline
-            let _ = session.send(&route, self.owner, cancellation.encode_to_vec());
+            let _ = session.send(&route, self.class, cancellation.encode_to_vec());
         }
     }
 }

@@ -1,7 +1,6 @@
 //! This process as a node of the mesh: its calls to others, the requests that it serves, and the liveness of
 //! other nodes.
 
-pub(crate) mod current_caller;
 pub(crate) mod directory_updates;
 mod failure_detector;
 mod lost_replies;

@@ -5,9 +5,8 @@ use prost::Message as _;
 use crate::error::MeshError;
 use crate::node::mesh_node::MeshNode;
 use crate::routing::peer_routes::PeerRoute;
-use crate::transport::backlogs::Recipient;
 use crate::transport::key_expressions::Route;
-use crate::transport::owner::Owner;
+use crate::transport::traffic_class::TrafficClass;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Reply, VERSION};
 
@@ -16,8 +15,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Where to send a reply.
 pub(super) struct ReplyRoute {
-    pub(super) owner: Owner,
-    pub(super) recipient: Recipient,
+    pub(super) class: TrafficClass,
     pub(super) peer_route: PeerRoute,
     pub(super) inbox: String,
     pub(super) correlation: u64,
@@ -30,7 +28,7 @@ impl ReplyRoute {
             return false;
         };
         let route = self.peer_route.apply(Route::Replies(self.inbox));
-        let send = |reply| session.send_reply(&route, self.owner, self.recipient, reply);
+        let send = |reply: Vec<u8>| session.send(&route, self.class, reply);
         send_or_replace(self.correlation, result, send)
             .inspect_err(|error| node.lost_replies.record(error))
             .is_ok()

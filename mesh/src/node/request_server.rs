@@ -1,8 +1,7 @@
 //! The serving side of a mesh call: decodes requests, runs each in a task of its own, and sends the reply.
 //! Zenoh's callback never blocks.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
@@ -12,6 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use prost::Message as _;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -19,15 +19,13 @@ use crate::node::mesh_node::{MeshNode, deadline_passed};
 use crate::node::reply_route::ReplyRoute;
 use crate::operation_handler::OperationHandler;
 use crate::routing::peer_routes::PeerRoute;
-use crate::transport::backlogs::Recipient;
 use crate::transport::frame::FrameSender;
-use crate::transport::owner::Owner;
+use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Op, Request, UNKNOWN_OPERATION, VERSION};
 
-/// Concurrent requests of one owner; one more is `overloaded`. Nested calls have a limit of their own with
-/// the same value, because the requests that wait for them must not keep them out.
+/// Concurrent requests of one [`RequestKind`]; one more is `overloaded`.
 const REQUESTS_MAX: usize = 8_192;
 /// Concurrent requests for streams and waiting clients; one more is `overloaded`. Clients and HTTP handlers decide how long
 /// these last, so they must not keep other requests out. By default a gateway sends up to 4,096 for event streams.
@@ -44,77 +42,50 @@ pub(crate) struct RequestServer {
     runtime: tokio::runtime::Handle,
 }
 
-/// The limits of concurrent requests, by their kind.
-#[derive(Clone, Default)]
-struct RequestPermits {
-    general: Arc<Mutex<RequestCounts>>,
-    nested: Arc<Mutex<RequestCounts>>,
-    polls: Arc<Mutex<RequestCounts>>,
+/// Requests that have one limit together. A request never has the kind of one that it waits for, so it cannot keep that one out.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum RequestKind {
+    Control,
+    /// A call with this number of waiting callers. The other requests of clients have the depth 0.
+    Call {
+        depth: usize,
+    },
+    /// What a running turn needs besides its calls: a step of its transaction, or the wait for a busy object.
+    TurnStep,
+    Poll,
 }
 
-/// The running requests of one kind.
-#[derive(Default)]
-struct RequestCounts {
-    all: usize,
-    by_owner: HashMap<Owner, usize>,
-    /// The owners and depths of the nested calls that run beyond their share.
-    beyond_share: HashSet<(Owner, usize)>,
-}
-
-/// Counts a request until it is dropped.
-struct RequestPermit {
-    counts: Arc<Mutex<RequestCounts>>,
-    owner: Owner,
-    /// Its depth in [`RequestCounts::beyond_share`].
-    reserved_depth: Option<usize>,
-}
-
-impl RequestPermits {
-    /// A permit for `op`; `None` if its owner has its share of the requests of this kind.
-    fn try_acquire(&self, op: Option<&Op>, owner: Owner) -> Option<RequestPermit> {
+impl RequestKind {
+    fn of(op: Option<&Op>) -> Self {
         let depth = op.and_then(Op::call).map_or(0, |call| call.chain.len());
-        let (counts, max) = match op {
-            // A turn waits for these.
-            _ if depth > 0 => (&self.nested, REQUESTS_MAX),
-            Some(Op::Transaction(_) | Op::AwaitObject(_)) => (&self.nested, REQUESTS_MAX),
-            Some(Op::ReadEvents(_) | Op::ReadResponse(_) | Op::WriteUpload(_)) => {
-                (&self.polls, POLLS_MAX)
-            }
-            Some(Op::ReadLogs(read)) if read.wait_ms > 0 => (&self.polls, POLLS_MAX),
-            Some(Op::ReadInvocation(read)) if read.wait_ms > 0 => (&self.polls, POLLS_MAX),
-            _ => (&self.general, REQUESTS_MAX),
-        };
-        let mut running = counts.lock();
-        let own = running.by_owner.get(&owner).copied().unwrap_or_default();
-        // The requests of other owners count half. So no owner can keep the others out.
-        let is_full = own.midpoint(running.all) >= max;
-        // One call of each owner and depth gets in anyway. So the deepest call runs, and its callers go on.
-        if is_full && (depth == 0 || !running.beyond_share.insert((owner, depth))) {
-            return None;
+        match op {
+            _ if TrafficClass::of(op) == TrafficClass::Control => Self::Control,
+            Some(Op::Transaction(_) | Op::AwaitObject(_)) if depth == 0 => Self::TurnStep,
+            Some(Op::ReadEvents(_) | Op::ReadResponse(_) | Op::WriteUpload(_)) => Self::Poll,
+            Some(Op::ReadLogs(read)) if read.wait_ms > 0 => Self::Poll,
+            Some(Op::ReadInvocation(read)) if read.wait_ms > 0 => Self::Poll,
+            _ => Self::Call { depth },
         }
-        running.by_owner.insert(owner, own + 1);
-        running.all += 1;
-        Some(RequestPermit {
-            counts: counts.clone(),
-            owner,
-            reserved_depth: is_full.then_some(depth),
-        })
     }
 }
 
-impl Drop for RequestPermit {
-    fn drop(&mut self) {
-        let mut running = self.counts.lock();
-        running.all -= 1;
-        if let Some(depth) = self.reserved_depth {
-            running.beyond_share.remove(&(self.owner, depth));
-        }
-        if let Entry::Occupied(mut own) = running.by_owner.entry(self.owner) {
-            *own.get_mut() -= 1;
-            if *own.get() == 0 {
-                own.remove();
-            }
-        }
+/// The limits of concurrent requests, by their kind.
+#[derive(Clone, Default)]
+struct RequestPermits(Arc<Mutex<HashMap<RequestKind, Arc<Semaphore>>>>);
+
+impl RequestPermits {
+    /// A permit for `op`; `None` if too many requests of its kind are running.
+    fn try_acquire(&self, op: Option<&Op>) -> Option<OwnedSemaphorePermit> {
+        let kind = RequestKind::of(op);
+        let max = match kind {
+            RequestKind::Poll => POLLS_MAX,
+            _ => REQUESTS_MAX,
+        };
+        let mut kinds = self.0.lock();
+        let permits = kinds
+            .entry(kind)
+            .or_insert_with(|| Arc::new(Semaphore::new(max)));
+        Arc::clone(permits).try_acquire_owned().ok()
     }
 }
 
@@ -192,14 +163,8 @@ impl RequestServer {
             Ok(request) => request,
             Err(error) => return tracing::warn!(%error, bytes, "dropped a malformed request"),
         };
-        let owner = Owner::of(request.op.as_ref(), &node.directory.catalog());
-        let timeout = Duration::from_millis(request.timeout_ms);
         let reply_route = ReplyRoute {
-            owner,
-            recipient: Recipient {
-                caller: request.caller,
-                deadline: std::time::Instant::now().checked_add(timeout),
-            },
+            class: TrafficClass::of(request.op.as_ref()),
             peer_route: PeerRoute::from_router(sender.router),
             inbox: request.reply_to,
             correlation: request.correlation,
@@ -210,7 +175,7 @@ impl RequestServer {
             reply_route.reply(&node, Err(problem));
             return;
         }
-        let Some(permit) = self.permits.try_acquire(request.op.as_ref(), owner) else {
+        let Some(permit) = self.permits.try_acquire(request.op.as_ref()) else {
             let problem = Problem::new(Code::Overloaded, "too many requests from the mesh")
                 .with_execution(Execution::NotRun)
                 .retry_after_ms(100);
@@ -301,7 +266,7 @@ mod tests {
 
     #[test]
     fn polls_and_other_requests_do_not_keep_each_other_out() {
-        let status = Op::ReadStatus(Empty {});
+        let call = Op::Invoke(Invoke::default());
         for poll in [
             Op::ReadEvents(ReadEvents::default()),
             Op::ReadResponse(ReadResponse::default()),
@@ -316,34 +281,32 @@ mod tests {
             }),
         ] {
             let permits = RequestPermits::default();
-            let take_all = |op| {
-                std::iter::from_fn(|| permits.try_acquire(Some(op), Owner::NONE))
-                    .collect::<Vec<_>>()
-            };
+            let take_all =
+                |op| std::iter::from_fn(|| permits.try_acquire(Some(op))).collect::<Vec<_>>();
             let polls = take_all(&poll);
-            let others = take_all(&status);
+            let others = take_all(&call);
             assert_eq!((polls.len(), others.len()), (POLLS_MAX, REQUESTS_MAX));
         }
     }
 
     #[test]
-    fn waiting_nested_calls_keep_out_neither_other_owners_nor_deeper_calls() {
+    fn waiting_calls_keep_out_neither_control_requests_nor_deeper_calls() {
         let permits = RequestPermits::default();
-        let take_all = |owner, depth| {
+        let take_all = |depth| {
             let op = Op::Invoke(Invoke {
                 chain: vec![WaitingCaller::default(); depth],
                 ..Invoke::default()
             });
-            std::iter::from_fn(|| permits.try_acquire(Some(&op), Owner(owner))).collect::<Vec<_>>()
+            std::iter::from_fn(|| permits.try_acquire(Some(&op))).collect::<Vec<_>>()
         };
-        let waiting = take_all(1, 1);
-        assert_eq!(waiting.len(), REQUESTS_MAX + 1);
-        assert_eq!(take_all(1, 2).len(), 1);
-        let others = take_all(2, 1);
-        assert_eq!(others.len(), REQUESTS_MAX / 2 + 1);
-        let deeper = [take_all(1, 2), take_all(1, 3), take_all(2, 2)];
-        assert_eq!(deeper.each_ref().map(Vec::len), [1; 3]);
-        drop((waiting, others, deeper));
-        assert!(permits.nested.lock().by_owner.is_empty());
+        let waiting = [0, 1, 2].map(take_all);
+        assert_eq!(waiting.each_ref().map(Vec::len), [REQUESTS_MAX; 3]);
+        assert!(
+            permits
+                .try_acquire(Some(&Op::ReadStatus(Empty {})))
+                .is_some()
+        );
+        drop(waiting);
+        assert_eq!(take_all(1).len(), REQUESTS_MAX);
     }
 }

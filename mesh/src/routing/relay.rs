@@ -18,9 +18,9 @@ use crate::transport::key_expressions::{
     ForwardedRoute, Route, RouterId, forward_destination, inbox_in_key, node_in_key,
     parse_announcement, router_alive_key, split_cluster_prefix,
 };
-use crate::transport::owner::Owner;
 use crate::transport::send_queue::{QUEUE_LIMITS, SendQueues};
 use crate::transport::session::{CurrentSession, frame_publisher};
+use crate::transport::traffic_class::TrafficClass;
 
 /// The liveliness tokens of all clusters.
 const ALIVE_TOKENS: &str = "**/oprc/n/*/alive/*";
@@ -105,7 +105,7 @@ async fn forward(
         let route = Route::Forwarded(Box::new(route));
         for message in frame.messages {
             // the sender notices a lost message as on a broken link
-            if let Err(error) = send_queues.push(&route, Owner::NONE, message) {
+            if let Err(error) = send_queues.push(&route, TrafficClass::Data, message) {
                 tracing::debug!(%error, "dropped a message that was to be forwarded");
             }
         }

@@ -1,13 +1,12 @@
 //! Messages over Zenoh: the session, what it sends and how it is configured.
 
-pub(crate) mod backlogs;
 mod derived_certificates;
 pub(crate) mod endpoint;
 pub(crate) mod frame;
 pub(crate) mod key_expressions;
 pub(crate) mod open_endpoints;
-pub(crate) mod owner;
 pub(crate) mod send_queue;
 pub(crate) mod session;
 pub(crate) mod split_links;
+pub(crate) mod traffic_class;
 pub(crate) mod zenoh_config;

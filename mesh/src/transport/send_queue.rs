@@ -5,10 +5,9 @@
 //! delays neither callers nor other routes. A full queue rejects messages at once. A thread ends when its
 //! queue was empty for a while.
 //!
-//! If more than a frame waits, each [`Owner`] has a backlog with a share of the queue, and the backlogs send in
-//! rotation. The callers of an owner divide its backlog in the same way. The messages of one owner and caller keep their order.
+//! Each [`TrafficClass`] has its own limits in a queue, and keeps its order. Control messages are sent first.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -18,25 +17,21 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
 use crate::error::MeshError;
-use crate::transport::backlogs::{Amount, Backlogs, NextFrame, Recipient};
 use crate::transport::frame;
 use crate::transport::frame::{FRAME_BYTES_MAX, FrameSender};
 use crate::transport::key_expressions::Route;
-use crate::transport::owner::Owner;
+use crate::transport::traffic_class::TrafficClass;
 use oprc_types::id::NodeId;
 
 /// How long an empty queue stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long [`SendQueues::close`] waits for unsent messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// One part in this many of a queue's messages can wait outside the backlogs.
-const FIRST_FRAME_DIVISOR: usize = 8;
 
-/// Limits of the send queues. Several owners together can have up to twice as much in a queue as one alone.
-/// Several callers of one owner can have up to a third more than one alone.
+/// Limits of the send queues.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
-    /// Messages of one owner in one queue.
+    /// Messages of one traffic class in one queue.
     pub(crate) messages: usize,
     /// Size of these messages. A single message may be larger.
     pub(crate) bytes: usize,
@@ -93,63 +88,58 @@ struct SendQueue {
 
 #[derive(Default)]
 struct QueueState {
-    /// Messages that arrived while there were no backlogs. They begin the next frame, whatever their owners.
-    first_frame: Vec<Bytes>,
-    /// The other messages.
-    backlogs: Backlogs,
-    /// Number and size of all messages.
-    messages: usize,
-    bytes: usize,
+    control: WaitingMessages,
+    data: WaitingMessages,
     /// The thread is sending a frame.
     sending: bool,
     /// The queue accepts no more messages; the thread still sends those in it.
     closed: bool,
 }
 
+/// The messages of one traffic class, oldest first.
+#[derive(Default)]
+struct WaitingMessages {
+    messages: VecDeque<Bytes>,
+    bytes: usize,
+}
+
 impl QueueState {
-    /// Adds a message. Returns `false` if its owner or caller has its share.
-    fn add(
-        &mut self,
-        owner: Owner,
-        recipient: Recipient,
-        message: Bytes,
-        limits: QueueLimits,
-    ) -> bool {
-        let bytes = message.len();
-        let all = Amount {
-            messages: self.messages,
-            bytes: self.bytes,
+    fn len(&self) -> usize {
+        self.control.messages.len() + self.data.messages.len()
+    }
+
+    /// Adds a message. Returns `false` if its traffic class is at its limits.
+    fn add(&mut self, class: TrafficClass, message: Bytes, limits: QueueLimits) -> bool {
+        let waiting = match class {
+            TrafficClass::Control => &mut self.control,
+            TrafficClass::Data => &mut self.data,
         };
-        // The messages of other owners count half, and those of the owner's other callers three quarters.
-        // So neither an owner nor a caller can use up the room of the others.
-        let used = self.backlogs.used_by(owner, recipient.caller).midpoint(all);
-        let is_full = used.messages >= limits.messages
-            || (bytes > limits.small_bytes && self.bytes > 0 && used.bytes + bytes > limits.bytes);
-        if is_full {
+        let bytes = waiting.bytes + message.len();
+        let is_too_large =
+            message.len() > limits.small_bytes && waiting.bytes > 0 && bytes > limits.bytes;
+        if is_too_large || waiting.messages.len() >= limits.messages {
             return false;
         }
-        let fits_first_frame = self.backlogs.is_empty()
-            && self.messages < limits.messages / FIRST_FRAME_DIVISOR
-            && self.bytes + bytes <= FRAME_BYTES_MAX;
-        if fits_first_frame {
-            self.first_frame.push(message);
-        } else {
-            self.backlogs.add(owner, recipient, message);
-        }
-        self.messages += 1;
-        self.bytes += bytes;
+        waiting.bytes = bytes;
+        waiting.messages.push_back(message);
         true
     }
 
-    /// Removes the messages of the next frame. It is empty if all waiting messages were past their deadline.
+    /// Removes the messages of the next frame. A message that is larger than a frame is sent alone.
     fn take_frame(&mut self) -> Vec<Bytes> {
-        let mut frame = NextFrame::beginning_with(std::mem::take(&mut self.first_frame));
-        if !self.backlogs.is_empty() {
-            self.backlogs.fill(&mut frame, Instant::now());
+        let mut frame = Vec::new();
+        let mut bytes = 0;
+        for waiting in [&mut self.control, &mut self.data] {
+            while let Some(next) = waiting.messages.front() {
+                bytes += next.len();
+                if bytes > FRAME_BYTES_MAX && !frame.is_empty() {
+                    return frame;
+                }
+                waiting.bytes -= next.len();
+                frame.extend(waiting.messages.pop_front());
+            }
         }
-        self.messages -= frame.removed.messages;
-        self.bytes -= frame.removed.bytes;
-        frame.messages
+        frame
     }
 }
 
@@ -176,30 +166,19 @@ impl SendQueues {
     pub(crate) fn push(
         &self,
         route: &Route,
-        owner: Owner,
-        message: Bytes,
-    ) -> Result<(), MeshError> {
-        self.push_for(route, owner, Recipient::default(), message)
-    }
-
-    /// As [`Self::push`], for a reply.
-    pub(crate) fn push_for(
-        &self,
-        route: &Route,
-        owner: Owner,
-        recipient: Recipient,
+        class: TrafficClass,
         message: Bytes,
     ) -> Result<(), MeshError> {
         let queue = self.queue(route)?;
         let mut state = queue.state.lock();
         if state.closed {
             drop(state); // it was closed just now, with nothing left to send: open another one
-            return self.push_for(route, owner, recipient, message);
+            return self.push(route, class, message);
         }
-        if !state.add(owner, recipient, message, self.limits) {
+        if !state.add(class, message, self.limits) {
             return Err(self.congested(route));
         }
-        if state.messages == 1 {
+        if state.len() == 1 {
             queue.filled.notify_one();
         }
         Ok(())
@@ -218,8 +197,8 @@ impl SendQueues {
         };
         for queue in queues {
             let state = queue.state.lock();
-            load.messages += state.messages;
-            load.bytes += state.bytes;
+            load.messages += state.len();
+            load.bytes += state.control.bytes + state.data.bytes;
         }
         load
     }
@@ -329,7 +308,7 @@ impl SendQueue {
             if state.closed {
                 return None;
             }
-            if self.filled.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.messages == 0 {
+            if self.filled.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.len() == 0 {
                 state.closed = true;
             }
         }
@@ -344,7 +323,7 @@ impl SendQueue {
     /// not overtake others.
     fn close_if_idle(&self) -> bool {
         let mut state = self.state.lock();
-        let is_idle = state.messages == 0 && !state.sending;
+        let is_idle = state.len() == 0 && !state.sending;
         state.closed |= is_idle;
         drop(state);
         if is_idle {

@@ -17,12 +17,11 @@ use zenoh::{Session, Wait as _};
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::transport::backlogs::Recipient;
 use crate::transport::frame;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::{Route, session_key};
-use crate::transport::owner::Owner;
 use crate::transport::send_queue::{QUEUE_LIMITS, QueueLoad, SendFrame, SendQueues};
+use crate::transport::traffic_class::TrafficClass;
 use crate::transport::zenoh_config;
 
 /// How long a replaced session may take to close.
@@ -98,22 +97,10 @@ impl MeshSession {
     pub(crate) fn send(
         &self,
         route: &Route,
-        owner: Owner,
+        class: TrafficClass,
         message: impl Into<Bytes>,
     ) -> Result<(), MeshError> {
-        self.send_queues.push(route, owner, message.into())
-    }
-
-    /// As [`Self::send`], for a reply.
-    pub(crate) fn send_reply(
-        &self,
-        route: &Route,
-        owner: Owner,
-        recipient: Recipient,
-        reply: Vec<u8>,
-    ) -> Result<(), MeshError> {
-        self.send_queues
-            .push_for(route, owner, recipient, reply.into())
+        self.send_queues.push(route, class, message.into())
     }
 
     pub(crate) fn queue_load(&self) -> QueueLoad {
@@ -344,7 +331,7 @@ mod tests {
         let exchange = async {
             for text in ["before", "after"] {
                 while *last.borrow() != text {
-                    listener.send(&route, Owner::NONE, text).unwrap();
+                    listener.send(&route, TrafficClass::Data, text).unwrap();
                     sleep(Duration::from_millis(20)).await;
                 }
                 listener.renew(0).await;

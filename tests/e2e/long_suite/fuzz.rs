@@ -304,7 +304,6 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
             timeout_ms: 100,
             op: Some(Op::ReadStatus(Empty {})),
             cancelled: false,
-            caller: 0,
             trace: None,
         };
         let message = if rng.random() {

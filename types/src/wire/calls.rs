@@ -109,9 +109,6 @@ pub struct AwaitObject {
     /// How often the turn has given way. From the second time on, the object is reserved for its next run.
     #[prost(uint32, tag = "4")]
     pub yields: u32,
-    /// The [share number](crate::catalog::Class::share_number) of the turn's class.
-    #[prost(fixed64, tag = "5")]
-    pub share: u64,
     /// The turn can be postponed. If a turn that could not be finished holds the object, the answer is `conflict` at once.
     #[prost(bool, tag = "6")]
     pub can_postpone: bool,
@@ -135,9 +132,6 @@ pub struct WithdrawCall {
     /// See [`Invoke::revision`].
     #[prost(uint64, tag = "5")]
     pub revision: u64,
-    /// The [`WaitingCaller::shareholder`] of the call.
-    #[prost(message, optional, tag = "6")]
-    pub caller: Option<WaitingCaller>,
 }
 
 /// What became of a call that was withdrawn.

@@ -30,10 +30,6 @@ pub struct Request {
     /// The trace that the request belongs to; absent if it is not recorded.
     #[prost(message, optional, tag = "6")]
     pub trace: Option<Trace>,
-    /// A number for the client of the gateway; 0 if there is none, and from older versions. It only divides the waiting
-    /// replies to one inbox fairly, so older hosts can ignore it.
-    #[prost(fixed64, tag = "7")]
-    pub caller: u64,
     /// The operation.
     #[prost(
         oneof = "Op",

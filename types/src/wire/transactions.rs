@@ -38,9 +38,6 @@ pub struct Transaction {
     /// The longest time that the method can still run, in milliseconds.
     #[prost(uint64, tag = "5")]
     pub left_ms: u64,
-    /// The [share number](crate::catalog::Class::share_number) of the method's class.
-    #[prost(fixed64, tag = "6")]
-    pub share: u64,
 }
 
 /// One step of a transaction.

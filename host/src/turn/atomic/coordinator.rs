@@ -102,15 +102,12 @@ impl Coordinator {
         snapshot: &TurnSnapshot,
         age: TurnAge,
     ) -> Arc<TransactionScope> {
-        let catalog = snapshot.location.catalog();
-        let classes = &catalog.classes;
         let transaction = Transaction {
             id: Uuid::new_v4().simple().to_string(),
             coordinator: snapshot.location.partition.group(),
             node: self.node.0,
             age,
             left_ms: snapshot.location.limits.wall_ms,
-            share: classes.share_number(snapshot.class.as_str()).unwrap_or(0),
         };
         let method = AtomicMethod {
             running: self.running.clone(),

@@ -50,7 +50,6 @@ pub(in crate::turn) async fn finish(
         TransactionRecord::Committed(CommittedTransaction { groups }) => {
             let transaction = Transaction {
                 id: key.object.as_str().to_owned(),
-                share: held.team,
                 ..Transaction::default()
             };
             let mut finished = Ok(());

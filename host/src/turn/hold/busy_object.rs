@@ -23,19 +23,16 @@ pub(in crate::turn) struct YieldedTurn {
     age: TurnAge,
     /// How often it has given way.
     yields: u32,
-    /// See [`AwaitObject::share`].
-    share: u64,
     deadline: Instant,
     /// It runs a message, which keeps a delivery place while it waits.
     is_message: bool,
 }
 
 impl YieldedTurn {
-    pub(in crate::turn) fn new(request: &TurnRequest<'_>, share: u64, yields: u32) -> Self {
+    pub(in crate::turn) fn new(request: &TurnRequest<'_>, yields: u32) -> Self {
         Self {
             age: request.age,
             yields,
-            share,
             deadline: request.deadline(),
             is_message: request.is_message(),
         }
@@ -93,7 +90,6 @@ impl YieldedTurn {
             object: busy.object.clone(),
             age: self.age,
             yields: self.yields,
-            share: self.share,
             can_postpone,
         });
         objects.send_to_leader(&class, &object, op, until).await

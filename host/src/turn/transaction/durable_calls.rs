@@ -16,8 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{
-    Answer as Reply, EffectState, Invoked, Op, WaitingCaller, WithdrawCall, WithdrawnCall,
-    WithdrawnState,
+    Answer as Reply, EffectState, Invoked, Op, WithdrawCall, WithdrawnCall, WithdrawnState,
 };
 use tokio::time::Instant;
 
@@ -297,7 +296,6 @@ impl Withdrawal {
             invocation: invoke.invocation.clone(),
             fingerprint: key.fingerprint().clone(),
             revision: invoke.revision,
-            caller: WaitingCaller::shareholder(&invoke.chain).cloned(),
         };
         let callee = Callee {
             payload: Bytes::new(),

@@ -80,7 +80,6 @@ fn initiator(context: &Context) -> Initiator {
         caller: context.caller.name().to_owned(),
         address,
         gateway,
-        quota: context.caller.audit_quota(),
         token_id: context.caller.token_id(),
     }
 }

@@ -223,19 +223,12 @@ pub const TEAM_CLASSES_BYTES_MAX: u64 = 8 * MIB_U64;
 /// Partitions in the own grids of the classes that such a caller can deploy; more is `conflict`. Splits can give each a Raft group.
 pub const TEAM_PARTITIONS_MAX: usize = GRID_PARTITIONS_MAX as usize;
 
-/// Records of the audit log, without the retained ones. Beyond it, the oldest record of the caller with the largest share is
-/// deleted.
+/// Records of the audit log. Beyond it, the oldest are deleted.
 pub const AUDIT_RECORDS_MAX: u64 = 50_000;
 /// Size of the audit log. Beyond it, records are deleted in the same way.
 pub const AUDIT_LOG_BYTES_MAX: u64 = 32 * MIB_U64;
 /// Size of the details in a record of the audit log. A request with more is `payload-too-large`.
 pub const AUDIT_DETAILS_BYTES_MAX: usize = 32 * KIB;
-/// Time for which the audit log retains a record of a caller without the scope `admin`.
-pub const AUDIT_RETENTION_MS: u64 = 30 * 24 * 3_600_000;
-/// Size of the retained records of one API key, or of the JWTs of one team; an operation beyond it is `overloaded`.
-pub const AUDIT_QUOTA_BYTES_MAX: u64 = 16 * MIB_U64;
-/// Size of all retained records. Beyond it, the oldest record of the largest quota is deleted early.
-pub const AUDIT_RETAINED_BYTES_MAX: u64 = 16 * AUDIT_QUOTA_BYTES_MAX;
 
 /// Deadline of a call by default.
 pub const DEADLINE_MS_DEFAULT: u64 = 10_000;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::access::{Action, ClassPatterns, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Team, Token};
+use oprc_types::access::{Action, ClassPatterns, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
@@ -59,20 +59,6 @@ impl Caller {
                 Some(token.id())
             }
             _ => None,
-        }
-    }
-
-    /// Names the caller's quota of the audit log; empty for an administrator. The JWTs of a team have one quota together,
-    /// because their issuer decides how many subjects there are.
-    pub(crate) fn audit_quota(&self) -> String {
-        match &self.principal {
-            None => String::new(),
-            Some(_) if self.is_admin() => String::new(),
-            Some(Principal::Key { name, .. }) => name.to_string(),
-            Some(Principal::Jwt(_)) => match self.scopes.deployable_classes() {
-                Some(classes) => format!("jwt:{:x}", Team::of(&classes).number()),
-                None => "jwt:*".to_owned(),
-            },
         }
     }
 

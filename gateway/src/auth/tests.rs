@@ -126,25 +126,6 @@ async fn jwts_with_the_same_scope_have_one_storage_account() {
 }
 
 #[tokio::test]
-async fn jwts_of_a_team_have_one_quota_of_the_audit_log() {
-    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
-    let (authenticator, _folder) = with_issuer(&issuer);
-    let quota = async |subject: &str, scope: &str| {
-        let token = issuer.sign(&valid_claims(&[
-            ("sub", json!(subject)),
-            ("scope", json!(scope)),
-        ]));
-        let caller = authenticate(&authenticator, &token, &view()).await;
-        caller.unwrap().audit_quota()
-    };
-    let shop = quota("alice", "deploy:Shop*").await;
-    assert_eq!(quota("bob", "deploy:Shop* call:Pay").await, shop);
-    assert_ne!(quota("alice", "deploy:Pay*").await, shop);
-    assert_ne!(quota("alice", "deploy").await, "");
-    assert_eq!(quota("alice", "admin").await, "");
-}
-
-#[tokio::test]
 async fn every_invalid_jwt_gets_the_same_response() {
     let issuer = TestIssuer::new("a", Algorithm::ES256);
     let (authenticator, _folder) = with_issuer(&issuer);

@@ -7,16 +7,13 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{PeerOperation, PeerResult, Propose, Proposed};
 use prost::Message as _;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::change_set::CatalogReply;
-use super::command_cost::stored_bytes;
-use super::command_queues::CommandQueues;
 use super::leader_search::LeaderSearch;
 use super::shared_catalog::SharedCatalog;
-use super::stale_deployments::check_token;
 use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pending};
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{Command, Group, Reply};
@@ -31,8 +28,6 @@ const SEARCH_MS: u64 = 5_000;
 const QUORUM_CHECK_MS: u64 = 250;
 /// Pause before the next attempt if no leader is known.
 const RETRY_MS: u64 = 50;
-/// A command leaves the queue of its caller this long before its deadline, so that it has time for its commit.
-const COMMIT_MS: u64 = 1_000;
 
 /// Finds the catalog's leader for each command.
 pub(super) struct CommandRouter {
@@ -41,7 +36,6 @@ pub(super) struct CommandRouter {
     poison: Poison,
     peers: PeerClient,
     stop: CancellationToken,
-    queues: CommandQueues,
 }
 
 impl CommandRouter {
@@ -58,7 +52,6 @@ impl CommandRouter {
             poison,
             peers,
             stop,
-            queues: CommandQueues::default(),
         }
     }
 
@@ -165,14 +158,11 @@ impl CommandRouter {
         if self.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        let permit = self.admit(&change, deadline).await?;
         let change = self.with_time(change);
         let (sender, applied) = oneshot::channel();
         let proposed = self
             .group
             .propose(Command::Catalog(change), move |result| {
-                // Not earlier: a client could otherwise fill the log with commands that it cancels.
-                drop(permit);
                 drop(sender.send(result));
             })
             .await;
@@ -194,44 +184,6 @@ impl CommandRouter {
             Ok(Err(error)) => Err(proposal_failed(error, &self.poison)),
             Err(_) => Err(stopped_while_pending(&self.poison)),
         }
-    }
-
-    /// Waits until the caller of a command may propose it. Administrators and the cluster itself do not wait (`None`).
-    ///
-    /// # Errors
-    /// `overloaded`; `no-quorum`; `unauthenticated` if the API key has lost its validity during the wait.
-    async fn admit(
-        &self,
-        change: &CatalogChange,
-        deadline: Instant,
-    ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
-        let initiator = change.audit.as_ref().map(AuditEntry::initiator);
-        let initiator = initiator.unwrap_or_default();
-        if initiator.quota.is_empty() || !self.group.is_leader() {
-            return Ok(None);
-        }
-        let check_key = || {
-            let now_ms = self.group.now_ms();
-            self.shared
-                .with(|state| check_token(state, initiator.token_id, now_ms))
-        };
-        // A new leader may not have applied the creation of the key yet.
-        let was_valid = check_key().is_ok();
-        let pay = |bytes| self.queues.charge(&initiator.quota, bytes, Instant::now());
-        pay(change.encoded_len())?;
-        let until = deadline - Duration::from_millis(COMMIT_MS);
-        let permit = self.queues.enter(&initiator.quota, until).await;
-        if self.group.has_lost_quorum() {
-            return Err(no_quorum());
-        }
-        if was_valid {
-            check_key()?;
-        }
-        let permit = permit?;
-        // after the wait, in which a rollback can make the class large
-        let stored = |command| self.shared.with(|state| stored_bytes(state, command));
-        pay(change.command.as_ref().map_or(0, stored))?;
-        Ok(Some(permit))
     }
 
     /// Waits until `deadline`, but no longer than [`SEARCH_MS`] if this leader has no contact to a majority then: so the

@@ -21,8 +21,6 @@ mod classes;
 #[cfg(test)]
 mod classes_tests;
 pub(crate) mod client;
-mod command_cost;
-mod command_queues;
 mod command_router;
 mod compatibility;
 mod initial_placement;

@@ -42,11 +42,7 @@ pub(super) fn check_key(state: &CatalogState, change: &CatalogChange) -> Result<
 ///
 /// # Errors
 /// `unauthenticated`.
-pub(super) fn check_token(
-    state: &CatalogState,
-    token_id: Option<u64>,
-    at_ms: u64,
-) -> Result<(), Problem> {
+fn check_token(state: &CatalogState, token_id: Option<u64>, at_ms: u64) -> Result<(), Problem> {
     let Some(id) = token_id else {
         return Ok(());
     };

@@ -26,7 +26,7 @@ use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{CatalogChange, SharedEntry, VerificationRecord, VerifyReplicas};
-use crate::storage::{AuditUsage, GroupState, PartitionStates};
+use crate::storage::{GroupState, PartitionStates};
 
 /// What a group replicates.
 #[derive(Clone)]
@@ -52,8 +52,6 @@ pub(super) struct EntryApplier {
     shared: Option<SharedLog>,
     /// The partitions whose states this group changes.
     partitions: watch::Sender<LogStates>,
-    /// The records of the audit log. Empty if the group is not the catalog.
-    audit_usage: AuditUsage,
     /// Whether the group has a snapshot to offer.
     is_snapshot_built: Arc<AtomicBool>,
     verifier: Arc<ReplicaVerifier>,
@@ -82,7 +80,6 @@ impl EntryApplier {
             garbage: garbage.clone(),
             shared,
             partitions: watch::Sender::default(),
-            audit_usage: AuditUsage::default(),
             // what is on the disk is durable, and the log may have been purged up to it before the restart
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
             verifier: ReplicaVerifier::new(group),
@@ -118,7 +115,6 @@ impl EntryApplier {
     fn load_catalog(&mut self) -> Result<(), OdgmError> {
         if let GroupKind::Catalog(catalog) = &self.kind {
             catalog.load(self.group.view().catalog_records()?)?;
-            self.audit_usage = self.group.audit_usage()?;
         }
         Ok(())
     }
@@ -233,14 +229,7 @@ impl EntryApplier {
         };
         let outcome = catalog.decide(change, numbers(&at).position)?;
         if let Some(record) = outcome.audit_record {
-            let usage = &mut self.audit_usage;
-            let rejection = self
-                .group
-                .append_audit_record(&mut batch, usage, record, true)?;
-            if let Some(problem) = rejection {
-                self.write(batch, at)?;
-                return Ok(Reply::Catalog(Err(problem)));
-            }
+            self.group.append_audit_record(&mut batch, record)?;
         }
         self.group.put_catalog(&mut batch, &outcome.writes);
         self.write(batch, at)?;

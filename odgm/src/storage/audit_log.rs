@@ -1,17 +1,11 @@
 //! The audit log in the catalog's state. It is not part of the catalog's copy in memory: clients read it from the
 //! database.
 
-use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{
-    AUDIT_LOG_BYTES_MAX, AUDIT_QUOTA_BYTES_MAX, AUDIT_RECORDS_MAX, AUDIT_RETENTION_MS,
-    PAGE_BYTES_MAX,
-};
-use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
+use oprc_types::limits::{AUDIT_LOG_BYTES_MAX, AUDIT_RECORDS_MAX, PAGE_BYTES_MAX};
+use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, ReadAuditLog};
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::audit_retention::AuditUsage;
-use super::audit_shares::RecordSize;
 use super::group_state::{GroupState, decode, get};
 use super::guard_records::StateIterator;
 use super::records::{AuditEntry, AuditLogBounds, StoredAuditRecord};
@@ -20,10 +14,6 @@ use crate::error::OdgmError;
 
 /// Records that one page examines at most, including those that the request excludes.
 const PAGE_STEPS_MAX: usize = 1_000;
-
-/// Records that one new record deletes at most from a full log. The retention of very many can end at once, and their
-/// deletion must not stall the catalog.
-const DELETIONS_MAX: usize = 256;
 
 const RECORD: &str = "a record of the audit log";
 
@@ -45,64 +35,35 @@ impl GroupState {
         Ok(stored.unwrap_or_default())
     }
 
-    /// What each caller uses of the audit log, for [`Self::append_audit_record`].
-    pub(crate) fn audit_usage(&self) -> Result<AuditUsage, OdgmError> {
-        let bounds = self.audit_log_bounds()?;
-        let mut usage = AuditUsage::default();
-        for stored in self.audit_records(1, bounds.last + 1, false) {
-            let (size, record) = stored?;
-            usage.add(record.entry.initiator(), size, record.entry.at_ms);
-        }
-        usage.end_retention(bounds.last_ms);
-        Ok(usage)
-    }
-
-    /// Adds a record to the batch of its log entry, and updates `usage`. If the log is full, it deletes the oldest records
-    /// of the caller with the largest share, except for retained ones. Without `by_caller` it deletes the oldest of all, and
-    /// there are no quotas, as before log version 8.
-    ///
-    /// If the quota of the caller is full, it changes nothing and returns the problem with which to reject the operation.
+    /// Adds a record to the batch of its log entry. If the log is full, the batch also deletes the oldest records.
     pub(crate) fn append_audit_record(
         &self,
         batch: &mut WriteBatch,
-        usage: &mut AuditUsage,
-        record: StoredAuditRecord,
-        by_caller: bool,
-    ) -> Result<Option<Problem>, OdgmError> {
+        mut record: StoredAuditRecord,
+    ) -> Result<(), OdgmError> {
         let space = self.space();
         let mut bounds = self.audit_log_bounds()?;
-        // an earlier leader may have been ahead
+        // Readers search by time, so times must not decrease, even if the clock of an earlier leader was ahead.
         bounds.last_ms = bounds.last_ms.max(record.entry.at_ms);
-        let initiator = record.entry.initiator();
-        let entry = AuditEntry {
-            at_ms: bounds.last_ms,
-            ..record.entry
-        };
-        let record = StoredAuditRecord { entry, ..record }.encode_to_vec();
-        let size = RecordSize {
-            number: bounds.last + 1,
-            bytes: record.len() as u64,
-        };
-        if by_caller && !usage.has_space(&initiator.quota, size.bytes, bounds.last_ms) {
-            return Ok(Some(quota_is_full(&initiator)));
-        }
-        bounds.last = size.number;
-        bounds.bytes += size.bytes;
-        batch.put(space.audit_record(size.number), record);
-        usage.add(initiator, size, bounds.last_ms);
-        usage.end_retention(bounds.last_ms);
-        let mut deletions = 0;
-        while let Some(deleted) = next_deletion(usage, &bounds, by_caller, deletions) {
-            batch.delete(space.audit_record(deleted.number));
+        record.entry.at_ms = bounds.last_ms;
+        let record = record.encode_to_vec();
+        bounds.last += 1;
+        bounds.bytes += record.len() as u64;
+        batch.put(space.audit_record(bounds.last), record);
+        for oldest in self.audit_records(bounds.deleted + 1, bounds.last, false) {
+            if !is_too_large(bounds.last - bounds.deleted, bounds.bytes) {
+                break;
+            }
+            let (oldest, _) = oldest?;
+            batch.delete(space.audit_record(oldest.number));
             bounds.deleted += 1;
-            bounds.bytes -= deleted.bytes;
-            deletions += 1;
+            bounds.bytes -= oldest.bytes;
         }
         batch.put(space.audit_log_bounds(), bounds.encode_to_vec());
-        Ok(None)
+        Ok(())
     }
 
-    /// The stored records from number `first` to the one before `end`. There are gaps between their numbers.
+    /// The stored records from number `first` to the one before `end`.
     fn audit_records(&self, first: u64, end: u64, newest_first: bool) -> AuditRecords<'_> {
         let space = self.space();
         let mut options = total_order();
@@ -181,38 +142,10 @@ impl GroupState {
     }
 }
 
-/// Removes the next record to delete from `usage`, after `deletions` others. `None` if the log is small enough.
-fn next_deletion(
-    usage: &mut AuditUsage,
-    bounds: &AuditLogBounds,
-    by_caller: bool,
-    deletions: usize,
-) -> Option<RecordSize> {
-    let records = bounds.last - bounds.deleted;
-    if !by_caller {
-        return is_too_large(records, bounds.bytes).then(|| usage.remove_oldest())?;
-    }
-    let is_full = is_too_large(
-        records - usage.retained_records,
-        bounds.bytes - usage.retained_bytes,
-    );
-    if is_full && deletions < DELETIONS_MAX {
-        return usage.shares.remove_from_largest();
-    }
-    usage.remove_excess()
-}
-
-/// It has no execution: the router of commands would repeat a command that has not run.
-fn quota_is_full(initiator: &Initiator) -> Problem {
-    let detail = format!(
-        "the audit log cannot record this operation: {} has used its quota of {} MiB for the records of {} days",
-        initiator.caller,
-        AUDIT_QUOTA_BYTES_MAX >> 20,
-        AUDIT_RETENTION_MS / (24 * 3_600_000),
-    );
-    Problem::new(Code::Overloaded, detail).hint(
-        "an administrator can see these operations with `oprc audit`, and create an API key with another name",
-    )
+/// Number and size of a stored record.
+struct RecordSize {
+    number: u64,
+    bytes: u64,
 }
 
 /// Reads records of the audit log in the order of their numbers, or in reverse order.

@@ -14,7 +14,6 @@ use crate::testing::TestDataDir;
 struct TestLog {
     _dir: TestDataDir,
     group: Arc<GroupState>,
-    usage: AuditUsage,
 }
 
 impl TestLog {
@@ -23,11 +22,10 @@ impl TestLog {
         Self {
             group: dir.group(0),
             _dir: dir,
-            usage: AuditUsage::default(),
         }
     }
 
-    fn append_operation(&mut self, operation: &AuditedOperation, at_ms: u64, by_caller: bool) {
+    fn append_operation(&self, operation: &AuditedOperation, at_ms: u64) {
         let entry = AuditEntry {
             at_ms,
             ..AuditEntry::new(operation)
@@ -37,9 +35,7 @@ impl TestLog {
             entry,
             ..StoredAuditRecord::default()
         };
-        self.group
-            .append_audit_record(&mut batch, &mut self.usage, record, by_caller)
-            .unwrap();
+        self.group.append_audit_record(&mut batch, record).unwrap();
         self.group
             .write(
                 batch,
@@ -51,24 +47,24 @@ impl TestLog {
             .unwrap();
     }
 
-    fn append(&mut self, class: &str, caller: &str, at_ms: u64) {
+    fn append(&self, class: &str, caller: &str, at_ms: u64) {
         let mut operation = AuditedOperation {
             class: class.into(),
             ..AuditedOperation::default()
         };
         operation.initiator.caller = caller.into();
-        self.append_operation(&operation, at_ms, true);
+        self.append_operation(&operation, at_ms);
     }
 
     /// Appends records of 1 MiB.
-    fn append_large(&mut self, caller: &str, count: usize, by_caller: bool) {
+    fn append_large(&self, caller: &str, count: usize) {
         let mut operation = AuditedOperation {
             details: "x".repeat(1 << 20),
             ..AuditedOperation::default()
         };
         operation.initiator.caller = caller.into();
         for _ in 0..count {
-            self.append_operation(&operation, 1, by_caller);
+            self.append_operation(&operation, 1);
         }
     }
 
@@ -101,87 +97,24 @@ fn log_is_full_at_its_maximum_number_and_size() {
 }
 
 #[test]
-fn retained_records_are_deleted_in_steps_after_their_retention() {
-    let mut log = TestLog::new();
-    let mut operation = AuditedOperation::default();
-    operation.initiator.caller = "key:ci".into();
-    operation.initiator.quota = "key:ci".into();
-    let small = DELETIONS_MAX + 1;
-    for _ in 0..small {
-        log.append_operation(&operation, 1, true);
-    }
-    operation.details = "x".repeat(15 << 20);
-    log.append_operation(&operation, 1, true);
-    for caller in ["key:a", "key:b"] {
-        log.append_large(caller, 9, true);
-    }
-    log.append("A", "key:a", AUDIT_RETENTION_MS);
-    assert_eq!(log.numbers().len(), small + 20, "33 MiB are stored");
-    assert_eq!(log.group.audit_usage().unwrap(), log.usage);
-    log.append("A", "key:a", AUDIT_RETENTION_MS + 1);
-    assert_eq!(log.numbers()[0], small as u64);
-    log.append("A", "key:a", 0);
-    assert_eq!(log.numbers()[0], small as u64 + 2);
-    assert_eq!(log.group.audit_usage().unwrap(), log.usage);
-}
-
-#[test]
-fn caller_deletes_only_its_own_records() {
-    let mut log = TestLog::new();
+fn full_log_deletes_its_oldest_records() {
+    let log = TestLog::new();
     log.append("A", "key:ops", 1);
-    log.append_large("key:ci", 31, true);
-    log.append("A", "key:ops", 1);
-    assert_eq!(log.numbers(), (1..=33).collect::<Vec<_>>());
-    log.append_large("key:ci", 5, true);
-    let rest = [1].into_iter().chain(7..=38).collect::<Vec<_>>();
-    assert_eq!(log.numbers(), rest);
-    assert_eq!(
-        log.group.audit_usage().unwrap(),
-        log.usage,
-        "the same after a restart"
-    );
-    // the pages continue after gaps, in both directions
-    let all = ReadAuditLog {
+    log.append_large("key:ci", 31);
+    assert_eq!(log.numbers(), (1..=32).collect::<Vec<_>>());
+    log.append_large("key:ci", 1);
+    assert_eq!(log.numbers(), (3..=33).collect::<Vec<_>>());
+    let after_deleted = ReadAuditLog {
+        after: 1,
         limit: 1,
         ..ReadAuditLog::default()
     };
-    assert_eq!(log.read(&all), (vec![1], true));
-    assert_eq!(
-        log.read(&ReadAuditLog {
-            after: 1,
-            ..all.clone()
-        }),
-        (vec![7], true)
-    );
-    assert_eq!(
-        log.read(&ReadAuditLog {
-            after: 3,
-            ..all.clone()
-        }),
-        (vec![7], true)
-    );
-    assert_eq!(
-        log.read(&ReadAuditLog {
-            before: 7,
-            newest_first: true,
-            ..all.clone()
-        }),
-        (vec![1], false)
-    );
-    assert_eq!(
-        log.read(&ReadAuditLog { since_ms: 2, ..all }),
-        (vec![], false)
-    );
-    // before log version 8, the oldest records of all callers were deleted
-    log.append_large("key:ci", 1, false);
-    assert_eq!(log.numbers(), (8..=39).collect::<Vec<_>>());
-    let bounds = log.group.audit_log_bounds().unwrap();
-    assert_eq!((bounds.last, bounds.last - bounds.deleted), (39, 32));
+    assert_eq!(log.read(&after_deleted), (vec![3], true));
 }
 
 #[test]
 fn records_are_selected_and_read_in_both_directions() {
-    let mut log = TestLog::new();
+    let log = TestLog::new();
     let all = ReadAuditLog {
         limit: 10,
         ..ReadAuditLog::default()
@@ -259,7 +192,7 @@ fn records_are_selected_and_read_in_both_directions() {
 
 #[test]
 fn page_ends_after_its_maximum_of_steps() {
-    let mut log = TestLog::new();
+    let log = TestLog::new();
     for _ in 0..=PAGE_STEPS_MAX {
         log.append("A", "x", 1);
     }

@@ -5,8 +5,6 @@
 
 mod async_invocations;
 mod audit_log;
-mod audit_retention;
-mod audit_shares;
 mod cached_records;
 mod cached_state;
 mod call_pages;
@@ -81,7 +79,6 @@ mod unpurged_classes;
 mod verification_state;
 
 pub use self::async_invocations::PendingInvocation;
-pub(crate) use self::audit_retention::AuditUsage;
 pub use self::call_pages::{ListedOutcome, PageRange, RecordPage};
 pub(crate) use self::data_dir::random_id;
 pub use self::data_dir_report::{DataDirReport, HostIdentity};

@@ -14,9 +14,6 @@ pub struct Initiator {
     /// The address of the gateway that has received the request; empty if it is unknown.
     #[prost(string, tag = "3")]
     pub gateway: String,
-    /// Names the quota that the record counts for while the log retains it; empty for an administrator.
-    #[prost(string, tag = "4")]
-    pub quota: String,
     /// The public part of the token of an API key in the catalog; absent for the root key and for a JWT.
     #[prost(fixed64, optional, tag = "5")]
     pub token_id: Option<u64>,

@@ -1,6 +1,7 @@
 //! The end-to-end tests that only `make test-all` runs. They need more than the Rust toolchain (a browser, other languages, an S3 server,
 //! user namespaces), or they take minutes, as those of overload and of fairness between teams do.
 
+mod accidents;
 mod backup_s3;
 mod bank;
 mod caller_influence;

@@ -32,7 +32,6 @@ use crate::operation_dispatch::Server;
 use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
-use crate::turn::foreign_waits::FOREIGN_WAIT_MAX;
 use crate::turn::hold::recovery;
 use crate::wasm::{CompilerConfig, Runtime, RuntimeConfig};
 
@@ -191,7 +190,6 @@ impl Host {
             odgm.clone(),
             turns.clone(),
             invocations.clone(),
-            FOREIGN_WAIT_MAX,
             self.stop.clone(),
         );
         self.tasks.spawn(delivery);

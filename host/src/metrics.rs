@@ -56,7 +56,7 @@ impl AttemptResult {
             SettleAction::Consumed => Self::Done,
             SettleAction::Forward => Self::Forwarded,
             SettleAction::Retry => Self::Retried,
-            SettleAction::Postpone => Self::Postponed,
+            SettleAction::Postpone | SettleAction::SetLostRuns => Self::Postponed,
             SettleAction::Dead => Self::Dead,
         }
     }

@@ -1,7 +1,7 @@
 //! Two teams on one cluster: the code that one team deploys reaches nothing of the other, and nothing outside the cluster
 //! that its key does not name.
 
-use oprc_tests::{Class, Http, Kind, Server, embedded, eventually, guests};
+use oprc_tests::{Class, Http, Kind, Server, embedded, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -435,40 +435,11 @@ async fn atomic_method_includes_another_team_only_with_consent(kind: Kind) {
     assert_eq!(ask(&unlimited, "ask", call(&attempts, "add")).await, "2");
 }
 
-async fn triggers_of_another_team_leave_a_class_its_depth(kind: Kind) {
-    let (server, root) = closed(kind).await;
-    let _logs_on_panic = server.show_logs_on_panic();
-    let manifest = |to: &Class| {
-        let call = format!(r#"class = "{}", object = "o", method = "record""#, to.name);
-        let trigger = format!("on = ['create', 'update']\nfield = 'count'\ncall = {{ {call} }}");
-        format!("[class.limits]\ncall_depth = 1\n[[class.trigger]]\n{trigger}")
-    };
-    let blue = team_key(&root, "Blue", &[]).await;
-    let blue = Class::deploy(&blue, "Blue", guests::mailer(), "").await;
-    blue.redeploy(guests::mailer(), &manifest(&blue)).await.ok();
-    let red = team_key(&root, "Red", &["call:Blue*"]).await;
-    let red = Class::deploy(&red, "Red", guests::mailer(), &manifest(&blue)).await;
-    let sender = red.object("o");
-    sender.invoke("note", json!({ "n": 1 })).await.expect(204);
-    let letters = format!("{}/dead-letters", blue.path());
-    // The message and one trigger run. So they do after the retry of the second trigger.
-    for version in [2, 4] {
-        eventually("the loop is cut", || async {
-            let page = root.get(&letters).send().await.expect(200).json();
-            (page["items"] != json!([])).then_some(())
-        })
-        .await;
-        assert_eq!(blue.object("o").version().await, version);
-        root.post(format!("{letters}/retry")).send().await.ok();
-    }
-}
-
 embedded!(
     atomic_method_includes_another_team_only_with_consent,
     code_of_one_team_reaches_nothing_of_the_other,
     headers_of_a_client_do_not_reach_another_team,
     manifest_cannot_grant_what_the_key_lacks,
     query_finds_objects_of_another_team_only_if_both_allow_it,
-    teams_share_what_both_allow,
-    triggers_of_another_team_leave_a_class_its_depth
+    teams_share_what_both_allow
 );

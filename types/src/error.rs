@@ -163,7 +163,7 @@ pub struct Problem {
     #[prost(bool, tag = "11")]
     pub replayed: bool,
     /// The call itself causes this failure, and not the load of others. A `call-timeout` then counts as an attempt of its message,
-    /// because the next one would not respond faster. A `call-timeout` or `overloaded` ends an asynchronous call from outside.
+    /// because the next one would not respond faster. It ends an asynchronous call from outside.
     #[prost(bool, tag = "12")]
     pub counts_as_attempt: bool,
     /// For `yield`: the object that another turn keeps. The caller waits until it is free, and runs again.
@@ -177,25 +177,9 @@ pub struct BusyObject {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// For a `yield`: the id of the object. Otherwise empty.
+    /// The id of the object.
     #[prost(string, tag = "2")]
     pub object: String,
-    /// For a `yield`: the called class of another owner whose own call has met the object. Otherwise empty.
-    #[prost(string, tag = "3")]
-    pub through: String,
-    /// If the problem is no `yield`: the steps that the run and its callees had made before they waited for the class.
-    #[prost(uint64, repeated, tag = "4")]
-    pub progress: Vec<u64>,
-}
-
-impl BusyObject {
-    /// Names a class without an object: see [`Problem::busy`].
-    pub fn of_class(class: &str) -> Self {
-        Self {
-            class: class.to_owned(),
-            ..Self::default()
-        }
-    }
 }
 
 impl Problem {

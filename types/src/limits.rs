@@ -168,8 +168,6 @@ pub const HTTP_RESPONSE_HEAD_BYTES_MAX: usize = 64 * KIB;
 /// Size of what a method that writes may get from other objects and from functions; more is `write-limit`. It is stored if the
 /// method has to run again.
 pub const TURN_ANSWERS_BYTES_MAX: usize = 64 * MIB;
-/// The same for the class of a team: one largest result, and the fields of one turn. Other teams wait while the log stores it.
-pub const TEAM_TURN_ANSWERS_BYTES_MAX: usize = 24 * MIB;
 /// Size of the responses that the journal of one turn records. Beyond it, only a digest of the body is recorded, and a rerun
 /// sends the request again.
 pub const HTTP_RECORDED_BYTES_MAX: usize = MIB;

@@ -15,7 +15,6 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::rerun::{HostWait, Rerun};
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 use super::step_permits::LEASE;
@@ -186,17 +185,16 @@ impl FairPool {
     /// As [`Self::wait`], for a caller that may stop being polled. A task has its place in the queue, and returns the unit if the
     /// caller does not fetch it within [`LEASE`]. The caller then queues again.
     pub(crate) async fn wait_in_task(&self, holder: Shareholder) -> Share {
-        let _wait = HostWait::begin();
         loop {
             let pool = self.clone();
             let holder = holder.clone();
             let (grant, granted) = oneshot::channel();
-            let _task = AbortOnDropHandle::new(tokio::spawn(Rerun::inherit(async move {
+            let _task = AbortOnDropHandle::new(tokio::spawn(async move {
                 let share = pool.wait(&holder).await;
                 let offer = Arc::new(Mutex::new(Some(share)));
                 drop(grant.send(Arc::downgrade(&offer)));
                 sleep(LEASE).await;
-            })));
+            }));
             let offer = granted.await.ok().and_then(|offer| offer.upgrade());
             if let Some(share) = offer.and_then(|offer| offer.lock().take()) {
                 return share;
@@ -207,7 +205,6 @@ impl FairPool {
     /// Takes this many units as soon as the class may have them. They must not exceed the share of one class alone.
     pub(crate) async fn wait_for(&self, holder: &Shareholder, units: usize) -> Share {
         let mut share = self.share(holder.clone(), 0);
-        let _wait = HostWait::begin();
         let queue = self.0.queues.of(holder);
         let _first = queue.lock().await;
         loop {

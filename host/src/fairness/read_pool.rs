@@ -17,7 +17,6 @@ use tokio::task::{block_in_place, spawn_blocking, yield_now};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::rerun::Rerun;
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 use super::step_permits::StepPermits;
@@ -141,12 +140,12 @@ impl ReadPool {
             let first = queue.lock().await;
             let place = (scans.acquire(&holder).await, first);
             // The thread keeps the place, because it goes on if the caller gives up.
-            Some(spawn_blocking(Rerun::inherit_blocking(move || {
+            Some(spawn_blocking(move || {
                 let _place = place;
                 scan()
-            })))
+            }))
         });
-        let begun = AbortOnDropHandle::new(tokio::spawn(Rerun::inherit(queued)));
+        let begun = AbortOnDropHandle::new(tokio::spawn(queued));
         let failed =
             |error| Problem::new(Code::Internal, format!("a scan of {class} failed: {error}"));
         let scanned = begun.await.map_err(failed)?.ok().flatten().ok_or_else(|| {

@@ -12,7 +12,6 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
-use super::rerun::{HostWait, Rerun};
 use super::shareholder::Shareholder;
 use super::shareholder_queues::ShareholderQueues;
 
@@ -59,9 +58,7 @@ impl StepPermits {
         let (mut grant, granted) = oneshot::channel();
         // A task has the place in the queue and the permit, so that a turn that is not polled blocks neither. It ends with the
         // request or the lease.
-        let wait = HostWait::begin();
-        tokio::spawn(Rerun::inherit(async move {
-            let _wait = wait;
+        tokio::spawn(async move {
             let acquire = async {
                 let _first = queue.lock().await;
                 free.acquire_owned().await
@@ -82,7 +79,7 @@ impl StepPermits {
                 place: Arc::downgrade(&permit),
             }));
             drop(timeout(lease, returned).await);
-        }));
+        });
         granted
     }
 

@@ -6,7 +6,7 @@ use oprc_types::error::{Code, Problem};
 
 use super::request_fingerprint::other_question;
 
-/// Polls of one turn that are recorded, each with the things that were ready. A rerun that gets past them fails.
+/// Polls of one turn that are recorded, each with the things that were ready. A replay that gets past them fails.
 const POLLS_MAX: usize = 65_536;
 
 /// The result of a poll. It is stored with held turns: tags never change.
@@ -112,7 +112,7 @@ impl Polls {
 mod tests {
     use super::*;
 
-    fn rerun(first: &mut Polls) -> Polls {
+    fn replay(first: &mut Polls) -> Polls {
         let mut polls = Polls::default();
         polls.add_recorded(first.take_new());
         polls
@@ -125,7 +125,7 @@ mod tests {
             first.record(3, &ready);
         }
         assert_eq!(first.new.len(), 2, "equal polls in a row share a record");
-        let mut second = rerun(&mut first);
+        let mut second = replay(&mut first);
         for ready in [vec![1], vec![1], vec![0, 2]] {
             assert_eq!(second.next(3).unwrap(), Some(ready));
         }
@@ -137,7 +137,7 @@ mod tests {
         let mut first = Polls::default();
         first.record(3, &[1]);
         assert_eq!(
-            rerun(&mut first).next(2).unwrap_err().kind(),
+            replay(&mut first).next(2).unwrap_err().kind(),
             Code::NondeterministicRerun
         );
     }
@@ -149,7 +149,7 @@ mod tests {
             first.record(2, &[n as u32 % 2]); // two of the limit each
         }
         first.record(2, &[]);
-        let mut second = rerun(&mut first);
+        let mut second = replay(&mut first);
         for n in 0..POLLS_MAX / 2 {
             assert_eq!(second.next(2).unwrap(), Some(vec![n as u32 % 2]));
         }

@@ -7,7 +7,6 @@ use oprc_types::wire::{ObjectPage, QueryPage, TurnEffect};
 use prost::Message as _;
 
 use super::polls::PollRecord;
-use super::request_fingerprint::hash;
 use super::response_record::ResponseRecord;
 
 /// Counted for each answer, and for each object and field that it lists, in addition to their texts. It covers the place
@@ -75,7 +74,7 @@ pub(super) struct AnswerRecord {
     /// The hash of the question. A run that asks something else is not the same turn.
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) question: Bytes,
-    #[prost(oneof = "Answer", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Answer", tags = "3, 4, 5, 6, 7")]
     pub(super) answer: Option<Answer>,
 }
 
@@ -113,27 +112,9 @@ pub(crate) enum Answer {
     /// The result of a query for objects.
     #[prost(message, tag = "7")]
     Matches(QueryPage),
-    /// The [`Self::digest`] of a call's outcome that was too large to be recorded.
-    #[prost(bytes = "bytes", tag = "8")]
-    Digest(Bytes),
 }
 
 impl Answer {
-    /// Identifies what a guest sees of the outcome of a call. Other answers have an empty digest.
-    pub(crate) fn digest(&self) -> Bytes {
-        match self {
-            Self::Returned(payload) => hash(&[payload]),
-            Self::Failed(problem) => {
-                let text = match problem.kind() {
-                    Code::FunctionError => &problem.error,
-                    _ => &problem.detail,
-                };
-                hash(&[&problem.code.to_le_bytes(), text.as_bytes()])
-            }
-            Self::Field(_) | Self::Objects(_) | Self::Matches(_) | Self::Digest(_) => Bytes::new(),
-        }
-    }
-
     /// The error for an answer to a question of another kind.
     pub(crate) fn unexpected() -> Problem {
         Problem::new(

@@ -151,7 +151,7 @@ fn slow_response_is_stored_with_a_limited_number_of_effects() {
 }
 
 #[test]
-fn reruns_share_the_limit_on_partial_records() {
+fn replays_share_the_limit_on_partial_records() {
     let mut stored = trickle(&send(&Arc::default()), 1);
     for _ in 0..PARTIAL_RECORDS_MAX {
         let Ok(NextRequest::New(NewExchange { recorder, .. })) = repeat(&stored) else {
@@ -281,6 +281,6 @@ fn each_kind_of_input_counts_in_the_size_of_the_journal() {
         }
         assert!(first.bytes() >= 100 * bytes_min, "{bytes_min}");
         let second = Journal::replay([0; 32], &[first.take_first()]).unwrap();
-        assert!(second.bytes() >= 100 * bytes_min, "rerun, {bytes_min}");
+        assert!(second.bytes() >= 100 * bytes_min, "replay, {bytes_min}");
     }
 }

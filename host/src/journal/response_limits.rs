@@ -5,9 +5,9 @@ use oprc_types::limits::{HTTP_RECORDED_BYTES_MAX, HTTP_RECORDED_REQUESTS_MAX, MI
 
 use super::response_record::{RequestOutcome, ResponseRecord};
 
-/// The memory for a request without a response: its entry in the journal, its error, and in a rerun the task for its body.
+/// The memory for a request without a response: its entry in the journal, its error, and in a replay the task for its body.
 const REQUEST_BYTES: usize = 1024;
-/// A part of one byte counts 65 bytes towards the limit. With its slot in the queue of a rerun, it takes about 200.
+/// A part of one byte counts 65 bytes towards the limit. With its slot in the queue of a replay, it takes about 200.
 const MEMORY_FACTOR: usize = 3;
 
 /// The limit of [`PartialRecords`].
@@ -16,7 +16,7 @@ pub(super) const PARTIAL_RECORDS_BYTES_MAX: usize = 8 * MIB;
 pub(super) const PARTIAL_RECORD_BYTES: usize = 512;
 
 /// The size of all partial records of a turn, over all its runs. Each effect stores one for each response that has grown, with
-/// a copy of its head. A rerun loads them all, also the replaced ones.
+/// a copy of its head. A replay loads them all, also the replaced ones.
 #[derive(Default)]
 pub(super) struct PartialRecords {
     bytes: usize,
@@ -70,7 +70,7 @@ pub(super) fn count(total: &mut usize, more: usize) -> bool {
     fits
 }
 
-/// The problem of a rerun that needs a response for whose head the journal had no space.
+/// The problem of a replay that needs a response for whose head the journal had no space.
 pub(super) fn unrecorded() -> Problem {
     let detail = format!(
         "the HTTP responses that an earlier run of this turn got have more than {HTTP_RECORDED_BYTES_MAX} bytes of headers, \

@@ -1,12 +1,12 @@
 //! Records the inputs of a run, and gives a later run the same ones.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::catalog::{ClassSettings, ConfigEntry};
+use oprc_types::catalog::ConfigEntry;
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{MIB, TEAM_TURN_ANSWERS_BYTES_MAX, TURN_ANSWERS_BYTES_MAX};
+use oprc_types::limits::TURN_ANSWERS_BYTES_MAX;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
@@ -19,16 +19,10 @@ use super::record::{
 use super::request_fingerprint::{hash, other_question};
 use super::response_journal::{NextRequest, ResponseJournal};
 
-/// The size of a turn's answers up to which it records the outcomes of other owners' methods whole.
-const WHOLE_OUTCOMES_BYTES_MAX: usize = MIB;
-/// Outcomes of up to this size are always recorded whole. Their digest would save little.
-const SMALL_OUTCOME_BYTES_MAX: usize = 64;
-
 /// The inputs of one turn: what its run was given, and what an earlier run was given before.
 pub(crate) struct Journal {
     /// The turn's random numbers are derived from it.
     seed: [u8; 32],
-    answers_bytes_max: usize,
     inputs: Mutex<Inputs>,
     responses: Arc<ResponseJournal>,
     effects: Arc<EffectList>,
@@ -47,8 +41,6 @@ struct Inputs {
     new: Vec<Bytes>,
     /// Size of all answers of the turn.
     bytes: usize,
-    /// Size of the answers that this run has got from each other owner, without those that can have a digest.
-    foreign_bytes: HashMap<u64, usize>,
     polls: Polls,
     /// The configuration that this run or an earlier one has read.
     config: Option<ConfigRecord>,
@@ -159,7 +151,6 @@ impl Journal {
     pub(crate) fn new(seed: [u8; 32]) -> Self {
         Self {
             seed,
-            answers_bytes_max: TURN_ANSWERS_BYTES_MAX,
             inputs: Mutex::default(),
             responses: Arc::default(),
             effects: Arc::default(),
@@ -200,14 +191,6 @@ impl Journal {
             responses,
             ..Self::new(seed)
         })
-    }
-
-    /// Applies the limit on answers for a class with these settings.
-    pub(crate) fn for_class(mut self, settings: &ClassSettings) -> Self {
-        if settings.team_classes().is_some() {
-            self.answers_bytes_max = TEAM_TURN_ANSWERS_BYTES_MAX;
-        }
-        self
     }
 
     /// Continues the list of effects of earlier runs.
@@ -297,7 +280,7 @@ impl Journal {
     /// Records the answer that the run is given.
     ///
     /// # Errors
-    /// `write-limit` if the turn got more than [`TURN_ANSWERS_BYTES_MAX`], or [`TEAM_TURN_ANSWERS_BYTES_MAX`] in the class of a team.
+    /// `write-limit` if the turn got more than [`TURN_ANSWERS_BYTES_MAX`].
     pub(crate) fn record(&self, question: Question, answer: Answer) -> Result<(), Problem> {
         let Question { number, hash } = question;
         let record = AnswerRecord {
@@ -308,44 +291,15 @@ impl Journal {
         let encoded = record.encode_to_vec(); // before the lock, because it can be large
         let mut inputs = self.inputs.lock();
         inputs.bytes += record.bytes();
-        if inputs.bytes > self.answers_bytes_max {
+        if inputs.bytes > TURN_ANSWERS_BYTES_MAX {
             let detail = format!(
-                "the method got more than {} bytes from other objects and functions",
-                self.answers_bytes_max
+                "the method got more than {TURN_ANSWERS_BYTES_MAX} bytes from other objects and functions"
             );
             return Err(Problem::new(Code::WriteLimit, detail)
                 .hint("read less per call, or list the method in `readonly` if it only reads"));
         }
         inputs.new.push(encoded.into());
         Ok(())
-    }
-
-    /// Whether the outcome of a method of another owner is to be recorded whole. Otherwise its digest is. So the other owner
-    /// cannot use up the limit of [`Self::record`] with large results.
-    pub(crate) fn has_room_for_outcome(&self, outcome: &Answer) -> bool {
-        let bytes = outcome.encoded_len();
-        bytes <= SMALL_OUTCOME_BYTES_MAX
-            || self.inputs.lock().bytes + bytes <= WHOLE_OUTCOMES_BYTES_MAX
-    }
-
-    /// Counts an answer of another owner that has no digest, and returns whether it may be recorded. `owner` is a share number.
-    /// One owner can use a third of the limit, so it leaves room for a second one. The last quarter is for the turn's own classes.
-    pub(crate) fn admit_foreign(&self, owner: u64, answer: &Answer) -> bool {
-        let bytes = answer.encoded_len();
-        let mut inputs = self.inputs.lock();
-        let is_in_total = inputs.bytes + bytes <= self.answers_bytes_max / 4 * 3;
-        let used = inputs.foreign_bytes.entry(owner).or_default();
-        let is_in_share = *used + bytes <= self.answers_bytes_max / 3;
-        let is_admitted = bytes <= SMALL_OUTCOME_BYTES_MAX || (is_in_total && is_in_share);
-        if is_admitted {
-            *used += bytes;
-        }
-        is_admitted
-    }
-
-    /// Counts an answer that an earlier run has got from another owner, for [`Self::admit_foreign`].
-    pub(crate) fn count_recorded_foreign(&self, owner: u64, answer: &Answer) {
-        *self.inputs.lock().foreign_bytes.entry(owner).or_default() += answer.encoded_len();
     }
 
     /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.

@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::access::Scopes;
-use oprc_types::id::ClassName;
-
 use super::*;
 use crate::journal::OptionalBytes;
 
@@ -132,10 +129,10 @@ fn tiny_answers_take_no_more_memory_than_they_count() {
 
     let stored = [first.take_first()];
     let second = Journal::replay(SEED, &stored).unwrap();
-    assert_eq!(second.bytes(), counted, "a rerun must fit too");
+    assert_eq!(second.bytes(), counted, "a replay must fit too");
     let recorded = &second.inputs.lock().recorded;
     let used = stored[0].len() + recorded.capacity() * size_of_val(&recorded[0]);
-    assert!(used <= counted, "rerun: {used} of {counted}");
+    assert!(used <= counted, "replay: {used} of {counted}");
 }
 
 #[test]
@@ -151,30 +148,6 @@ fn answer_of_a_later_run_is_found_before_those_of_an_earlier_one() {
     assert_eq!(ask(&third, "a", "x").unwrap(), answer("1"));
     assert_eq!(ask(&third, "b", "x").unwrap(), answer("2"));
     assert!(third.is_repeated());
-}
-
-#[test]
-fn class_of_a_team_records_fewer_answers() {
-    let mut settings = ClassSettings::default();
-    let scopes = Scopes::from_words(["deploy:Team*"]);
-    let name = ClassName::parse("TeamOrder").unwrap();
-    settings.limit_to(&scopes, &name).unwrap();
-    let record = |settings: &ClassSettings, bytes: usize| {
-        let journal = Journal::new(SEED).for_class(settings);
-        let Asked::New(question) = journal.ask(&[b"q"]).unwrap() else {
-            panic!("an answer is recorded")
-        };
-        let recorded = journal.record(question, Answer::Returned(vec![0; bytes].into()));
-        recorded
-            .map(|()| journal.bytes())
-            .map_err(|problem| problem.kind())
-    };
-    let sample = TEAM_TURN_ANSWERS_BYTES_MAX - 1_000;
-    let overhead = record(&settings, sample).unwrap() - sample;
-    let largest = TEAM_TURN_ANSWERS_BYTES_MAX - overhead;
-    assert!(record(&settings, largest).is_ok());
-    assert_eq!(record(&settings, largest + 1), Err(Code::WriteLimit));
-    assert!(record(&ClassSettings::default(), largest + 1).is_ok());
 }
 
 #[test]
@@ -203,24 +176,6 @@ fn answers_of_a_turn_are_limited_over_all_its_runs() {
 }
 
 #[test]
-fn other_owners_leave_room_for_each_other_and_for_own_classes() {
-    // A tag and a length precede the payload.
-    let answer = |bytes: usize| Answer::Returned(vec![0; bytes - 2].into());
-    let journal = Journal::new(SEED);
-    let third = TURN_ANSWERS_BYTES_MAX / 3;
-    journal.count_recorded_foreign(1, &answer(100));
-    *journal.inputs.lock().foreign_bytes.get_mut(&1).unwrap() += third - 200;
-    assert!(!journal.admit_foreign(1, &answer(101)));
-    assert!(journal.admit_foreign(1, &answer(100)));
-    assert!(!journal.admit_foreign(1, &answer(SMALL_OUTCOME_BYTES_MAX + 1)));
-    assert!(journal.admit_foreign(1, &answer(SMALL_OUTCOME_BYTES_MAX)));
-
-    journal.inputs.lock().bytes = TURN_ANSWERS_BYTES_MAX / 4 * 3 - 100;
-    assert!(!journal.admit_foreign(2, &answer(101)));
-    assert!(journal.admit_foreign(2, &answer(100)));
-}
-
-#[test]
 fn loop_that_waits_for_a_clock_records_few_readings() {
     let journal = Journal::new(SEED);
     let mut now = 0;
@@ -235,17 +190,4 @@ fn loop_that_waits_for_a_clock_records_few_readings() {
         .map(|_| again.read_clock(Clock::Wall, || u64::MAX))
         .last();
     assert!(last.is_some_and(|last| last <= now && now - last < 10_000_000));
-}
-
-#[test]
-fn outcomes_past_their_limit_have_no_room_unless_they_are_small() {
-    // A tag and a length precede the payload.
-    let small = |bytes: usize| Answer::Returned(vec![0; bytes - 2].into());
-    let large = |bytes: usize| Answer::Returned(vec![0; bytes - 4].into());
-    let journal = Journal::new(SEED);
-    assert!(journal.has_room_for_outcome(&large(WHOLE_OUTCOMES_BYTES_MAX)));
-    assert!(!journal.has_room_for_outcome(&large(WHOLE_OUTCOMES_BYTES_MAX + 1)));
-    journal.inputs.lock().bytes = WHOLE_OUTCOMES_BYTES_MAX;
-    assert!(journal.has_room_for_outcome(&small(SMALL_OUTCOME_BYTES_MAX)));
-    assert!(!journal.has_room_for_outcome(&small(SMALL_OUTCOME_BYTES_MAX + 1)));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oprc_odgm::{CommitOutcome, Message, ReadyMessage, SettleMessage, StoredResult};
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassSettings, StuckTurnPolicy};
+use oprc_types::catalog::{CatalogView, Class, ClassSettings};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, PayloadForm};
@@ -18,9 +18,9 @@ use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
-use crate::turn::message_retry::{attempt_deadline, decide_retry};
 use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{FieldExpiry, MethodCall, TurnRequest, TurnSource, receiver};
+use crate::turn::retry_policy::{attempt_deadline, decide_retry};
 use crate::turn::span_attributes::{describe, partition, run_name};
 use crate::turn::stateless_function::run_function;
 use crate::turn::trigger_depth;
@@ -142,8 +142,8 @@ async fn run(
 ) -> Result<DeliveryOutcome, Problem> {
     let message = &ready.message;
     if message.is_expiry() {
-        let refusal = delete_expired(turns, message).await?;
-        return Ok(refusal.map_or(DeliveryOutcome::Ran, DeliveryOutcome::Rejected));
+        delete_expired(turns, message).await?;
+        return Ok(DeliveryOutcome::Ran);
     }
     if let Some(key) = message.expired_field() {
         return delete_expired_field(turns, group, ready, &FieldKey::parse(key)?).await;
@@ -220,6 +220,16 @@ async fn run(
     Ok(DeliveryOutcome::Settled)
 }
 
+/// Loads the code that a message will run, and returns whether there is some.
+pub(super) async fn load_receiver(turns: &TurnExecutor, message: &Message) -> bool {
+    let (Ok(name), Ok(object)) = (ClassName::parse(&message.class), receiver(message)) else {
+        return false;
+    };
+    let invocation = invocation(message);
+    let target = CallTarget::new(object.as_ref(), &invocation);
+    turns.classes.resolve(&name, target).await.is_ok()
+}
+
 /// Whether the sender of a message has another owner than its receiver.
 fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) -> bool {
     let from = &message.from_class;
@@ -294,7 +304,7 @@ fn new_group(
 
 /// The id of the call that a message is run as. It changes when a dead letter is retried: then the nested calls of earlier
 /// attempts do not answer those of the new ones.
-pub(super) fn invocation(message: &Message) -> String {
+fn invocation(message: &Message) -> String {
     match (&message.async_invocation, message.dead_letter_retries) {
         (Some(asked), _) => asked.invocation.clone(),
         (None, 0) => message.id.clone(),
@@ -324,24 +334,6 @@ pub(super) fn retry_decision(
         settings.unwrap_or(&ClassSettings::default()),
         now_ms,
     )
-}
-
-/// Whether a message that waits for another owner may become a dead letter. Its class may want to wait. A held turn may be the
-/// message's own, and settles it when it ends.
-pub(super) fn may_give_up(turns: &TurnExecutor, message: &Message) -> bool {
-    let catalog = turns.locator.catalog();
-    let wants_to_wait = receiver_settings(&catalog, message)
-        .is_none_or(|settings| settings.on_stuck() == StuckTurnPolicy::Hold);
-    let is_free = || -> Result<bool, Problem> {
-        let Some(object) = receiver(message)? else {
-            return Ok(true);
-        };
-        let location = turns
-            .locator
-            .locate(&ClassName::parse(&message.class)?, &object)?;
-        Ok(!location.partition.has_hold_on(location.class, &object))
-    };
-    !wants_to_wait && is_free().unwrap_or(false)
 }
 
 /// The unfinished turn that holds the receiver of a message.

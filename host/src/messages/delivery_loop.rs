@@ -1,40 +1,39 @@
 //! Delivers the ready messages of the partitions that this host leads, and settles them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey, ReadyMessage,
-    SettleAction, SettleMessage, Sleeper, failpoint,
+    AsyncInvocation, CommitOutcome, CommitReply, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey,
+    ReadyMessage, SettleAction, SettleMessage, Sleeper, failpoint,
 };
 use oprc_types::catalog::CatalogView;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::TurnEffects;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::delivery::{
-    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, may_give_up, retry_decision,
+    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, load_receiver, retry_decision,
 };
-use super::delivery_backoff::DeliveryBackoff;
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
-use super::stalled_messages::StalledMessages;
+use super::lost_runs::{self, ISOLATED_FROM, LOST_RUNS_MAX};
 use crate::fairness::{FairPool, PayloadMemory, Share, Shareholder};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::unfinished_turns::UnfinishedTurn;
-use crate::turn::message_retry::settle;
 use crate::turn::problems::still_held;
+use crate::turn::retry_policy::{backoff, settle};
 
 /// Messages of one partition that run at the same time. Half of them can be of one class or team.
 const PARTITION_RUNNING_MAX: usize = 128;
@@ -47,33 +46,34 @@ const PARTITION_BLOCKED_MAX: usize = 1_024;
 const PAGE_MESSAGES: usize = 128;
 /// The partition's clock may be corrected: it is read again after this time, however far off the next message is.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+/// The longest pause of a message that stays ready. It keeps its delivery slot meanwhile.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Delivers messages until `stop` is cancelled, and returns when all deliveries have ended.
-/// A message waits for another owner for `foreign_wait_max`.
 pub(crate) async fn run(
     odgm: Arc<Odgm>,
     turns: Arc<TurnExecutor>,
     invocations: Arc<RunningInvocations>,
-    foreign_wait_max: Duration,
     stop: CancellationToken,
 ) {
     let places = FairPool::new(HOST_RUNNING_MAX);
     let memory = PayloadMemory::new();
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
-    let work = |partition, term| {
+    let isolation = Arc::<AsyncMutex<()>>::default();
+    let work = |partition: Arc<Partition>, term| {
         let delivery = DeliveryLoop {
             turns: turns.clone(),
             invocations: invocations.clone(),
+            leading_since_ms: partition.now_ms(),
             partition,
             term,
             places: places.clone(),
             blocked: FairPool::new(PARTITION_BLOCKED_MAX),
             memory: memory.clone(),
             views: views.clone(),
-            stalled: Mutex::default(),
-            backoff: Mutex::default(),
-            foreign_wait_max,
+            isolation: isolation.clone(),
+            failures: Mutex::default(),
         };
         Arc::new(delivery).run(DeliveryTasks::new(tracker.clone()))
     };
@@ -95,9 +95,12 @@ struct DeliveryLoop {
     memory: PayloadMemory,
     /// Says which classes are read-only, and their teams.
     views: watch::Receiver<Arc<CatalogView>>,
-    stalled: Mutex<StalledMessages>,
-    backoff: Mutex<DeliveryBackoff>,
-    foreign_wait_max: Duration,
+    /// The partition's time at the start of the term.
+    leading_since_ms: u64,
+    /// Lets one message with many [`lost_runs`] run at a time on this host.
+    isolation: Arc<AsyncMutex<()>>,
+    /// How often each message has stayed ready after its delivery. The delivery window limits their number.
+    failures: Mutex<HashMap<ReadyKey, u32>>,
 }
 
 /// How a task of the loop ended.
@@ -201,8 +204,13 @@ impl DeliveryLoop {
     }
 
     async fn pause(&self, key: ReadyKey) {
-        let pause = self.backoff.lock().record_failure(key);
-        sleep(pause).await;
+        let earlier = *self
+            .failures
+            .lock()
+            .entry(key)
+            .and_modify(|failures| *failures += 1)
+            .or_default();
+        sleep(backoff(earlier).min(PAUSE_MAX)).await;
     }
 
     /// No search finds the message again, so it counts as settled only if that is certain.
@@ -218,7 +226,7 @@ impl DeliveryLoop {
     }
 
     fn settled(&self, key: ReadyKey) -> TaskEnd {
-        self.backoff.lock().remove(key);
+        self.failures.lock().remove(&key);
         TaskEnd::Delivery(DeliveryEnd::Settled(key))
     }
 
@@ -249,31 +257,59 @@ impl DeliveryLoop {
             return self.block_or_postpone(&ready, &holder, turn).await;
         }
         failpoint("before-turn");
-        let begun = Instant::now();
-        let overdue = self.stalled.lock().overdue(&ready, self.foreign_wait_max);
-        let overdue = overdue.filter(|_| may_give_up(&self.turns, &ready.message));
-        let record = |failure: Option<&Problem>| {
-            let now_ms = self.partition.now_ms();
-            let mut stalled = self.stalled.lock();
-            stalled.record(&ready, &holder, failure, begun, Instant::now(), now_ms);
-        };
-        let settled = if let Some(problem) = overdue {
-            // Its calls may have taken effect, and a retry gives them new ids. So a retry of all dead letters must leave it out.
-            let effects = Some(TurnEffects::default());
-            let outcome = Ok(DeliveryOutcome::Rejected(problem));
-            // If the dead letter is refused, the wait must not begin anew.
-            self.settle(&ready, outcome, effects)
-                .await
-                .inspect(|()| record(None))
+        // The code is loaded first, so that a crash during a long compilation does not count for the message.
+        let settled = if lost_runs::is_suspect(&ready, self.leading_since_ms)
+            && load_receiver(&self.turns, &ready.message).await
+        {
+            Box::pin(self.run_suspect(&ready)).await
         } else {
-            let group = self.partition.group();
-            let outcome = deliver(&self.turns, &self.invocations, group, &ready).await;
-            record(outcome.as_ref().err());
-            failpoint("after-turn");
-            self.settle(&ready, outcome, None).await
+            self.run_and_settle(&ready).await
         };
         notify(&self.invocations, &ready.message);
         settled.map(|()| None)
+    }
+
+    async fn run_and_settle(&self, ready: &ReadyMessage) -> Result<(), Problem> {
+        let outcome = deliver(
+            &self.turns,
+            &self.invocations,
+            self.partition.group(),
+            ready,
+        )
+        .await;
+        failpoint("after-turn");
+        self.settle(ready, outcome, None).await
+    }
+
+    /// Delivers a message that may have killed an earlier leader: see [`lost_runs`].
+    async fn run_suspect(&self, ready: &ReadyMessage) -> Result<(), Problem> {
+        if ready.lost_runs >= LOST_RUNS_MAX {
+            let outcome = Ok(DeliveryOutcome::Rejected(lost_runs::too_many()));
+            // With effects, a retry of all dead letters leaves it out.
+            return self
+                .settle(ready, outcome, Some(TurnEffects::default()))
+                .await;
+        }
+        let _isolation = if ready.lost_runs >= ISOLATED_FROM {
+            Some(self.isolation.lock().await)
+        } else {
+            None
+        };
+        let set_count = |count| {
+            self.partition
+                .settle(self.term, lost_runs::set_count(ready.key, count))
+        };
+        match set_count(ready.lost_runs + 1).await {
+            Ok(CommitReply::Rejected(_)) => return Ok(()),
+            // Without space the message runs uncounted, because its delivery may free some.
+            Err(problem) if problem.kind() != Code::DiskFull => return Err(problem),
+            _ => {}
+        }
+        let settled = self.run_and_settle(ready).await;
+        if self.is_unsettled(ready.key) {
+            set_count(0).await?;
+        }
+        settled
     }
 
     /// Lets a message wait for the turn that holds its object. Returns `None` if it was postponed.

@@ -5,10 +5,9 @@
 
 pub(crate) mod dead_letters;
 mod delivery;
-mod delivery_backoff;
 pub(crate) mod delivery_loop;
 mod delivery_tasks;
 mod delivery_window;
+mod lost_runs;
 mod object_expiry;
 pub(crate) mod purged_receivers;
-mod stalled_messages;

@@ -1,7 +1,6 @@
 //! Deletes an object of a class with `expire_after_hours` when its timer has fired.
 
 use oprc_odgm::{EXPIRY_TIMER, Message};
-use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
@@ -9,43 +8,37 @@ use oprc_types::wire::{Precondition, WriteMode, WriteObject};
 
 use super::purged_receivers::check_receiver;
 use crate::turn::TurnExecutor;
-use crate::turn::message_retry::attempt_deadline;
-use crate::turn::problems::expired_without_triggers;
-use crate::turn::receiver_check::is_quota_of_other_team;
 use crate::turn::request::TurnRequest;
+use crate::turn::retry_policy::attempt_deadline;
 
 /// How long an object waits if other messages are to run on it first.
 const OTHER_MESSAGES_PAUSE_MS: u64 = 60_000;
 /// How long an object of a removed class waits before it is examined again.
 const REMOVED_CLASS_PAUSE_MS: u64 = 24 * 3_600_000;
 
-/// Deletes the receiver of the message, unless it was written since its timer has fired, or no longer expires. If another team
-/// refuses the message of a trigger, the deletion goes without it, and the result is the problem for a dead letter.
+/// Deletes the receiver of the message, unless it was written since its timer has fired, or no longer expires.
 ///
 /// # Errors
 /// `overloaded` while other messages wait for the object, or its class is removed; those of [`check_receiver`]; and
 /// what the deletion fails with.
-pub(super) async fn delete_expired(
-    turns: &TurnExecutor,
-    message: &Message,
-) -> Result<Option<Problem>, Problem> {
+pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> Result<(), Problem> {
     let name = ClassName::parse(&message.class)?;
     let object = ObjectId::parse(&message.object)?;
     let location = match turns.locator.locate_stored(&name, &object) {
-        Err(problem) if problem.kind() == Code::NotFound => return Ok(None), // the class was purged
+        Err(problem) if problem.kind() == Code::NotFound => return Ok(()), // the class was purged
         located => located?,
     };
     check_receiver(turns, message, location.class)?;
     let reader = location.partition.reader();
     // The version first: a later write fails the precondition, and an earlier one has set a new timer.
     let Some(head) = reader.head(location.class, &object)? else {
-        return Ok(None);
+        return Ok(());
     };
     if reader
         .timer_due_ms(location.class, &object, EXPIRY_TIMER)?
         .is_some()
     {
-        return Ok(None);
+        return Ok(());
     }
     let catalog = location.catalog();
     let deployed = catalog.class(name.as_str());
@@ -54,7 +47,7 @@ pub(super) async fn delete_expired(
     };
     let settings = &class.serving(CallTarget::Object(&object)).settings;
     if settings.expire_after_hours == 0 {
-        return Ok(None);
+        return Ok(());
     }
     if location.partition.waiting_senders(&name, &object, 2)? > 1 {
         return Err(postponed(
@@ -74,33 +67,13 @@ pub(super) async fn delete_expired(
         ..WriteObject::default()
     };
     let deadline = attempt_deadline(&settings.limits);
-    let team = settings.team();
     drop(catalog);
     let request = TurnRequest::write(&name, &object, &write, deadline);
-    let refusal = match delete(turns, &request).await {
-        Err(problem) if is_refused_trigger(team, &problem) => problem,
-        deleted => return deleted.map(|_| None),
-    };
-    let is_deleted = delete(turns, &request.without_refused_messages()).await?;
-    Ok(is_deleted.then(|| expired_without_triggers(&refusal)))
-}
-
-/// Returns `false` if the object was written or deleted meanwhile.
-async fn delete(turns: &TurnExecutor, request: &TurnRequest<'_>) -> Result<bool, Problem> {
-    match turns.execute(request).await {
-        Ok(_) => Ok(true),
-        Err(problem) if matches!(problem.kind(), Code::VersionMismatch | Code::NotFound) => {
-            Ok(false)
-        }
+    match turns.execute(&request).await {
+        Ok(_) => Ok(()),
+        // The object was written or deleted meanwhile.
+        Err(problem) if matches!(problem.kind(), Code::VersionMismatch | Code::NotFound) => Ok(()),
         Err(problem) => Err(problem),
-    }
-}
-
-fn is_refused_trigger(team: Option<Team>, problem: &Problem) -> bool {
-    match problem.kind() {
-        Code::Denied => true,
-        Code::DiskFull => is_quota_of_other_team(team, problem),
-        _ => false,
     }
 }
 

@@ -18,7 +18,7 @@ use super::body::{IncomingBody, OutgoingBody};
 use super::error::from_hyper;
 use super::limited_stream::LimitedStream;
 use super::timeouts::Timeouts;
-use crate::fairness::{Rerun, Share, StepPermits};
+use crate::fairness::{Share, StepPermits};
 
 /// Headers that a response may have.
 const RESPONSE_HEADERS_MAX: usize = 256;
@@ -52,7 +52,7 @@ where
         .map_err(|error| from_hyper(&error))?;
     let connection = steps.run(place.holder().clone(), connection);
     // a separate task, so that the guest can write the request's body while it reads the response
-    let connection = AbortOnDropHandle::new(tokio::spawn(Rerun::inherit(connection)));
+    let connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let response = timeout_at(
         timeouts.deadline(timeouts.first_byte),
         sender.send_request(request.map(OutgoingBody::new)),

@@ -22,7 +22,6 @@ use super::test_host::{TestHost, deploy_revision, new_revision, soon};
 use crate::requests::invoke::invoke;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::turn::stateless_function::run_function;
-use crate::turn::trigger_depth::TriggerDepth;
 use crate::wasm::bench::upload;
 use crate::wasm::tests::guest;
 
@@ -106,7 +105,7 @@ pub(super) async fn run_for_message(
         invoke: &invoke,
         source: TurnSource::Message {
             delivery: Delivery::default(),
-            trigger_depth: TriggerDepth::default(),
+            trigger_depth: 0,
         },
         deadline: soon(),
     };

@@ -1,4 +1,4 @@
-//! What a hold gets when a host finishes it: memory within the share of its class, and no secrets for replaced code.
+//! How a host finishes holds, and which secrets replaced code gets.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::Partition;
-use oprc_types::catalog::{Class, ClassSettings, ConfigEntry, ConfigValue, EncryptedSecret};
-use oprc_types::error::{Code, Execution};
+use oprc_types::catalog::{Class, ConfigEntry, ConfigValue, EncryptedSecret};
+use oprc_types::error::Code;
 use oprc_types::id::{ClassName, Digest, ObjectId};
-use oprc_types::wire::{
-    AuditedOperation, ChangeConfig, Invoke, Transaction, WaitingCaller, WriteObject,
-};
+use oprc_types::wire::{AuditedOperation, ChangeConfig, Invoke, Transaction, WriteObject};
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +18,6 @@ use super::held_turns::{
 };
 use super::nested_calls::CallHandler;
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
-use crate::fairness::Shareholder;
 use crate::requests::invoke::invoke;
 use crate::turn::atomic::recovery::held_objects;
 use crate::turn::hold::unfinished_turns::HeldObjectKey;
@@ -136,103 +133,10 @@ async fn replace_code(host: &TestHost) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nested_turn_waits_for_memory_of_its_class_and_does_not_keep_its_caller() {
-    let host = TestHost::new().await;
-    let memory = host
-        .turns
-        .holds
-        .places
-        .nested
-        .exhaust(&Shareholder::class("C"))
-        .await;
-    let caller = WaitingCaller {
-        class: "Outer".into(),
-        object: Some("caller".into()),
-        ..WaitingCaller::default()
-    };
-    let nested = Invoke {
-        chain: vec![caller],
-        ..call()
-    };
-    let partition = hold_for(&host, &turn(deployed(&host), nested.clone())).await;
-    let problem = invoke(&host.turns, nested.clone(), soon())
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (problem.kind(), problem.execution()),
-        (Code::CallTimeout, Execution::Unknown)
-    );
-    assert_eq!(partition.hold_totals().turns, 1);
-    drop(memory);
-    eventually(|| (partition.hold_totals().turns == 0).then_some(())).await;
-    let finished = invoke(&host.turns, nested, soon()).await.unwrap();
-    assert!(finished.replayed);
-    assert_eq!(finished.payload.unwrap(), "42");
-    host.odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn turn_of_a_team_finishes_while_the_calling_team_has_its_shares() {
-    let host = TestHost::new().await;
-    let of_team = ClassSettings::of_team;
-    let red = of_team("Red*").team().unwrap();
-    let holder = Shareholder::Team(red);
-    let _records = host.turns.holds.places.nested.exhaust(&holder).await;
-    let caller = WaitingCaller {
-        class: "Red".into(),
-        object: Some("caller".into()),
-        team: red.number(),
-        is_rerun: false,
-    };
-    let nested = Invoke {
-        chain: vec![caller],
-        ..call()
-    };
-    let class = Class {
-        settings: of_team("C*"),
-        ..deployed(&host)
-    };
-    hold_for(&host, &turn(class, nested.clone())).await;
-    let finished = invoke(&host.turns, nested, soon()).await.unwrap();
-    assert_eq!(finished.payload.unwrap(), "42");
-    host.odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn turn_without_a_team_finishes_while_the_calling_team_has_its_shares() {
+async fn lost_chain_finishes() {
     let host = TestHost::with(&guest("guest_walker"), 16).await;
     let handler = Arc::new(CallHandler(host.turns.clone()));
     host.mesh.serve(handler).await.unwrap();
-    let red = ClassSettings::of_team("Red*").team().unwrap();
-    let holder = Shareholder::Team(red);
-    let _records = host.turns.holds.places.nested.exhaust(&holder).await;
-    let take = || host.runtime.take_mib(holder.clone());
-    let _memory: Vec<_> = std::iter::from_fn(take).collect();
-    let caller = WaitingCaller {
-        class: "Red".into(),
-        object: Some("caller".into()),
-        team: red.number(),
-        is_rerun: false,
-    };
-    let walk = Invoke {
-        method: "walk".into(),
-        payload: "[1]".into(),
-        chain: vec![caller],
-        ..call()
-    };
-    hold_for(&host, &turn(deployed(&host), walk.clone())).await;
-    let finished = invoke(&host.turns, walk, soon()).await.unwrap();
-    assert_eq!(finished.payload.unwrap(), "2");
-    host.odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn lost_chain_finishes_with_memory_for_one_nested_turn() {
-    let host = TestHost::with(&guest("guest_walker"), 16).await;
-    let handler = Arc::new(CallHandler(host.turns.clone()));
-    host.mesh.serve(handler).await.unwrap();
-    let holder = Shareholder::class("C");
-    let [_share, spare] = host.turns.holds.places.nested.exhaust(&holder).await;
     // The chain stops at its last object, whose mailbox is taken.
     let class = name();
     let last = id("oxxx");
@@ -251,7 +155,6 @@ async fn lost_chain_finishes_with_memory_for_one_nested_turn() {
         () = eventually(|| is_held("oxx").then_some(())) => {}
     }
     eventually(|| (host.turns.holds.unfinished.len() == 3).then_some(())).await;
-    drop(spare);
     drop(mailbox);
     let finished = invoke(&host.turns, walk, soon()).await.unwrap();
     assert_eq!(finished.payload.unwrap(), "4");
@@ -259,15 +162,8 @@ async fn lost_chain_finishes_with_memory_for_one_nested_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prepared_change_waits_for_memory_and_is_found_without_reading_other_holds() {
+async fn prepared_change_is_found_without_reading_other_holds() {
     let host = TestHost::new().await;
-    let memory = host
-        .turns
-        .holds
-        .places
-        .prepared
-        .exhaust(&Shareholder::class("C"))
-        .await;
     let transaction = Transaction {
         id: call().invocation,
         ..Transaction::default()
@@ -289,13 +185,7 @@ async fn prepared_change_waits_for_memory_and_is_found_without_reading_other_hol
     assert_eq!(found, std::slice::from_ref(&key));
 
     let unfinished = host.turns.holds.unfinished.finish(key);
-    let problem = eventually(|| unfinished.runs().problem).await;
-    assert_eq!(
-        (problem.kind(), unfinished.runs().failed),
-        (Code::Overloaded, 0)
-    );
-    drop(memory);
-    let has_run = || unfinished.runs().is_running() || unfinished.runs().failed > 0;
+    let has_run = || unfinished.runs().is_running || unfinished.runs().failed > 0;
     eventually(|| has_run().then_some(())).await;
     host.odgm.shutdown().await;
 }
@@ -343,10 +233,10 @@ async fn hold_stores_only_the_ids_of_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rerun_of_replaced_code_reads_current_values_and_no_later_secret() {
+async fn replay_of_replaced_code_reads_current_values_and_no_later_secret() {
     let host = TestHost::with(&wat::parse_str(ENVIRONMENT).unwrap(), 16).await;
     let class = deployed(&host);
-    let rerun = async |object: &str| {
+    let replay = async |object: &str| {
         let call = Invoke {
             object: Some(object.into()),
             invocation: object.into(),
@@ -364,11 +254,11 @@ async fn rerun_of_replaced_code_reads_current_values_and_no_later_secret() {
             .unwrap()
     };
     set_config(&host, text("new")).await;
-    assert_eq!(rerun("a").await, r#"[["KEY","new"]]"#);
+    assert_eq!(replay("a").await, r#"[["KEY","new"]]"#);
     replace_code(&host).await;
     // Its time is before the hold, as if a clock were wrong.
     set_config(&host, secret("A", 1)).await;
-    assert_eq!(rerun("b").await, r#"[["KEY","new"]]"#);
+    assert_eq!(replay("b").await, r#"[["KEY","new"]]"#);
     host.odgm.shutdown().await;
 }
 

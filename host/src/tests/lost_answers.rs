@@ -11,7 +11,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Invoke, Op, Transaction};
 use tokio::time::Instant;
 
-use super::foreign_waits::deploy_caller;
+use super::silent_callees::deploy_caller;
 use super::test_host::{TestHost, soon};
 use crate::turn::atomic::participant;
 

@@ -1,8 +1,6 @@
 //! Tests of the host's parts together, without a gateway.
 
 mod commit_memory;
-mod foreign_answers;
-mod foreign_waits;
 mod function_reruns;
 mod grid_drain;
 mod held_turn_recovery;
@@ -17,5 +15,6 @@ mod output_gate;
 mod purged_classes;
 mod reads;
 mod refused_calls;
+mod silent_callees;
 pub(crate) mod test_host;
 mod waiting_answers;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::foreign_waits::deploy_caller;
+use super::silent_callees::deploy_caller;
 use super::test_host::{TestHost, soon};
 use crate::fairness::Shareholder;
 use crate::requests::invoke::invoke;

@@ -150,10 +150,7 @@ impl AttemptFinisher<'_> {
                 self.finish(request, ticket, snapshot, write_set, Err(problem), None)
                     .await
             }
-            committed => self.end_of_commit(
-                committed.map_err(|problem| scope.with_cause(problem))?,
-                reply,
-            ),
+            committed => self.end_of_commit(committed?, reply),
         }
     }
 

@@ -5,28 +5,21 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use oprc_odgm::{
-    Change, SettleAction, SettleMessage, StoredResult, field_timer, shortened_problem,
-};
-use oprc_types::access::Team;
+use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{Class, StuckTurnPolicy};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
-use oprc_types::wire::{FieldWrite, TurnEffects, WriteObject, Written};
+use oprc_types::wire::{FieldWrite, WriteObject, Written};
 
 use super::atomic::transaction_scope::TransactionScope;
 use super::external_write;
-use super::foreign_waits::{foreign_cause, read_failed, waited_too_long};
 use super::guest_run;
-use super::hold::dead_letter::{add_dead_letter, add_dead_letter_of_call};
+use super::hold::dead_letter::add_dead_letter;
 use super::hold::turn_hold::TurnHold;
 use super::idempotency::IdempotencyKey;
-use super::message_retry::settle;
 use super::outcome::{TurnOutcome, TurnReply};
-use super::problems::expired_without_triggers;
-use super::receiver_check::ReceiverCheck;
-use super::request::{FieldExpiry, MethodCall, TurnBody, TurnRequest};
+use super::request::{FieldExpiry, MethodCall, TurnRequest};
+use super::retry_policy::{RetryPolicy, settle};
 use super::run_result;
 use super::snapshot::TurnSnapshot;
 use super::transaction::field_expirations::FieldExpirations;
@@ -45,7 +38,7 @@ pub(super) struct CompletedRun {
     pub(super) reply: Result<TurnReply, Problem>,
     /// `None` if there is nothing to commit.
     pub(super) write_set: Option<WriteSet>,
-    /// Whether the run took too long by itself. `reply` may say that it had called others.
+    /// Whether the run took too long. `reply` may say that it had called others.
     pub(super) is_slow: bool,
     /// Whether something that the run did outside its object may stand.
     pub(super) has_effects: bool,
@@ -76,20 +69,20 @@ impl CompletedRun {
             memory,
             lease,
             effects,
-            unreadable_class,
             hold,
             scope,
         } = transaction.end();
         let hold_id = hold.as_ref().and_then(|hold| hold.id());
         let has_effects = hold.as_ref().is_some_and(|hold| hold.has_effects());
-        let result = result_of_held(hold.as_deref(), unreadable_class.as_ref(), result);
+        let result = match &hold {
+            Some(hold) => hold.check_repeated(result),
+            None => result,
+        };
         let is_final = hold.as_ref().is_some_and(|hold| hold.is_last_run(&result));
-        let needs_operator = class.class.settings.on_stuck() == StuckTurnPolicy::Hold
+        let needs_operator = RetryPolicy::of_replays(&class.class.settings).pauses
             && hold.as_ref().is_some_and(|hold| hold.is_stuck(&result));
         let is_slow = result.as_ref().is_err_and(run_result::took_too_long);
-        // Otherwise another team could get the effects of a method without its writes, by the limit on nested results.
-        let must_commit = has_effects && result.is_ok() && is_for_other_team(class, call);
-        let mut result = if is_final || must_commit {
+        let mut result = if is_final {
             result
         } else {
             run_result::checked(call.invoke, effects, result)
@@ -101,7 +94,7 @@ impl CompletedRun {
                 // The host finishes a held turn even if its first effect has not begun. So its caller must not be told that it has not run.
                 has_effects: has_effects || problem.kind() != Code::Yield,
                 snapshot,
-                reply: reply_of(class, call, result),
+                reply: reply_of(class, result),
                 write_set: None,
                 is_slow,
                 hold,
@@ -110,36 +103,24 @@ impl CompletedRun {
                 reply_memory: None,
             };
         }
-        let mut receivers = match (&result, hold_id) {
-            (Err(_), None) => ReceiverCheck::lenient(),
-            _ => ReceiverCheck::new(has_effects && hold_id.is_some()),
-        };
-        let write_set = WriteSet::of_method(
-            reads,
-            &class.class,
-            &snapshot,
-            call,
-            changes,
-            &result,
-            &mut receivers,
-        )
-        .await;
+        let write_set =
+            WriteSet::of_method(reads, &class.class, &snapshot, call, changes, &result).await;
         let mut write_set = write_set.unwrap_or_else(|problem| {
-            receivers = ReceiverCheck::new(has_effects && hold_id.is_some());
             // The end of a hold must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
-            let failed = hold_id.map(|_| {
-                WriteSet::without_changes(&class.class, &snapshot, call, &problem, &mut receivers)
-            });
+            let failed =
+                hold_id.map(|_| WriteSet::without_changes(&class.class, &snapshot, call, &problem));
             result = Err(problem);
             failed
         });
-        let reply = reply_of(class, call, result);
+        let reply = reply_of(class, result);
         if let (Some(hold), Some(id)) = (&hold, hold_id) {
             let failure = reply.as_ref().err().filter(|_| has_effects);
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
             write_set.end_hold(id, failure);
-            let given_up = failure.filter(|_| hold.is_given_up(&reply));
-            add_dead_letters(write_set, hold, &snapshot, call, given_up, receivers);
+            if let Some(problem) = failure.filter(|_| hold.is_given_up(&reply)) {
+                let effects = hold.journal().effects().read();
+                add_dead_letter(&mut write_set.messages, &snapshot, call, problem, effects);
+            }
         }
         if let Some(key) = key {
             let has_called =
@@ -185,14 +166,7 @@ impl CompletedRun {
     ) -> Self {
         let plan = || {
             let class = class.upgrade().ok_or_else(replaced)?;
-            let mut receivers = match request.body {
-                TurnBody::Write {
-                    drops_refused: true,
-                    ..
-                } => ReceiverCheck::lenient(),
-                _ => ReceiverCheck::default(),
-            };
-            write_set_of(&class, write, &snapshot, &mut receivers)
+            write_set_of(&class, write, &snapshot)
         };
         let write_set = reads.read_for_turn(&snapshot.class, plan).await;
         let created = snapshot.head.is_none()
@@ -286,20 +260,11 @@ pub(super) fn release_instance(lease: Option<InstanceLease>, outcome: TurnOutcom
     outcome
 }
 
-/// Whether the direct caller is the code of another team. Unlike `Invoke::is_from_outside`, a rerun knows this too.
-fn is_for_other_team(class: &LoadedClass, call: &MethodCall<'_>) -> bool {
-    let caller = call.invoke.chain.last();
-    let team = caller.and_then(|caller| Team::from_number(caller.team));
-    team.is_some() && team != class.team
-}
-
 fn reply_of(
     class: &LoadedClass,
-    call: &MethodCall<'_>,
     result: Result<CallOutput, Problem>,
 ) -> Result<TurnReply, Problem> {
-    let output = run_result::deliverable(call.invoke, result?)?;
-    Ok(TurnReply::Invoked(guest_run::reply(class, output)))
+    Ok(TurnReply::Invoked(guest_run::reply(class, result?)))
 }
 
 fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
@@ -310,53 +275,10 @@ fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
     }
 }
 
-/// The result of a run that may hold its object. A failed read in `unreadable_class` has ended the run.
-fn result_of_held(
-    hold: Option<&TurnHold>,
-    unreadable_class: Option<&ClassName>,
-    result: Result<CallOutput, Problem>,
-) -> Result<CallOutput, Problem> {
-    let Some(hold) = hold else { return result };
-    let result = match unreadable_class.filter(|_| hold.has_effects() && hold.id().is_some()) {
-        Some(class) => result.map_err(|problem| read_failed(problem, class)),
-        None => result,
-    };
-    hold.check_repeated(result)
-        .map_err(|problem| limit_foreign_wait(hold, problem))
-}
-
-/// Adds the dead letters of a held turn that has dropped messages, or that is given up with this problem.
-fn add_dead_letters(
-    write_set: &mut WriteSet,
-    hold: &TurnHold,
-    snapshot: &TurnSnapshot,
-    call: &MethodCall<'_>,
-    given_up: Option<&Problem>,
-    receivers: ReceiverCheck,
-) {
-    let effects = || hold.journal().effects().read();
-    if let Some(refusal) = receivers.into_problem() {
-        add_dead_letter_of_call(&mut write_set.messages, snapshot, call, &refusal, effects());
-    }
-    if let Some(problem) = given_up {
-        add_dead_letter(&mut write_set.messages, snapshot, call, problem, effects());
-    }
-}
-
-/// Gives up a held turn that classes of other owners have kept from finishing for too long.
-fn limit_foreign_wait(hold: &TurnHold, problem: Problem) -> Problem {
-    let clock = &hold.foreign_wait;
-    match foreign_cause(&problem) {
-        Some(class) if clock.is_over() && !clock.is_progress(&problem) => waited_too_long(class),
-        _ => problem,
-    }
-}
-
 fn write_set_of(
     class: &Class,
     write: &WriteObject,
     snapshot: &TurnSnapshot,
-    receivers: &mut ReceiverCheck,
 ) -> Result<Option<WriteSet>, Problem> {
     let Some(mut change) = external_write::plan(write, snapshot)? else {
         return Ok(None);
@@ -364,11 +286,10 @@ fn write_set_of(
     let class = class.serving(CallTarget::Object(&snapshot.object));
     external_write::check_state_version(class, snapshot, &change)?;
     let expirations = external_write::expirations(write, snapshot, &mut change)?;
-    WriteSet::of_write(class, snapshot, change, expirations, receivers).map(Some)
+    WriteSet::of_write(class, snapshot, change, expirations).map(Some)
 }
 
-/// Settles the message of the field's timer. Deletes the field, unless it has another time or none by now. The message becomes a dead letter
-/// if another team refuses a trigger.
+/// Settles the message of the field's timer. Deletes the field, unless it has another time or none by now.
 fn write_set_of_expiry(
     class: &Class,
     expiry: FieldExpiry<'_>,
@@ -389,18 +310,10 @@ fn write_set_of_expiry(
         });
     }
     let class = class.serving(CallTarget::Object(&snapshot.object));
-    let mut receivers = ReceiverCheck::lenient();
-    let mut write_set = WriteSet::of_write(class, snapshot, change, expirations, &mut receivers)?;
-    let settlement = |ready| match receivers.first_refusal() {
-        None => settle(ready, SettleAction::Consumed),
-        Some(refusal) => SettleMessage {
-            problem: Some(shortened_problem(&expired_without_triggers(refusal))),
-            // A retry of all dead letters must leave it out, because it would delete a later value.
-            effects: Some(TurnEffects::default()),
-            ..settle(ready, SettleAction::Dead)
-        },
-    };
-    write_set.messages.settle = source.delivery().map(|delivery| settlement(delivery.ready));
+    let mut write_set = WriteSet::of_write(class, snapshot, change, expirations)?;
+    write_set.messages.settle = source
+        .delivery()
+        .map(|delivery| settle(delivery.ready, SettleAction::Consumed));
     Ok(write_set)
 }
 

@@ -20,7 +20,6 @@ use tokio_util::task::TaskTracker;
 
 use super::atomic::coordinator::Coordinator;
 use super::attempt_end::{AttemptEnd, AttemptFinisher};
-use super::attempt_history::AttemptHistory;
 use super::commit_pipeline::SpeculativeState;
 use super::completed_run::{CompletedRun, release_instance};
 use super::duplicate_check::{DuplicateCheck, check_duplicate};
@@ -40,6 +39,7 @@ use super::problems::{
 use super::request::{
     FieldExpiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
 };
+use super::run_result::after_external_effects;
 use super::snapshot::TurnSnapshot;
 use super::span_attributes::partition;
 use super::transaction::buffered_changes::BufferedChanges;
@@ -169,23 +169,28 @@ impl TurnExecutor {
         request: &TurnRequest<'_>,
         queued: QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
-        let mut history = AttemptHistory::begin();
+        let mut had_effects = false;
         let team = queued.location.partition.team_of(queued.location.class);
         let work = self.classes.runtime().host_work();
         let outcome = work
-            .run(team, pin!(self.repeat(request, queued, &mut history)))
+            .run(team, pin!(self.repeat(request, queued, &mut had_effects)))
             .await;
         outcome.map_err(|problem| {
-            name_busy_object(history.explain(problem), request.class, request.object)
+            let problem = if had_effects {
+                after_external_effects(problem)
+            } else {
+                problem
+            };
+            name_busy_object(problem, request.class, request.object)
         })
     }
 
-    /// The attempts of a turn.
+    /// The attempts of a turn. Sets `had_effects` if one of them had effects outside its object.
     async fn repeat(
         &self,
         request: &TurnRequest<'_>,
         queued: QueuedTurn,
-        history: &mut AttemptHistory,
+        had_effects: &mut bool,
     ) -> Result<TurnOutcome, Problem> {
         let QueuedTurn {
             mut ticket,
@@ -205,9 +210,7 @@ impl TurnExecutor {
             }
             attempts += 1;
             let loaded = self.load(request).await;
-            if (history.had_effects || request.is_message())
-                && self.locator.is_purged(location.class)
-            {
+            if (*had_effects || request.is_message()) && self.locator.is_purged(location.class) {
                 return Err(purged()); // a new class of this name would repeat the effects, or get the message
             }
             let LoadedTurn { body, location: at } = loaded?;
@@ -216,7 +219,7 @@ impl TurnExecutor {
             let snapshot = take_snapshot(request, at, speculative)?;
             let reads = &self.guests.objects.reads;
             match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
-                DuplicateCheck::New if history.had_effects => {} // it has begun, so it is finished
+                DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
                 DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
                 DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
                 DuplicateCheck::Again => continue,
@@ -227,7 +230,7 @@ impl TurnExecutor {
                 .run(pin!(self.run_body(request, body, snapshot)))
                 .await;
             let Some(run) = run else {
-                history.had_effects = true;
+                *had_effects = true;
                 ticket.never_yield();
                 continue; // an operator has decided about the turn
             };
@@ -238,12 +241,11 @@ impl TurnExecutor {
                 hold,
                 ..
             } = run;
-            history.had_effects |= run.has_effects;
+            *had_effects |= run.has_effects;
             if hold.as_ref().is_some_and(|hold| hold.has_effects()) {
                 ticket.never_yield(); // the caller cannot begin anew any longer
             }
             let finisher = self.finisher();
-            let foreign_class = run.scope.as_ref().and_then(|scope| scope.foreign_class());
             let end = match run.scope {
                 Some(scope) => {
                     // boxed, so that the future of other turns stays small
@@ -267,7 +269,6 @@ impl TurnExecutor {
                 AttemptEnd::Done(outcome) => return Ok(release_instance(run.lease, outcome)),
                 AttemptEnd::Rejected(rejection) => {
                     Span::current().event("run again", || []);
-                    history.repeat_after(foreign_class);
                     self.wait_after(rejection, &snapshot, request.deadline())
                         .await?;
                 }
@@ -280,9 +281,9 @@ impl TurnExecutor {
                     ticket.release_turn();
                     self.metrics.yields.increment();
                     let turn = YieldedTurn::new(request, yields);
-                    let wait = turn.wait(&self.guests.objects, request.class, &problem);
+                    let wait = turn.wait(&self.guests.objects, &problem);
                     // boxed, so that the future of other turns stays small
-                    history.repeat_after(Box::pin(wait).await?);
+                    Box::pin(wait).await?;
                 }
             }
         }
@@ -311,9 +312,7 @@ impl TurnExecutor {
         let is_own = request.invocation() == Some(&invocation);
         let pipeline = ticket.pipeline().clone();
         let yields = ticket.yields().filter(|_| !is_own);
-        let done = pipeline
-            .calling_turn
-            .wait_behind(yields, unfinished.done_for(is_own));
+        let done = pipeline.calling_turn.wait_behind(yields, unfinished.done());
         let finished = async {
             done.await.flatten()?;
             // The recovery also ends without finishing the turn: if this host no longer leads, or stops.

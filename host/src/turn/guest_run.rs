@@ -7,7 +7,6 @@ use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Header, Invoke, Invoked};
 
-use super::foreign_waits::{caused_by, foreign_cause, with_progress};
 use super::request::{MethodCall, TurnSource};
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
@@ -53,15 +52,14 @@ impl GuestRunner {
         } else {
             span.within(run).await
         };
-        let result = result.map_err(|problem| with_cause(problem, class, &access));
         end_span(&span, &result);
         (result, access)
     }
 
     /// Like [`Self::call`], for a call that can be that of a message.
     ///
-    /// After a timeout in a nested call or read, a message usually runs again without using an attempt. But a run without effects begins
-    /// anew, so an outside caller could block the queue of the object for good with too much work. Its slow run counts, unless a host is missing.
+    /// A timeout in a nested call or read usually uses no attempt. The asynchronous call of an outside caller is the exception,
+    /// because it blocks the queue of its object for other callers. Its timeout counts if it had no effects and all hosts are alive.
     pub(super) async fn attempt<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
@@ -70,17 +68,14 @@ impl GuestRunner {
         access: A,
         has_effects: fn(&A) -> bool,
     ) -> (Result<CallOutput, Problem>, A) {
-        let is_outside_message = call.invoke.is_from_outside && call.source.delivery().is_some();
-        // a message waits longer for another owner: see `super::foreign_waits`
         let is_invocation = matches!(call.source, TurnSource::AsyncInvocation { .. });
-        let begun = is_outside_message.then(Instant::now);
+        let begun = (is_invocation && call.invoke.is_from_outside).then(Instant::now);
         let wall = Duration::from_millis(context.limits.wall_ms);
         let (mut result, access) = self.call(class, context, access).await;
         if let (Err(problem), Some(begun)) = (&mut result, begun) {
             problem.counts_as_attempt |=
                 matches!(problem.kind(), Code::CallTimeout | Code::WallLimit)
                     && begun.elapsed() >= SLOW_RUN_MIN.min(wall / 2)
-                    && (is_invocation || foreign_cause(problem).is_none())
                     && !has_effects(&access)
                     && self.objects.are_all_alive();
         }
@@ -118,27 +113,6 @@ impl GuestRunner {
         }
         span
     }
-}
-
-/// Names the class of another owner that has made a run late, or has left it without an outcome.
-fn with_cause(mut problem: Problem, class: &LoadedClass, access: &impl ObjectAccess) -> Problem {
-    if problem.kind() == Code::Yield
-        && let Some(busy) = &mut problem.busy
-        && let Some(unanswered) = access.awaited_class(Duration::MAX)
-    {
-        // It can choose which object its own call meets, also one of the caller's team.
-        unanswered.as_str().clone_into(&mut busy.through);
-    }
-    let is_timeout = matches!(
-        problem.kind(),
-        Code::CallTimeout | Code::WallLimit | Code::Deadline
-    );
-    let wall = Duration::from_millis(class.class.settings.limits.wall_ms);
-    let problem = match access.awaited_class(wall) {
-        Some(awaited) if is_timeout => caused_by(problem, awaited.as_str()),
-        _ => problem,
-    };
-    with_progress(problem, access.steps())
 }
 
 fn end_span<T>(span: &Span, result: &Result<T, Problem>) {

@@ -5,7 +5,6 @@ use oprc_types::catalog::CatalogView;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::PayloadForm;
 
-use super::trigger_depth::TriggerDepth;
 use crate::value::is_json;
 use crate::wasm::GuestMessage;
 
@@ -24,7 +23,7 @@ impl MessageSender<'_> {
         &self,
         catalog: &CatalogView,
         message: GuestMessage,
-        trigger_depth: TriggerDepth,
+        trigger_depth: u32,
         triggered: bool,
     ) -> OutgoingMessage {
         let located = message.object.as_ref().and_then(|object| {
@@ -51,8 +50,7 @@ impl MessageSender<'_> {
             } else {
                 PayloadForm::Raw
             } as i32,
-            depth: trigger_depth.triggers,
-            restarts: trigger_depth.restarts,
+            depth: trigger_depth,
             sent_ms: 0,
             triggered,
             async_invocation: None,
@@ -94,13 +92,9 @@ mod tests {
             object: &object,
             group: 5,
         };
-        let depth = TriggerDepth {
-            triggers: 3,
-            restarts: 2,
-        };
+        let depth = 3;
         let outgoing = sender.address(&catalog, message("{}"), depth, false);
         assert_eq!((outgoing.to_group, outgoing.message.depth), (5, 3));
-        assert_eq!(outgoing.message.restarts, 2);
         assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
         let raw = sender.address(&catalog, message("x"), depth, true);
         assert_eq!(raw.message.form, PayloadForm::Raw as i32);

@@ -19,16 +19,6 @@ pub(super) fn already_settled() -> Problem {
     Problem::new(Code::Conflict, "the message was settled before").with_execution(Execution::NotRun)
 }
 
-/// The problem for the dead letter of an expiry that has deleted its field or object, but left out messages of triggers.
-pub(crate) fn expired_without_triggers(refusal: &Problem) -> Problem {
-    let detail = format!(
-        "the expiry took effect, but the host has dropped messages of its triggers: {}",
-        refusal.detail
-    );
-    Problem::new(refusal.kind(), detail)
-        .hint("delete this dead letter: a retry does not send them, and can delete a later value")
-}
-
 /// Another turn holds the object for too long.
 pub(crate) fn still_held() -> Problem {
     let detail =

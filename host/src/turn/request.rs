@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::idempotency::IdempotencyKey;
 use super::mailbox::QueuedCall;
 use super::mailbox_call::MailboxCall;
-use super::trigger_depth::{self, TriggerDepth};
+use super::trigger_depth;
 use super::turn_queue::QueuePlace;
 
 /// A turn to be run on an object.
@@ -40,8 +40,6 @@ pub(crate) enum TurnBody<'a> {
     Write {
         write: &'a WriteObject,
         deadline: Instant,
-        /// See [`TurnRequest::without_refused_messages`].
-        drops_refused: bool,
     },
     /// The deletion of a field whose time is over. It needs no guest either.
     FieldExpiry(FieldExpiry<'a>),
@@ -78,7 +76,7 @@ pub(crate) enum TurnSource {
     Message {
         delivery: Delivery,
         /// The triggers that led to the message; see [`trigger_depth`].
-        trigger_depth: TriggerDepth,
+        trigger_depth: u32,
     },
     /// An asynchronous invocation. It is delivered like a message, and its outcome is stored for the client.
     AsyncInvocation {
@@ -98,6 +96,8 @@ pub(crate) struct Delivery {
     pub(crate) ready: ReadyKey,
     /// Failed attempts so far.
     pub(crate) attempts: u32,
+    /// See [`ReadyMessage::waiting_since_ms`].
+    pub(crate) waiting_since_ms: Option<u64>,
 }
 
 impl MethodCall<'_> {
@@ -174,22 +174,10 @@ impl<'a> TurnRequest<'a> {
         Self {
             class,
             object,
-            body: TurnBody::Write {
-                write,
-                deadline,
-                drops_refused: false,
-            },
+            body: TurnBody::Write { write, deadline },
             key,
             age,
         }
-    }
-
-    /// Makes a write leave out the messages of its triggers that other teams refuse. The expiry of an object needs this.
-    pub(crate) fn without_refused_messages(mut self) -> Self {
-        if let TurnBody::Write { drops_refused, .. } = &mut self.body {
-            *drops_refused = true;
-        }
-        self
     }
 
     /// A turn that deletes a field whose time is over.
@@ -306,6 +294,7 @@ impl TurnSource {
         let delivery = Delivery {
             ready: message.key,
             attempts: message.attempts,
+            waiting_since_ms: message.waiting_since_ms,
         };
         let message = &message.message;
         match &message.async_invocation {
@@ -345,10 +334,10 @@ impl TurnSource {
     }
 
     /// The triggers that led to this call; see [`trigger_depth`].
-    pub(super) fn trigger_depth(self) -> TriggerDepth {
+    pub(super) fn trigger_depth(self) -> u32 {
         match self {
             Self::Message { trigger_depth, .. } => trigger_depth,
-            Self::Caller | Self::AsyncInvocation { .. } => TriggerDepth::default(),
+            Self::Caller | Self::AsyncInvocation { .. } => 0,
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn is_unfinished(problem: &Problem) -> bool {
     )
 }
 
-/// Whether a run took too long. A rerun fails in this way only if it did so by itself, without its waits for the host.
+/// Whether a run has exceeded `wall_ms` outside a nested call.
 pub(super) fn took_too_long(problem: &Problem) -> bool {
     problem.kind() == Code::WallLimit
 }
@@ -81,22 +81,6 @@ pub(super) fn checked(
     check_size(invoke, bytes).and(result)
 }
 
-/// The result of a method that commits although the result may be too large for its calling turn.
-///
-/// # Errors
-/// `payload-too-large`, which says so.
-pub(super) fn deliverable(invoke: &Invoke, output: CallOutput) -> Result<CallOutput, Problem> {
-    match check_size(invoke, result_bytes(&output)) {
-        Ok(()) => Ok(output),
-        Err(mut problem) => {
-            problem
-                .detail
-                .insert_str(0, "the call has taken effect, but ");
-            Err(problem)
-        }
-    }
-}
-
 fn result_bytes(output: &CallOutput) -> usize {
     output.payload.as_ref().map_or(0, Bytes::len)
 }
@@ -118,7 +102,6 @@ fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
             let detail = format!("{}; it had called others, or sent requests", problem.detail);
             Problem {
                 counts_as_attempt: problem.counts_as_attempt || effects.calls == 0,
-                busy: problem.busy,
                 ..Problem::new(Code::CallTimeout, detail)
             }
         }
@@ -159,10 +142,7 @@ pub(super) fn after_external_effects(problem: Problem) -> Problem {
                 "the turn is not committed, but calls that it made may have taken effect: {}",
                 problem.detail
             );
-            Problem {
-                busy: problem.busy,
-                ..Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
-            }
+            Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
         }
         _ => problem,
     }

@@ -15,17 +15,16 @@ use super::expiry_timer::FieldTimes;
 use super::field_events::{ReadBudget, field_events};
 use super::idempotency::IdempotencyKey;
 use super::message_address::MessageSender;
-use super::message_retry::{decide_retry, settle};
 use super::method_events::event_of;
 use super::object_location::check_class;
-use super::receiver_check::ReceiverCheck;
+use super::receiver_check::check_receivers;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
+use super::retry_policy::{decide_retry, settle};
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
 use super::transaction::field_expirations::FieldExpirations;
 use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
-use super::trigger_depth::{self, TriggerDepth};
 use super::triggers;
 use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
@@ -66,7 +65,7 @@ impl WriteSet {
     /// changes, but what its triggers send, and that the message which it was run for has failed.
     ///
     /// # Errors
-    /// `write-limit` if triggers would send too much, `denied` for a message that fails the check of `receivers`. Then the
+    /// `write-limit` if triggers would send too much, `denied` for a message that the class may not send. Then the
     /// method has failed.
     pub(super) async fn of_method(
         reads: &ReadPool,
@@ -75,25 +74,13 @@ impl WriteSet {
         call: &MethodCall<'_>,
         changes: BufferedChanges,
         result: &Result<CallOutput, Problem>,
-        receivers: &mut ReceiverCheck,
     ) -> Result<Option<Self>, Problem> {
         let budget = &mut ReadBudget::default();
         let (write_set, events) = match result {
-            Ok(_) => {
-                Self::of_changes(
-                    reads,
-                    class,
-                    snapshot,
-                    call.source,
-                    changes,
-                    budget,
-                    receivers,
-                )
-                .await?
-            }
+            Ok(_) => Self::of_changes(reads, class, snapshot, call.source, changes, budget).await?,
             Err(problem) => (Self::settling(class, snapshot, call, problem), Vec::new()),
         };
-        write_set.end_method(class, snapshot, call, result, events, receivers)
+        write_set.end_method(class, snapshot, call, result, events)
     }
 
     /// Adds what triggers send for the changed fields and the method's result. Returns `None` if there is nothing to commit.
@@ -104,10 +91,9 @@ impl WriteSet {
         call: &MethodCall<'_>,
         result: &Result<CallOutput, Problem>,
         mut events: Vec<TriggeringEvent>,
-        receivers: &mut ReceiverCheck,
     ) -> Result<Option<Self>, Problem> {
         events.extend(event_of(class, call, result));
-        self.add_triggered(class, snapshot, call.source, &events, receivers)?;
+        self.add_triggered(class, snapshot, call.source, &events)?;
         Ok((!self.is_empty()).then_some(self))
     }
 
@@ -124,11 +110,10 @@ impl WriteSet {
         budget: &mut ReadBudget,
     ) -> Result<Self, Problem> {
         let source = TurnSource::Caller;
-        let receivers = &mut ReceiverCheck::default();
         let (mut write_set, mut all_events) =
-            Self::of_changes(reads, class, snapshot, source, changes, budget, receivers).await?;
+            Self::of_changes(reads, class, snapshot, source, changes, budget).await?;
         all_events.extend(events);
-        write_set.add_triggered(class, snapshot, source, &all_events, receivers)?;
+        write_set.add_triggered(class, snapshot, source, &all_events)?;
         Ok(write_set)
     }
 
@@ -144,7 +129,6 @@ impl WriteSet {
         source: TurnSource,
         changes: BufferedChanges,
         budget: &mut ReadBudget,
-        receivers: &mut ReceiverCheck,
     ) -> Result<(Self, Vec<TriggeringEvent>), Problem> {
         let BufferedChanges {
             fields,
@@ -162,11 +146,11 @@ impl WriteSet {
         *budget = used;
         let MessageChanges { sent, cancelled } = messages.into_changes();
         let depth = source.trigger_depth();
-        let sent = receivers.accepted(class, snapshot, sent)?;
+        check_receivers(class, snapshot, &sent)?;
         let mut messages = MessageEffects {
             sends: sent
                 .into_iter()
-                .map(|message| addressed(class, snapshot, message, depth, false))
+                .map(|message| addressed(snapshot, message, depth, false))
                 .collect(),
             cancels: cancelled,
             settle: source
@@ -174,7 +158,6 @@ impl WriteSet {
                 .map(|delivery| settle(delivery.ready, SettleAction::Consumed)),
             released: None,
         };
-        receivers.cancel_replaced_timers(snapshot, &mut messages.cancels)?;
         times.add_to(snapshot, &mut change, &mut messages)?;
         let write_set = Self {
             events: events.into_items(),
@@ -193,8 +176,7 @@ impl WriteSet {
         hold: u64,
         problem: &Problem,
     ) -> Self {
-        let receivers = &mut ReceiverCheck::new(true);
-        let mut write_set = Self::without_changes(class, snapshot, call, problem, receivers);
+        let mut write_set = Self::without_changes(class, snapshot, call, problem);
         write_set.end_hold(hold, Some(problem));
         write_set.store_failure(snapshot, call, key, problem);
         write_set
@@ -216,8 +198,7 @@ impl WriteSet {
         let class = find_class(&catalog, request.class)?;
         check_class(snapshot.location.class, class.id)?;
         let class = class.serving(CallTarget::Object(request.object));
-        let receivers = &mut ReceiverCheck::lenient();
-        let mut write_set = Self::without_changes(class, snapshot, call, problem, receivers);
+        let mut write_set = Self::without_changes(class, snapshot, call, problem);
         write_set.store_failure(snapshot, call, request.key.as_ref(), problem);
         Ok(Some(write_set))
     }
@@ -229,11 +210,10 @@ impl WriteSet {
         snapshot: &TurnSnapshot,
         call: &MethodCall<'_>,
         problem: &Problem,
-        receivers: &mut ReceiverCheck,
     ) -> Self {
         let failed = Err(problem.clone());
         Self::settling(class, snapshot, call, problem)
-            .end_method(class, snapshot, call, &failed, Vec::new(), receivers)
+            .end_method(class, snapshot, call, &failed, Vec::new())
             .ok()
             .flatten()
             .unwrap_or_else(|| Self::settling(class, snapshot, call, problem))
@@ -305,19 +285,18 @@ impl WriteSet {
     /// The write set of a write from outside, or of an expiry.
     ///
     /// # Errors
-    /// `write-limit` if triggers would send too much, `denied` for a message that fails the check of `receivers`.
+    /// `write-limit` if triggers would send too much, `denied` for a message that the class may not send.
     pub(super) fn of_write(
         class: &Class,
         snapshot: &TurnSnapshot,
         mut change: ObjectChange,
         expirations: FieldExpirations,
-        receivers: &mut ReceiverCheck,
     ) -> Result<Self, Problem> {
         let times = FieldTimes::new(snapshot, expirations, &mut change)?;
         let (events, _) = field_events(class, snapshot, &change, ReadBudget::default())?;
         let mut write_set = Self::of_change(change);
         times.add_to(snapshot, &mut write_set.change, &mut write_set.messages)?;
-        write_set.add_triggered(class, snapshot, TurnSource::Caller, &events, receivers)?;
+        write_set.add_triggered(class, snapshot, TurnSource::Caller, &events)?;
         Ok(write_set)
     }
 
@@ -328,17 +307,16 @@ impl WriteSet {
         snapshot: &TurnSnapshot,
         source: TurnSource,
         events: &[TriggeringEvent],
-        receivers: &mut ReceiverCheck,
     ) -> Result<(), Problem> {
         let version = version_after(snapshot.base().version, self.change.change);
         let messages =
             triggers::messages(class, &snapshot.class, &snapshot.object, version, events)?;
-        let messages = receivers.accepted(class, snapshot, messages)?;
-        let depth = source.trigger_depth().next();
+        check_receivers(class, snapshot, &messages)?;
+        let depth = source.trigger_depth() + 1;
         self.messages.sends.extend(
             messages
                 .into_iter()
-                .map(|message| addressed(class, snapshot, message, depth, true)),
+                .map(|message| addressed(snapshot, message, depth, true)),
         );
         if self.messages.sends.is_empty() {
             return Ok(());
@@ -433,10 +411,9 @@ fn check_timers(waiting: TimerTotals, new: &MessageEffects) -> Result<(), Proble
 }
 
 fn addressed(
-    class: &Class,
     snapshot: &TurnSnapshot,
     message: GuestMessage,
-    depth: TriggerDepth,
+    depth: u32,
     triggered: bool,
 ) -> OutgoingMessage {
     let group = snapshot.location.partition.group();
@@ -446,7 +423,6 @@ fn addressed(
         group,
     };
     let catalog = &snapshot.location.catalog();
-    let depth = trigger_depth::on_arrival(depth, class, &message.class, catalog);
     let mut outgoing = sender.address(catalog, message, depth, triggered);
     let partition = &snapshot.location.partition;
     partition.bind_to_receiver(&mut outgoing.message, snapshot.location.class);

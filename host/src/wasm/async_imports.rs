@@ -46,6 +46,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
 
 /// Waits for a timer. A turn that may run again gets it in the recorded order.
 async fn in_order<F: Future>(accessor: &Accessor<StoreData>, timer: F) -> F::Output {
+    accessor.with(|mut store| store.get().has_polled = true);
     let event = accessor.with(|mut store| store.get().event_order.as_ref().map(EventOrder::event));
     match event {
         Some(event) => event.after(timer).await,

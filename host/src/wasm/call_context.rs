@@ -126,8 +126,7 @@ impl CallContext {
         Self { is_rerun, ..self }
     }
 
-    /// Returns how long the run may take. A rerun gets a quarter more than `wall_ms`, because only its [own time](super::own_time)
-    /// can show that the turn is too slow.
+    /// Returns how long the run may take. A replay gets a quarter more than `wall_ms`, so that a turn near its limit can finish.
     pub(super) fn wall_time(&self) -> Duration {
         let wall = Duration::from_millis(self.limits.wall_ms);
         if !self.is_rerun {

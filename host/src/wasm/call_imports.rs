@@ -7,7 +7,6 @@ use super::bindings::oprc::odgm::objects;
 use super::call_deadline::call_deadline;
 use super::grid_access::{CallOutcome, Callee};
 use super::store_data::StoreData;
-use crate::fairness::HostWait;
 
 /// The result of a nested call in WIT. The outer `wasmtime::Result` fails if the call ends the turn.
 pub(super) type NestedCallResult = Result<Vec<u8>, objects::Error>;
@@ -34,7 +33,6 @@ impl StoreData {
         let deadline = call_deadline(self.deadline);
         // if the turn reaches its deadline meanwhile, the timeout's message names the callee
         self.pending_callee = Some(callee.to_string());
-        let _wait = HostWait::begin();
         let outcome = self.access.call(&self.call, callee, deadline).await;
         self.pending_callee = None;
         Ok(match outcome? {

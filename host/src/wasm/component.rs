@@ -34,7 +34,6 @@ use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_byt
 use super::large_turns::move_if_large;
 use super::memory_footprint::ASYNC_BYTES;
 use super::overload::no_memory;
-use super::own_time::OwnTime;
 use super::resource_call::ResourceCall;
 use super::result_memory::ResultKind;
 use super::spin_imports::{untyped_import_fuel, with_spin_imports};
@@ -284,7 +283,6 @@ impl LoadedComponent {
     ) -> Option<wasmtime::Result<CallOutput>> {
         let work = pin!(Some(self.execute(&mut run.store, instance, call)));
         let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
-        let work = pin!(OwnTime::run(run.own_time.as_ref(), work));
         cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
     }
 

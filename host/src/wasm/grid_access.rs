@@ -4,7 +4,6 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -145,16 +144,6 @@ pub(crate) trait ObjectAccess: Any + Send {
 
     /// Records the peak memory of the run, at its end.
     fn record_memory(&self, _class: &ClassName, _bytes: usize) {}
-
-    /// The class of another owner that a run with the time limit `wall` has waited for, if it has no outcome.
-    fn awaited_class(&self, _wall: Duration) -> Option<ClassName> {
-        None
-    }
-
-    /// How far the run has got: its calls, and the answers of other owners.
-    fn steps(&self) -> u64 {
-        0
-    }
 
     /// Whether the run may use an instance that earlier turns have used, if its class allows that.
     fn instance_reuse(&self) -> InstanceReuse {

@@ -16,7 +16,6 @@ use super::grid_access::ObjectAccess;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::long_steps::LongSteps;
 use super::overload::no_place;
-use super::own_time::OwnTime;
 use super::stdio;
 use super::store_data::{StoreData, new_store};
 use super::turn_store::TurnStore;
@@ -88,8 +87,6 @@ pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(super) store: TurnStore<'p>,
     pub(super) execution_time: Arc<ExecutionTime>,
-    /// `None` unless the run finishes a held turn.
-    pub(super) own_time: Option<Arc<OwnTime>>,
     /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
     pub(super) deadline: Instant,
     /// The end of [`CallContext::wall_time`].
@@ -152,7 +149,6 @@ impl<'p> InstanceRun<'p> {
             _ticker_guard: ticker_guard,
             store: TurnStore::new(store(data), place, &limits.long_steps),
             execution_time,
-            own_time: call.is_rerun.then(OwnTime::start).flatten(),
             deadline,
             wall_deadline,
             call,
@@ -162,10 +158,6 @@ impl<'p> InstanceRun<'p> {
     /// Ends the run. `output` is what the guest returned, or `None` if the deadline passed first.
     pub(super) fn end<T>(mut self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
         let is_finished = output.is_some();
-        let own_time = self
-            .own_time
-            .take()
-            .map(|own| own.end(&self.execution_time));
         let data = self.store.data_mut();
         let result = match (data.take_http_misuse(), output) {
             (Some(misuse), _) => Err(misuse),
@@ -178,7 +170,7 @@ impl<'p> InstanceRun<'p> {
                 &self.call,
                 self.wall_deadline,
                 data.pending_callee.as_deref(),
-                own_time,
+                data.has_waited(),
             )),
         };
         let memory_bytes = data.memory.bytes();
@@ -257,12 +249,12 @@ fn limit_error_size(problem: Problem, call: &CallContext) -> Problem {
 }
 
 /// The problem of a run that reached its deadline. `pending_callee` is the nested call that it waited for.
-/// `own_time` is that of a rerun.
+/// See [`StoreData::has_waited`] for `has_waited`.
 fn timeout_problem(
     call: &CallContext,
     wall_deadline: Instant,
     pending_callee: Option<&str>,
-    own_time: Option<Duration>,
+    has_waited: bool,
 ) -> Problem {
     if let Some(callee) = pending_callee {
         let limit = if wall_deadline <= call.deadline {
@@ -275,12 +267,10 @@ fn timeout_problem(
             format!("{callee} did not respond within {limit}"),
         );
     }
-    if let Some(own) = own_time.filter(|own| *own <= Duration::from_millis(call.limits.wall_ms)) {
-        let detail = format!(
-            "the rerun has waited too long for a processor, the host or other objects; it took {} of {} ms by itself",
-            own.as_millis(),
-            call.limits.wall_ms
-        );
+    // `wall-limit` uses an attempt of a replay, and the last attempt drops the turn's writes. Load must not cause that. A guest
+    // that waits for no timer or server is only late because of load, since `cpu_ms` limits its own work.
+    if call.is_rerun && !has_waited {
+        let detail = "the replay has waited too long for a processor or for other objects";
         return Problem::new(Code::CallTimeout, detail);
     }
     if wall_deadline <= call.deadline {

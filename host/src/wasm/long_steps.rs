@@ -30,7 +30,7 @@ use super::spare_threads;
 use super::step_budgets::{SHORT_STEP, StepBudgets};
 use super::thread_flag::FlagGuard;
 use crate::fairness::{
-    FairPool, HostWait, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
+    FairPool, Share, Shareholder, StepPermit, StepPermits, runtime_threads, thread_nanos,
 };
 
 /// The steps of a turn need permits once they have taken this long together.
@@ -240,7 +240,6 @@ pub(super) struct StepGate<'s> {
 struct Retry {
     timer: Pin<Box<Sleep>>,
     delay: Duration,
-    _wait: Option<HostWait>,
 }
 
 impl Retry {
@@ -249,7 +248,6 @@ impl Retry {
         Self {
             timer: Box::pin(sleep(delay)),
             delay,
-            _wait: HostWait::begin(),
         }
     }
 }

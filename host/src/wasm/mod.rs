@@ -54,7 +54,6 @@ mod new_code;
 mod object_fields;
 mod odgm_imports;
 mod overload;
-mod own_time;
 mod recorded_poll;
 mod resource_call;
 mod result_memory;

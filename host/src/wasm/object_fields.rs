@@ -10,7 +10,7 @@ use oprc_types::wire::Field;
 use super::buffer_memory::BufferMemory;
 use super::grid_access::ObjectAccess;
 use super::store_data::StoreData;
-use crate::fairness::{HostWait, ReadSlice};
+use crate::fairness::ReadSlice;
 
 /// Bytes of all values that one call returns.
 const VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -122,7 +122,6 @@ impl ObjectFields<'_> {
     pub(super) async fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
         let keys = field_keys(names, self.operation)?;
         self.count_bytes(2 * strings_bytes(names))?; // the turn waits with the names and the keys
-        let _wait = HostWait::begin();
         let mut slice = ReadSlice::begin();
         for key in &keys {
             slice.yield_if_large().await; // the database reads a value even to find its key
@@ -139,7 +138,6 @@ impl ObjectFields<'_> {
         limit: usize,
     ) -> Result<(Vec<Field>, bool), Problem> {
         check_range(prefix, after, FIELD_KEY_BYTES_MAX, self.operation)?;
-        let _wait = HostWait::begin();
         let (fields, more) = self.access.list(prefix, after, limit).await?;
         self.count_bytes(fields_bytes(&fields))?;
         Ok((fields, more))

@@ -13,7 +13,6 @@ use super::bindings::oprc::odgm::{context, events, fields, objects, triggers, ty
 use super::call_imports::NestedCallResult;
 use super::object_fields::{check_range, field_key, fields_bytes, misuse, strings_bytes};
 use super::store_data::StoreData;
-use crate::fairness::HostWait;
 use crate::journal::Clock;
 
 /// The length of the message of `context.abort`. The rest is dropped.
@@ -184,7 +183,6 @@ impl objects::Host for StoreData {
             ObjectId::parse(&object.id).map_err(|error| misuse(operation, &error.to_string()))?;
         let key = field_key(&name, operation)?;
         let objects = self.access.remote_objects(&self.call);
-        let _wait = HostWait::begin();
         if self.access.object() == Some((&class, &id)) {
             self.access.wait_committed(self.deadline).await?;
         }
@@ -205,7 +203,6 @@ impl objects::Host for StoreData {
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, OBJECT_ID_BYTES_MAX, operation)?;
         let objects = self.access.remote_objects(&self.call);
-        let _wait = HostWait::begin();
         if self.access.object().is_some_and(|(own, _)| *own == class) {
             self.access.wait_committed(self.deadline).await?;
         }
@@ -248,7 +245,6 @@ impl objects::Host for StoreData {
             after: after.unwrap_or_default().into(),
         };
         let objects = self.access.remote_objects(&self.call);
-        let _wait = HostWait::begin();
         if self.access.object().is_some_and(|(own, _)| *own == class) {
             self.access.wait_committed(self.deadline).await?;
         }

@@ -30,6 +30,7 @@ impl HasData for HasRecordedPoll {
 
 impl StoreData {
     pub(super) fn recorded_poll(&mut self) -> RecordedPoll<'_> {
+        self.has_polled = true;
         RecordedPoll {
             journal: self.access.journal(),
             table: &mut self.table,

@@ -8,7 +8,6 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{block_in_place, yield_now};
 
 use super::thread_flag::FlagGuard;
-use crate::fairness::HostWait;
 
 thread_local! {
     /// The current step has called [`request`].
@@ -21,7 +20,7 @@ thread_local! {
 pub(super) async fn move_turn() {
     request();
     if !is_current() {
-        HostWait::during(yield_now()).await;
+        yield_now().await;
     }
 }
 

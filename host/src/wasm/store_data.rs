@@ -34,7 +34,7 @@ use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use super::memory_limiter::MemoryLimiter;
 use super::result_memory::{ResultMemory, VALUE_BYTES};
 use super::stdio::{GuestOutput, guest_logger};
-use crate::fairness::{HostWait, Share};
+use crate::fairness::Share;
 use crate::journal::{MonotonicClock, WallClock};
 use crate::outgoing_http::HttpClient;
 
@@ -71,6 +71,8 @@ pub(super) struct StoreData {
     pub(super) signature: Option<Arc<str>>,
     /// The nested call that the turn waits for.
     pub(super) pending_callee: Option<String>,
+    /// The guest has used a pollable, or a timer of WASI 0.3.
+    pub(super) has_polled: bool,
     pub(super) execution_time: Arc<ExecutionTime>,
     /// `None` unless the turn runs in the async engine.
     pub(super) loop_budget: Option<Arc<LoopBudget>>,
@@ -147,7 +149,7 @@ impl CallHookHandler<StoreData> for LimitsHook {
         match apply_limits(store, hook) {
             // this future has no size, so its box allocates nothing
             Ok(NextStep::Continue) => Box::pin(poll_fn(|_| Poll::Ready(Ok(())))),
-            Ok(NextStep::Yield) => Box::pin(HostWait::during(yield_now()).map(Ok)),
+            Ok(NextStep::Yield) => Box::pin(yield_now().map(Ok)),
             Err(error) => Box::pin(ready(Err(error))),
         }
     }
@@ -232,6 +234,11 @@ impl WasiHttpView for StoreData {
 }
 
 impl StoreData {
+    /// Whether the guest may have waited for a timer or an HTTP server.
+    pub(super) fn has_waited(&self) -> bool {
+        self.has_polled || self.http.is_some()
+    }
+
     /// Creates the data of one turn. `share` is an empty one.
     pub(super) fn new(
         http_client: &HttpClient,
@@ -258,6 +265,7 @@ impl StoreData {
             result,
             signature: None,
             pending_callee: None,
+            has_polled: false,
             execution_time: Arc::clone(execution_time),
             loop_budget: None,
             last_tick: current_tick(),

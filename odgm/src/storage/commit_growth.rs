@@ -236,6 +236,8 @@ impl<'c> Contents<'c> {
             key: _,
             action: _,
             retry_at_ms: _,
+            waiting_since_ms: _,
+            lost_runs: _,
             to_group: _,
             problem,
             effects,

@@ -25,6 +25,10 @@ pub struct ReadyMessage {
     pub message: Message,
     /// Number of failed attempts.
     pub attempts: u32,
+    /// Since when all its runs have timed out in nested calls, by the partition's clock. Such runs use no attempts.
+    pub waiting_since_ms: Option<u64>,
+    /// Runs in a row that were counted at their start, and have not ended. Their hosts may have died of them.
+    pub lost_runs: u32,
 }
 
 /// A message that may be run, without its content.
@@ -253,7 +257,8 @@ impl GroupState {
             queue,
             number,
             attempts,
-            ..
+            waiting_since_ms,
+            lost_runs,
         }) = record
         else {
             return Ok(None);
@@ -264,6 +269,8 @@ impl GroupState {
             key,
             message,
             attempts,
+            waiting_since_ms,
+            lost_runs,
         }))
     }
 

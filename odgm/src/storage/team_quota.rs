@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use oprc_types::access::{ClassPatterns, Team};
-use oprc_types::error::{BusyObject, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{ReportedTeam, TeamStorage, UsageReport};
 use parking_lot::{Mutex, MutexGuard};
@@ -317,16 +317,9 @@ impl QuotaChecks<'_> {
             return Ok(());
         }
         let account = account_of_class(&self.classes, class);
-        let own = self.classes.of(class);
         for usage in self.all_hosts() {
             for name in &names {
-                let Err(mut problem) = self.check_receiver_in(usage, name, account, growth) else {
-                    continue;
-                };
-                if own.is_some() && own != self.classes.of_name(name) {
-                    problem.busy = Some(Box::new(BusyObject::of_class(name)));
-                }
-                return Err(problem);
+                self.check_receiver_in(usage, name, account, growth)?;
             }
         }
         Ok(())

@@ -399,13 +399,6 @@ fn other_classes_are_refused_only_if_they_add_to_the_team() {
 }
 
 #[test]
-fn refusal_names_a_receiver_of_another_team_as_its_cause() {
-    let refusal = |class| check(&quotas(QUOTA + 1), &sending(write(class), "ShopOrder"));
-    let cause = |class| refusal(class).unwrap_err().busy.map(|busy| busy.class);
-    assert_eq!([1, 2, 3].map(cause), [None, Some("ShopOrder".into()), None]);
-}
-
-#[test]
 fn team_cannot_send_to_other_names_of_a_full_team() {
     for name in ["ShopAbsent", "ShopAudit"] {
         assert_eq!(accepted(&sending(write(2), name)), DATA);

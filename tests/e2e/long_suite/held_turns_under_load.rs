@@ -1,8 +1,7 @@
-//! A client cannot make the host give up held turns by keeping their class busy, nor pile up any number of them.
+//! The host finishes the held turns of a busy class, and limits their number.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::future::ready;
-use std::sync::{Mutex, PoisonError};
 use std::thread::available_parallelism;
 
 use futures::future::join_all;
@@ -12,7 +11,6 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::async_invocations::{accepted, decided, later, read_invocation};
-use crate::authorization::{closed, key};
 use crate::held_turns::{act, held};
 
 /// About 100 ms of processor time.
@@ -20,13 +18,6 @@ const ROUNDS: u64 = 150_000_000;
 /// Concurrent calls for each processor. This load makes each call exceed `wall_ms`.
 const LOAD_PER_PROCESSOR: usize = 60;
 const LOAD_MAX: usize = 400;
-
-/// Runs a test that keeps all processors busy. Two of these at once would leave too little time for the turns that they wait for.
-fn run_alone(test: impl Future<Output = ()>) {
-    static PROCESSORS: Mutex<()> = Mutex::new(());
-    let _processors = PROCESSORS.lock().unwrap_or_else(PoisonError::into_inner);
-    run(test);
-}
 
 /// Starts a server whose gateway admits all calls.
 async fn start() -> Server {
@@ -52,7 +43,7 @@ fn load(class: &Class) -> JoinSet<()> {
 
 #[test]
 fn turns_with_effects_finish_in_a_busy_class() {
-    run_alone(async {
+    run(async {
         let server = start().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let manifest = "[class.limits]\ncpu_ms = 10000\nwall_ms = 1500";
@@ -71,7 +62,7 @@ fn turns_with_effects_finish_in_a_busy_class() {
             })
         };
         join_all(ids.map(pay)).await;
-        eventually("each turn has ended or outlasted three reruns", || async {
+        eventually("each turn has ended or outlasted three replays", || async {
             let has_outlasted = |turn: &Value| turn["failed_runs"].as_u64() > Some(3);
             held(&server, &class)
                 .await
@@ -93,51 +84,6 @@ fn turns_with_effects_finish_in_a_busy_class() {
                 "{id}: {turns} of {payments}"
             );
         }
-    });
-}
-
-#[test]
-fn reruns_whose_callees_compute_do_not_starve_another_client() {
-    run_alone(async {
-        let (server, root) = closed(Kind::Embedded).await;
-        let _logs_on_panic = server.show_logs_on_panic();
-        let manifest = "[class.limits]\ncpu_ms = 10000\nwall_ms = 4000";
-        let class = Class::deploy(&root, "Busy", guests::caller(), manifest).await;
-        let callee = Class::deploy(&root, "Callee", guests::caller(), manifest).await;
-        let hostile = class.through(&key(&root, &["call".into()]).await.1);
-        let honest = class.through(&key(&root, &["call".into()]).await.1);
-        let abandon = |class: &Class, id: &str, method: &str, arguments: &Value| {
-            let call = class.object(id).method(method).json(arguments);
-            call.header("x-request-timeout-ms", 1_000).send()
-        };
-        let endless = |n: usize| {
-            let ids = vec![n.to_string(); 5_000];
-            let arguments = json!([callee.name, ids, "compute", format!("[{ROUNDS}]")]);
-            abandon(&hostile, &n.to_string(), "ask-many", &arguments)
-        };
-        let turns = 100.min(20 * available_parallelism().unwrap().get());
-        eventually("the endless turns are held", || async {
-            join_all((0..turns).map(endless)).await;
-            let held = root
-                .get(format!("{}/held", class.path()))
-                .send()
-                .await
-                .json();
-            (held["items"].as_array()?.len() == turns).then_some(())
-        })
-        .await;
-
-        // Too much for an equal share of `wall_ms`. Much more would not fit at all on a busy machine.
-        let arguments = json!([callee.name, "paid", 2 * ROUNDS]);
-        eventually("the later turn has had its effect", || async {
-            let _ = abandon(&honest, "later", "add-and-compute", &arguments).await;
-            (callee.object("paid").get().await.status == 200).then_some(())
-        })
-        .await;
-        eventually("it has its own write", || async {
-            (class.object("later").get().await.status == 200).then_some(())
-        })
-        .await;
     });
 }
 
@@ -176,35 +122,6 @@ fn abandoned_calls_fill_only_the_backlog_of_their_class() {
             (call(&other, 0, 0).send().await.status == 200).then_some(())
         })
         .await;
-    });
-}
-
-#[test]
-fn asynchronous_calls_with_stuck_turns_delay_no_other_client() {
-    run(async {
-        let (server, root) = closed(Kind::Embedded).await;
-        let _logs_on_panic = server.show_logs_on_panic();
-        let manifest = "turns.on_stuck = 'hold'\ngrid = { partitions = 1, replicas = 1 }\nlimits.wall_ms = 3000";
-        let class = Class::deploy(&root, "Stuck", guests::caller(), manifest).await;
-        let other = Class::deploy(&root, "Other", guests::caller(), "").await;
-        let hostile = class.through(&key(&root, &["call".into()]).await.1);
-        let honest = class.through(&key(&root, &["call".into()]).await.1);
-        let submit = async |class: &Class, id: &str, ms: u64| {
-            let arguments = json!([other.name, id, "add", "[1]", ms]);
-            let call = class.object(id).method("ask-and-linger").json(&arguments);
-            accepted(&later(call).send().await)
-        };
-        // More than the places of its partition, and more than the backlog of the key admits.
-        for n in 0..500 {
-            submit(&hostile, &format!("o{n}"), 30_000).await;
-        }
-        let last = submit(&hostile, "shared", 0).await;
-        let next = submit(&honest, "shared", 0).await;
-        assert_eq!(
-            decided(&hostile, &last).await["problem"]["code"],
-            "overloaded"
-        );
-        assert_eq!(decided(&honest, &next).await["state"], "done");
     });
 }
 
@@ -261,39 +178,6 @@ fn messages_for_an_unfinished_turn_delay_no_others_and_all_run_after_it() {
             has_run.then_some(())
         })
         .await;
-    });
-}
-
-#[test]
-fn large_arguments_of_one_client_leave_room_for_the_turns_of_others() {
-    run(async {
-        let (server, root) = closed(Kind::Embedded).await;
-        let _logs_on_panic = server.show_logs_on_panic();
-        let manifest = "turns.on_stuck = 'hold'\ngrid = { partitions = 1, replicas = 1 }\nlimits.wall_ms = 60000";
-        let class = Class::deploy(&root, "Large", guests::caller(), manifest).await;
-        let other = Class::deploy(&root, "Other", guests::caller(), "").await;
-        let hostile = class.through(&key(&root, &["call".into()]).await.1);
-        let honest = class.through(&key(&root, &["call".into()]).await.1);
-        let call = |class: &Class, id: usize, ms: u64| {
-            let payload = format!("[1]{}", " ".repeat(1_000_000));
-            let arguments = json!([other.name, id.to_string(), "add", payload, ms]);
-            class
-                .object(id.to_string())
-                .method("ask-and-linger")
-                .json(&arguments)
-        };
-        let next_id = Cell::new(1);
-        eventually("the client has used its room", || async {
-            let call = call(&hostile, next_id.replace(next_id.get() + 1), 3_600_000);
-            let reply = call.header("x-request-timeout-ms", 500).send().await;
-            reply
-                .json()
-                .to_string()
-                .contains("held turns of its client")
-                .then_some(())
-        })
-        .await;
-        call(&honest, 0, 0).send().await.expect(200);
     });
 }
 

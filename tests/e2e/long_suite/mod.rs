@@ -27,7 +27,5 @@ mod new_project;
 mod other_hosts;
 mod overload;
 mod rate_limits;
-mod refusals_after_effects;
-mod refused_triggers;
 mod team_quota;
 mod web_sockets_slow;

@@ -117,9 +117,6 @@ pub struct CalledInTransaction {
     /// The call, or one that it made, may have changed something.
     #[prost(bool, tag = "5")]
     pub has_written: bool,
-    /// A class of another owner that the call has called, directly or through classes of its own. Empty if there is none.
-    #[prost(string, tag = "6")]
-    pub foreign_class: String,
 }
 
 /// Prepares a branch.

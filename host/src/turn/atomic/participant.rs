@@ -345,7 +345,6 @@ fn called(
         problem,
         must_roll_back: scope.must_roll_back() || (has_failed && scope.has_written()),
         has_written: has_written || scope.has_written(),
-        foreign_class: scope.foreign_class().unwrap_or_default(),
         // The caller has to end them from now on.
         branches: scope.take_branches(),
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use super::problems::{check_team_items, lost_branch, too_many_objects};
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
-use crate::turn::foreign_waits::caused_by;
 use crate::turn::mailbox::Mailboxes;
 
 /// A run of the atomic method itself, or of a call that it made.
@@ -33,8 +32,6 @@ struct UsedBranches {
     must_roll_back: bool,
     /// A call has left, and its branches are not known. A run makes one call at a time.
     awaits_answer: bool,
-    /// A called class of another owner.
-    foreign: Option<String>,
 }
 
 impl UsedBranches {
@@ -147,29 +144,6 @@ impl TransactionScope {
         added
     }
 
-    /// Notes a call of a class that has another owner, also through a class of the own one.
-    pub(crate) fn add_foreign_call(&self, class: &str) {
-        self.used.lock().foreign = Some(class.to_owned());
-    }
-
-    /// The class of the last such call.
-    pub(crate) fn foreign_class(&self) -> Option<String> {
-        self.used.lock().foreign.clone()
-    }
-
-    /// Names a called class of another owner as the cause of a lack of resources. The transaction needs the shares and the quota
-    /// of that owner too, and the problem does not say whose are used up.
-    pub(crate) fn with_cause(&self, problem: Problem) -> Problem {
-        let lacks_resources = matches!(
-            problem.kind(),
-            Code::Overloaded | Code::DiskFull | Code::Deadline
-        );
-        match &self.used.lock().foreign {
-            Some(class) if lacks_resources => caused_by(problem, class),
-            _ => problem,
-        }
-    }
-
     /// Whether a call has changed something.
     pub(crate) fn has_written(&self) -> bool {
         self.used.lock().has_written
@@ -214,6 +188,7 @@ impl Drop for TransactionScope {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::error::Code;
     use oprc_types::limits::TEAM_ATOMIC_ITEMS_MAX;
 
     use super::*;

@@ -10,7 +10,6 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Answer, AwaitObject, Op, TurnAge};
 use tokio::time::{Instant, sleep};
 
-use crate::turn::foreign_waits::{caused_by, wait_deadline};
 use crate::turn::request::TurnRequest;
 use crate::turn::transaction::remote_objects::ObjectClient;
 
@@ -38,25 +37,18 @@ impl YieldedTurn {
         }
     }
 
-    /// Waits until the turn, which is one of `class`, may begin anew. `problem` is the `yield` that ended its run.
-    /// Returns the class of another owner that has caused the wait, if there is one.
+    /// Waits until the turn may be retried. `problem` is the `yield` that ended its run.
     ///
     /// # Errors
-    /// `deadline` if such a wait takes all of the turn's time. `overloaded` for a message if an unfinished
-    /// turn of its own team holds the object: that can take half an hour.
+    /// `overloaded` for a message if an unfinished turn holds the object: that can take half an hour.
     pub(in crate::turn) async fn wait(
         &self,
         objects: &ObjectClient,
-        class: &ClassName,
         problem: &Problem,
-    ) -> Result<Option<String>, Problem> {
-        let busy = problem.busy.as_deref();
-        let foreign = busy.and_then(|busy| foreign_cause_of(objects, class, busy));
-        let until = foreign.map_or(self.deadline, |_| wait_deadline(self.deadline));
-        let can_postpone = self.is_message && foreign.is_none();
-        let is_free = match busy {
-            Some(busy) => match self.wait_for(objects, busy, can_postpone, until).await {
-                Err(held) if can_postpone && held.kind() == Code::Conflict => {
+    ) -> Result<(), Problem> {
+        let is_free = match problem.busy.as_deref() {
+            Some(busy) => match self.wait_for(objects, busy).await {
+                Err(held) if self.is_message && held.kind() == Code::Conflict => {
                     let problem = Problem::new(Code::Overloaded, held.detail)
                         .with_execution(Execution::NotRun);
                     return Err(problem.retry_after_ms(held.retry_after_ms));
@@ -68,21 +60,10 @@ impl YieldedTurn {
         if !is_free {
             sleep(pause(self.yields, self.age.number)).await;
         }
-        let Some((busy, cause)) = busy.zip(foreign).filter(|_| Instant::now() >= until) else {
-            return Ok(foreign.map(str::to_owned));
-        };
-        let detail = format!("{}/{} was busy until the deadline", busy.class, busy.object);
-        let late = Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun);
-        Err(caused_by(late, cause))
+        Ok(())
     }
 
-    async fn wait_for(
-        &self,
-        objects: &ObjectClient,
-        busy: &BusyObject,
-        can_postpone: bool,
-        until: Instant,
-    ) -> Result<Answer, Problem> {
+    async fn wait_for(&self, objects: &ObjectClient, busy: &BusyObject) -> Result<Answer, Problem> {
         let class = ClassName::parse(&busy.class)?;
         let object = ObjectId::parse(&busy.object)?;
         let op = Op::AwaitObject(AwaitObject {
@@ -90,23 +71,12 @@ impl YieldedTurn {
             object: busy.object.clone(),
             age: self.age,
             yields: self.yields,
-            can_postpone,
+            can_postpone: self.is_message,
         });
-        objects.send_to_leader(&class, &object, op, until).await
+        objects
+            .send_to_leader(&class, &object, op, self.deadline)
+            .await
     }
-}
-
-/// The class with another owner than `class` that has the busy object, or whose call has met it.
-fn foreign_cause_of<'b>(
-    objects: &ObjectClient,
-    class: &ClassName,
-    busy: &'b BusyObject,
-) -> Option<&'b str> {
-    let catalog = objects.catalog();
-    let access = catalog.class(class.as_str())?.settings.access.as_ref()?;
-    [busy.class.as_str(), busy.through.as_str()]
-        .into_iter()
-        .find(|other| !other.is_empty() && !access.has_same_owner(class.as_str(), other))
 }
 
 /// The pause of a turn that gave way for the `nth` time. `seed` makes two turns wait differently.

@@ -1,5 +1,4 @@
-//! The dead letter of a turn that is released, or whose messages another team refuses. It is part of the commit that ends the
-//! hold, and lists the turn's effects.
+//! The dead letter of a turn that is released. It is part of the commit that ends the hold, and lists the turn's effects.
 
 use bytes::Bytes;
 use oprc_odgm::{Message, MessageEffects, ReleasedCall, SettleAction, shortened_problem};
@@ -25,17 +24,6 @@ pub(in crate::turn) fn add_dead_letter(
         settle.effects = Some(effects);
         return;
     }
-    add_dead_letter_of_call(messages, snapshot, call, problem, effects);
-}
-
-/// Adds a dead letter that is never retried, whatever becomes of a message that the turn runs for. It replaces an earlier one.
-pub(in crate::turn) fn add_dead_letter_of_call(
-    messages: &mut MessageEffects,
-    snapshot: &TurnSnapshot,
-    call: &MethodCall<'_>,
-    problem: &Problem,
-    effects: TurnEffects,
-) {
     let invoke = call.invoke;
     let WaitingCaller {
         class: from_class,

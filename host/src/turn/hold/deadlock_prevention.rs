@@ -170,7 +170,7 @@ pub(in crate::turn) fn name_busy_object(
     }
     let busy = BusyObject {
         object: object.as_str().to_owned(),
-        ..BusyObject::of_class(class.as_str())
+        class: class.as_str().to_owned(),
     };
     Problem {
         busy: Some(Box::new(busy)),

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use crate::journal::Journal;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
-use crate::turn::trigger_depth::TriggerDepth;
 use crate::wasm::CallContext;
 
 /// The stored form of a turn.
@@ -78,8 +77,6 @@ pub(super) struct HeldDelivery {
     revived: Option<u32>,
     #[prost(uint32, tag = "4")]
     triggers: u32,
-    #[prost(uint32, tag = "5")]
-    restarts: u32,
     /// Only for asynchronous invocations.
     #[prost(uint64, tag = "6")]
     accepted_ms: u64,
@@ -195,8 +192,7 @@ impl HeldCall {
     /// Those of [`Journal::replay`].
     pub(super) fn journal(&self, inputs: &[Bytes]) -> Result<Journal, Problem> {
         let seed = self.seed.first_chunk().copied().unwrap_or_default(); // it has 32 bytes
-        let journal = Journal::replay(seed, inputs)?;
-        Ok(journal.for_class(&self.class.settings))
+        Journal::replay(seed, inputs)
     }
 
     /// Why the turn runs.
@@ -206,14 +202,17 @@ impl HeldCall {
             attempts,
             revived,
             triggers,
-            restarts,
             accepted_ms,
             is_from_outside,
         }) = self.delivery
         else {
             return TurnSource::Caller;
         };
-        let delivery = Delivery { ready, attempts };
+        let delivery = Delivery {
+            ready,
+            attempts,
+            waiting_since_ms: None,
+        };
         match revived {
             Some(revived) => TurnSource::AsyncInvocation {
                 delivery,
@@ -223,7 +222,7 @@ impl HeldCall {
             },
             None => TurnSource::Message {
                 delivery,
-                trigger_depth: TriggerDepth { triggers, restarts },
+                trigger_depth: triggers,
             },
         }
     }
@@ -234,19 +233,22 @@ impl HeldDelivery {
         match source {
             TurnSource::Caller => None,
             TurnSource::Message {
-                delivery: Delivery { ready, attempts },
+                delivery: Delivery {
+                    ready, attempts, ..
+                },
                 trigger_depth,
             } => Some(Self {
                 ready,
                 attempts,
                 revived: None,
-                triggers: trigger_depth.triggers,
-                restarts: trigger_depth.restarts,
+                triggers: trigger_depth,
                 accepted_ms: 0,
                 is_from_outside: false,
             }),
             TurnSource::AsyncInvocation {
-                delivery: Delivery { ready, attempts },
+                delivery: Delivery {
+                    ready, attempts, ..
+                },
                 revived,
                 accepted_ms,
                 is_from_outside,
@@ -255,7 +257,6 @@ impl HeldDelivery {
                 attempts,
                 revived: Some(revived),
                 triggers: 0,
-                restarts: 0,
                 accepted_ms,
                 is_from_outside,
             }),
@@ -266,11 +267,8 @@ impl HeldDelivery {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::catalog::ClassSettings;
-    use oprc_types::limits::TEAM_TURN_ANSWERS_BYTES_MAX;
 
     use super::*;
-    use crate::journal::{Answer, Asked};
     use crate::wasm::bench::call;
 
     #[test]
@@ -282,15 +280,13 @@ mod tests {
                 nth: 3,
             },
             attempts: 4,
+            waiting_since_ms: None,
         };
         for source in [
             TurnSource::Caller,
             TurnSource::Message {
                 delivery,
-                trigger_depth: TriggerDepth {
-                    triggers: 5,
-                    restarts: 6,
-                },
+                trigger_depth: 5,
             },
             TurnSource::AsyncInvocation {
                 delivery,
@@ -336,28 +332,6 @@ mod tests {
     }
 
     #[test]
-    fn replayed_turn_of_a_team_keeps_its_limit_on_answers() {
-        let class = Class {
-            settings: ClassSettings::of_team("C*"),
-            ..Class::default()
-        };
-        let stored = HeldCall::new(
-            &class,
-            &ObjectId::parse("o").unwrap(),
-            &call("C", "m").unwrap(),
-            TurnSource::Caller,
-            TurnAge::default(),
-            &[1],
-        );
-        let journal = stored.journal(&[]).unwrap();
-        let Asked::New(question) = journal.ask(&[b"q"]).unwrap() else {
-            panic!("an answer is recorded")
-        };
-        let answer = Answer::Returned(vec![0; TEAM_TURN_ANSWERS_BYTES_MAX + 1].into());
-        assert!(journal.record(question, answer).is_err());
-    }
-
-    #[test]
     fn class_that_sent_the_message_is_stored() {
         let object = ObjectId::parse("o").unwrap();
         let context = CallContext {
@@ -366,7 +340,7 @@ mod tests {
         };
         let source = TurnSource::Message {
             delivery: Delivery::default(),
-            trigger_depth: TriggerDepth::default(),
+            trigger_depth: 0,
         };
         let stored = HeldCall::new(
             &Class::default(),

@@ -6,9 +6,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use super::backlog::Backlog;
 use super::held_effects::HeldEffects;
-use super::run_places::RunPlaces;
+use super::recovery_queue::RecoveryQueue;
 use super::unfinished_turns::{HeldObjectKey, UnfinishedTurns};
 use crate::metrics::Metrics;
 use crate::turn::follow_commit::PipelinedCommit;
@@ -21,8 +20,7 @@ pub(crate) struct HoldContext {
     pub(in crate::turn) tasks: TaskTracker,
     pub(in crate::turn) metrics: Arc<Metrics>,
     pub(crate) unfinished: UnfinishedTurns,
-    pub(super) backlog: Backlog,
-    pub(crate) places: RunPlaces,
+    pub(super) queue: RecoveryQueue,
     pub(in crate::turn) effects: HeldEffects,
 }
 
@@ -37,8 +35,7 @@ impl HoldContext {
             tasks,
             metrics,
             unfinished: UnfinishedTurns::default(),
-            backlog: Backlog::default(),
-            places: RunPlaces::new(),
+            queue: RecoveryQueue::default(),
             effects: HeldEffects::default(),
         }
     }

@@ -69,9 +69,8 @@ impl TurnDurability {
 
     /// The journal of the run's inputs.
     pub(crate) fn journal(&self) -> Arc<Journal> {
-        let settings = &self.origin.class.class.settings;
         self.journal
-            .get_or_init(|| Arc::new(Journal::new(random_seed()).for_class(settings)))
+            .get_or_init(|| Arc::new(Journal::new(random_seed())))
             .clone()
     }
 

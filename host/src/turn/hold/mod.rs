@@ -11,7 +11,6 @@
 //! Two turns may each wait for the other's object. [`deadlock_prevention`] decides which of them gives way. It then waits
 //! for the [`busy_object`], which its leader may reserve ([`reservation`]).
 
-mod backlog;
 pub(super) mod busy_object;
 pub(super) mod dead_letter;
 pub(super) mod deadlock_prevention;
@@ -19,14 +18,12 @@ mod effect_fence;
 mod given_up_turn;
 pub(super) mod held_call;
 pub(super) mod held_effects;
-mod hold_bytes;
 pub(crate) mod hold_context;
 pub(crate) mod lazy_hold;
 pub(crate) mod operator_actions;
 pub(crate) mod recovery;
+mod recovery_queue;
 pub(crate) mod reservation;
-mod run_places;
 mod stuck_turn;
-mod turn_cause;
 pub(crate) mod turn_hold;
 pub(crate) mod unfinished_turns;

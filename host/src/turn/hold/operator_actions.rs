@@ -49,7 +49,7 @@ pub(crate) fn status(
         .pipeline()
         .calling_turn
         .is_calling();
-    let state = match (runs.is_stuck, runs.is_running() || is_calling) {
+    let state = match (runs.is_stuck, runs.is_running || is_calling) {
         (true, _) => HeldTurnState::Stuck,
         (false, true) => HeldTurnState::Running,
         (false, false) => HeldTurnState::Waiting,

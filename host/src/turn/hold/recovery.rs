@@ -9,46 +9,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{HeldTurn, Odgm, Partition};
-use oprc_types::catalog::StuckTurnPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::limits::{KIB, NESTED_CALL_RETENTION_MS};
+use oprc_types::limits::KIB;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::backlog::BacklogEntry;
 use super::given_up_turn::{give_up, may_log, request_and_snapshot};
-use super::held_call::HeldCall;
-use super::hold_bytes::Arrival;
+use super::held_call::{HeldCall, TransactionRecord};
 use super::lazy_hold::TurnDurability;
-use super::run_places::{GrantedMemory, RunNeeds, inputs_bytes};
+use super::recovery_queue::QueueEntry;
 use super::turn_hold::TurnHold;
 use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
 use crate::components::class_registry::LoadedClass;
-use crate::fairness::{Rerun, Shareholder};
 use crate::journal::Journal;
 use crate::turn::atomic::recovery::finish as finish_transaction;
 use crate::turn::attempt_end::AttemptEnd;
 use crate::turn::completed_run::CompletedRun;
 use crate::turn::executor::TurnExecutor;
-use crate::turn::foreign_wait_clock::ForeignWaitClock;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
+use crate::turn::retry_policy::{RetryPolicy, backoff, is_past_deadline};
 use crate::turn::transaction::turn_transaction::TurnTransaction;
 
-/// The pause after a run that did not finish its turn. It doubles with each further one.
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// No caller waits for the run, so that its only limit is the class's `wall_ms`.
 const CALLER_WAITS: Duration = Duration::from_mins(1);
 /// Interval at which a leader searches its partitions for held turns.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Held objects that one search step lists.
 const SEARCH_ITEMS: usize = 256;
-/// The callees' outcomes answer the calls of a turn that runs again. They are stored for [`NESTED_CALL_RETENTION_MS`], and a
-/// run must begin this much earlier: it can take 80 s, and the clock of its partition can lose twice that in this time.
-const MARGIN_MS: u64 = 4 * 60_000;
 /// Larger inputs are read and decoded on a spare thread.
 const SMALL_INPUTS_BYTES_MAX: usize = 64 * KIB;
 
@@ -69,14 +59,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
         while let Some(unfinished) = queue.recv().await {
             let turns = turns.clone();
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
-                let key = &unfinished.key;
-                let partition = turns.locator.partition(key.group).ok();
-                let team = partition.and_then(|partition| partition.team_of(key.class));
-                let holder = Shareholder::new(&key.name, team);
-                let entry = turns.holds.backlog.entry(holder.clone());
-                let work = turns.classes.runtime().host_work();
-                let runs = pin!(finish(&turns, &unfinished, entry));
-                Rerun::run(holder, work.run(team, runs)).await;
+                finish(&turns, &unfinished).await;
                 turns.holds.unfinished.end(&unfinished);
             }));
         }
@@ -133,10 +116,10 @@ async fn report_held_turn(
 }
 
 /// Runs a held turn again until it is finished, or this host no longer leads its partition.
-async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, mut entry: BacklogEntry<'_>) {
+async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
     let key = &unfinished.key;
-    let mut pause = PAUSE_MIN;
-    let mut granted = None;
+    let mut failures = 0;
+    let mut entry = None;
     loop {
         let Ok(partition) = turns.locator.partition(key.group) else {
             return;
@@ -150,16 +133,12 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, mut entry: Ba
             object,
             ..
         } = key;
-        let ended = run_again(turns, &partition, unfinished, &mut entry, granted.take()).await;
+        let ended = replay(turns, &partition, unfinished, &mut entry).await;
         if matches!(ended, Ok(RunEnd::Slow(_))) {
             unfinished.add_slow_run();
         }
         match ended.unwrap_or_else(RunEnd::Failed) {
             RunEnd::Finished => return,
-            RunEnd::NoMemory(needs) => {
-                granted = wait_for_memory(turns, &partition, unfinished, needs).await;
-                continue;
-            }
             RunEnd::Failed(problem) | RunEnd::Slow(problem) => {
                 if may_log(turns, &partition, key, &problem) {
                     tracing::info!(group, class = %name, %object, %problem, "a held turn is not finished yet");
@@ -174,14 +153,15 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, mut entry: Ba
                 if !wait_for_operator(&partition, unfinished).await {
                     return;
                 }
-                pause = PAUSE_MIN;
+                failures = 0;
                 continue;
             }
         }
-        tokio::time::sleep(PAUSE_MIN).await;
-        let wanted = unfinished.wanted.notified();
-        let _ = tokio::time::timeout(pause.saturating_sub(PAUSE_MIN), wanted).await; // either way it runs again
-        pause = (pause * 2).min(PAUSE_MAX);
+        // A call that waits for the object shortens the pause, down to the first one.
+        tokio::time::sleep(backoff(0)).await;
+        let rest = backoff(failures).saturating_sub(backoff(0));
+        let _ = tokio::time::timeout(rest, unfinished.wanted.notified()).await; // either way it runs again
+        failures += 1;
     }
 }
 
@@ -189,10 +169,8 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn, mut entry: Ba
 enum RunEnd {
     /// The object is free.
     Finished,
-    /// The run has not begun, because the class has its share of the memory. This is no failure of the turn.
-    NoMemory(RunNeeds),
     Failed(Problem),
-    /// The run has used all of its time by itself.
+    /// The run has exceeded `wall_ms`, and uses an attempt.
     Slow(Problem),
     /// Each further run would fail alike, and the class wants an operator to decide.
     Stuck(Problem),
@@ -201,31 +179,6 @@ enum RunEnd {
 /// Whether the object is still held, and this host still leads its partition.
 fn is_held_here(partition: &Partition, key: &HeldObjectKey) -> bool {
     partition.has_hold_on(key.class, &key.object) && partition.leader_term().is_ok()
-}
-
-/// Waits for the memory of a run, without the record and without the object's mailbox. Returns `None` if no run is needed here
-/// any longer.
-///
-/// Callers of the turn may have this memory. They do not wait for the turn meanwhile: see [`UnfinishedTurn::done_for`].
-async fn wait_for_memory(
-    turns: &TurnExecutor,
-    partition: &Partition,
-    unfinished: &UnfinishedTurn,
-    needs: RunNeeds,
-) -> Option<GrantedMemory> {
-    let UnfinishedTurn { key, wanted, .. } = unfinished;
-    let is_obsolete = async {
-        while is_held_here(partition, key) {
-            let _ = tokio::time::timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
-        }
-    };
-    unfinished.begin_memory_wait();
-    let granted = tokio::select! {
-        granted = turns.holds.places.wait_for_memory(needs) => Some(granted),
-        () = is_obsolete => None,
-    };
-    unfinished.end_memory_wait();
-    granted
 }
 
 /// Waits until an operator wants another run. Returns `false` if there can be none: the object is free, or this host no
@@ -245,12 +198,11 @@ async fn wait_for_operator(partition: &Partition, unfinished: &UnfinishedTurn) -
 ///
 /// # Errors
 /// The run could not begin, or did not finish the turn.
-async fn run_again(
+async fn replay(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     unfinished: &UnfinishedTurn,
-    entry: &mut BacklogEntry<'_>,
-    granted: Option<GrantedMemory>,
+    entry: &mut Option<QueueEntry>,
 ) -> Result<RunEnd, Problem> {
     let key = &unfinished.key;
     let ticket = turns
@@ -263,35 +215,30 @@ async fn run_again(
             return Ok(RunEnd::Finished);
         }
     }
-    // The record is not in memory until the run has its shares.
-    let needs = match partition.held_turn(key.class, &key.object)? {
-        Some(held) => {
-            let call = HeldCall::read(&held.turn)?;
-            Rerun::join(entry.count(&key.name, &call.invoke));
-            let catalog = turns.locator.catalog();
-            let arrival =
-                Arrival::new(held.message.is_some(), &call.invoke.sending_class, &catalog);
-            entry.count_bytes(key.group, &held, arrival, &unfinished.runs());
-            RunNeeds::of(&catalog, &key.name, &held, &call)
-        }
+    // The record is read again later, so that a turn does not keep it in memory while it waits for its slots.
+    let (depth, bytes) = match partition.held_turn(key.class, &key.object)? {
+        Some(held) => (depth_of(&HeldCall::read(&held.turn)?), held.bytes as usize),
         None => return Ok(RunEnd::Finished),
     };
-    // An operator who releases the turn needs the ticket, and must not wait for a place.
+    // Only now is it certain that the first run is lost: the search also reports turns that still run.
+    let entry = entry.get_or_insert_with(|| turns.holds.queue.enter(key.class));
+    // An operator who releases the turn needs the ticket, and interrupts this wait.
     let calling_turn = &ticket.pipeline().calling_turn;
-    let shares = calling_turn
-        .run(pin!(turns.holds.places.take(&needs, granted)))
-        .await;
-    let Some(_shares) = shares.ok_or_else(interrupted)? else {
-        return Ok(RunEnd::NoMemory(needs));
-    };
-    let begun = Instant::now();
+    let slots = calling_turn.run(pin!(entry.acquire(depth, bytes))).await;
+    let _slots = slots.ok_or_else(interrupted)?;
     // boxed, because it has tens of KiB, and thousands of turns can wait
-    let ended = Box::pin(load_and_run(turns, partition, unfinished, ticket)).await;
-    Rerun::charge_place(begun.elapsed());
-    ended
+    Box::pin(load_and_run(turns, partition, unfinished, ticket)).await
 }
 
-/// The part of [`run_again`] that needs the shares.
+/// The call depth of a hold in the recovery queue. Any other hold may wait for a prepared change, so that is the deepest.
+fn depth_of(call: &HeldCall) -> usize {
+    match call.transaction {
+        Some(TransactionRecord::Prepared(_)) => usize::MAX,
+        _ => call.invoke.chain.len(),
+    }
+}
+
+/// The part of [`replay`] that needs the slots.
 async fn load_and_run(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
@@ -309,10 +256,10 @@ async fn load_and_run(
         return Ok(RunEnd::Finished);
     }
     let runs = unfinished.runs_of(held.id);
-    let needs_operator = call.class.settings.on_stuck() == StuckTurnPolicy::Hold;
+    let policy = RetryPolicy::of_replays(&call.class.settings);
     if is_too_old(partition, &held) && !runs.repeats_calls {
         let reason = too_old(runs.problem.as_ref());
-        if needs_operator {
+        if policy.pauses {
             return Ok(RunEnd::Stuck(Problem::new(Code::Conflict, reason)));
         }
         give_up(
@@ -327,11 +274,6 @@ async fn load_and_run(
         return Ok(RunEnd::Finished);
     }
     unfinished.begin_run();
-    let foreign_wait = if needs_operator {
-        ForeignWaitClock::default()
-    } else {
-        runs.foreign_wait
-    };
     let class = turns
         .classes
         .load_revision(&key.name, &call.class, &call.secret_ids)
@@ -341,7 +283,7 @@ async fn load_and_run(
         ticket.pipeline().calling_turn.run(load).await
     };
     let journal = journal.ok_or_else(interrupted)??;
-    // Both loads can wait longer than `MARGIN_MS` permits. The next attempt gives the turn up, or leaves it to an operator.
+    // Both loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
     if is_too_old(partition, &held) && !runs.repeats_calls {
         let detail = "the held turn became too old while its code and inputs were loaded";
         return Err(Problem::new(Code::Unavailable, detail));
@@ -351,8 +293,7 @@ async fn load_and_run(
         call,
         class,
         journal,
-        slow_runs: runs.slow,
-        foreign_wait,
+        is_last_attempt: policy.is_last_attempt(runs.slow),
     };
     let ended = run_turn(turns, partition, key, &mut ticket, run).await;
     // The failure of the method is an outcome too.
@@ -363,7 +304,7 @@ async fn load_and_run(
     }
 }
 
-/// Reads the stored inputs and effects of a turn. The run must have its memory.
+/// Reads the stored inputs and effects of a turn. The run must have its slots.
 async fn load_journal(
     turns: &TurnExecutor,
     partition: &Partition,
@@ -378,7 +319,7 @@ async fn load_journal(
         let inputs = partition.turn_inputs(key.class, &key.object, held)?;
         Ok(Arc::new(call.journal(&inputs)?.with_effects(effects)))
     };
-    if inputs_bytes(held) <= SMALL_INPUTS_BYTES_MAX {
+    if (held.bytes as usize).saturating_sub(held.turn.len()) <= SMALL_INPUTS_BYTES_MAX {
         return load();
     }
     let deadline = Instant::now() + CALLER_WAITS;
@@ -389,7 +330,7 @@ async fn load_journal(
 /// Whether the callees may have dropped the outcomes of the turn's calls.
 pub(super) fn is_too_old(partition: &Partition, held: &HeldTurn) -> bool {
     // Not `clock_ms`: that is the time of the last entry, and stands still while the partition has no other work.
-    partition.now_ms() > held.begun_ms + NESTED_CALL_RETENTION_MS - MARGIN_MS
+    is_past_deadline(held.begun_ms, partition.now_ms())
 }
 
 /// A held turn that is about to run again.
@@ -398,10 +339,7 @@ struct HeldRun {
     call: HeldCall,
     class: LoadedClass,
     journal: Arc<Journal>,
-    /// Earlier runs that used all of their time by themselves.
-    slow_runs: u32,
-    /// The waits of earlier runs for other owners. Empty if the turn waits without a limit.
-    foreign_wait: ForeignWaitClock,
+    is_last_attempt: bool,
 }
 
 async fn run_turn(
@@ -416,8 +354,7 @@ async fn run_turn(
         call,
         class,
         journal,
-        slow_runs,
-        foreign_wait,
+        is_last_attempt,
     } = run;
     let method = MethodName::parse(&call.invoke.method)?;
     let wall_ms = class.class.settings.limits.wall_ms;
@@ -432,8 +369,7 @@ async fn run_turn(
         held,
         &call,
         journal,
-        slow_runs,
-        foreign_wait,
+        is_last_attempt,
     );
     let origin = turns.origin(&class, &method_call, age);
     let durability = TurnDurability::resume(origin, hold);

@@ -5,9 +5,6 @@ use oprc_types::error::{Code, Problem};
 use super::turn_hold::TurnHold;
 use crate::turn::run_result::took_too_long;
 
-/// Runs of a held turn that may each use all of the class's `wall_ms`. After them, the turn has failed.
-const SLOW_RUNS_MAX: u32 = 3;
-
 impl TurnHold {
     /// Checks that a run which succeeded got every answer that an earlier run got. Otherwise it is not the same turn.
     ///
@@ -25,9 +22,9 @@ impl TurnHold {
         Err(Problem::new(Code::NondeterministicRerun, detail))
     }
 
-    /// Whether a run that ended with this result is the last one of the turn: it took too long by itself, again and again.
+    /// Whether a run that ended with this result is the last one of the turn: it took too long in its last attempt.
     pub(in crate::turn) fn is_last_run<T>(&self, result: &Result<T, Problem>) -> bool {
-        result.as_ref().is_err_and(took_too_long) && self.slow_runs + 1 >= SLOW_RUNS_MAX
+        result.as_ref().is_err_and(took_too_long) && self.is_last_attempt
     }
 
     /// Whether a run that ended with this result shows that each further run would end alike.
@@ -38,7 +35,7 @@ impl TurnHold {
         self.id().is_some() && (is_other_turn || self.is_last_run(result))
     }
 
-    /// Whether the host has ended the turn with this result: it is stuck, or has waited too long for another owner's class.
+    /// Whether the host has ended the turn with this result: it is stuck, or its class was purged.
     pub(in crate::turn) fn is_given_up<T>(&self, result: &Result<T, Problem>) -> bool {
         self.is_stuck(result)
             || result

@@ -17,18 +17,15 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::backlog::HoldAdmission;
 use super::effect_fence::EffectFence;
 use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
-use super::hold_bytes::Arrival;
 use super::hold_context::{HoldContext, late, lost_inputs, new_hold_id, too_many_holds};
 use super::unfinished_turns::HeldObjectKey;
 use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
 use crate::turn::commit_pipeline::InFlightCommit;
 use crate::turn::follow_commit::FollowedCommit;
-use crate::turn::foreign_wait_clock::ForeignWaitClock;
 use crate::turn::idempotency::planned_outcome;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
@@ -64,12 +61,10 @@ pub(crate) struct TurnHold {
     pub(in crate::turn) key_salt: Bytes,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
-    /// `None` for a rerun.
-    admission: Option<HoldAdmission>,
-    /// Earlier runs of the turn on this host that used all of their time by themselves.
-    pub(super) slow_runs: u32,
-    /// The waits of earlier runs on this host for other owners.
-    pub(in crate::turn) foreign_wait: ForeignWaitClock,
+    /// Another method waits for the turn.
+    is_nested: bool,
+    /// The retry policy allows no further replay if this one exceeds `wall_ms`.
+    pub(super) is_last_attempt: bool,
     /// The id of the hold; 0 if there is none.
     id: AtomicU64,
     /// Effects that may stand if the run fails.
@@ -107,9 +102,7 @@ impl TurnHold {
             turn,
             journal,
         );
-        let catalog = snapshot.location.catalog();
-        let arrival = Arrival::new(message.is_some(), &held_call.invoke.sending_class, &catalog);
-        new.admission = Some(context.backlog.admission(new.key.group, call, arrival));
+        new.is_nested = call.chain.iter().any(|caller| caller.object.is_some());
         new.key_salt = held_call.key_salt();
         if !matches!(source, TurnSource::Message { .. }) {
             new.outcome = planned_outcome(&held_call.invoke, &snapshot.location.limits);
@@ -124,8 +117,7 @@ impl TurnHold {
         held: HeldTurn,
         call: &HeldCall,
         journal: Arc<Journal>,
-        slow_runs: u32,
-        foreign_wait: ForeignWaitClock,
+        is_last_attempt: bool,
     ) -> Self {
         let HeldTurn {
             id,
@@ -139,8 +131,7 @@ impl TurnHold {
         new.key_salt = call.key_salt();
         new.id = AtomicU64::new(id);
         new.is_resumed = true;
-        new.slow_runs = slow_runs;
-        new.foreign_wait = foreign_wait;
+        new.is_last_attempt = is_last_attempt;
         new
     }
 
@@ -175,9 +166,8 @@ impl TurnHold {
             journal,
             key_salt: Bytes::new(),
             is_resumed: false,
-            admission: None,
-            slow_runs: 0,
-            foreign_wait: ForeignWaitClock::default(),
+            is_nested: false,
+            is_last_attempt: false,
             id: AtomicU64::new(0),
             effects: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
@@ -357,8 +347,12 @@ impl TurnHold {
             self.forget();
             return Err(self.reject(Rejection::Base { current: self.base }));
         }
-        if let Some(admission) = &self.admission {
-            admission.admit(&change).inspect_err(|_| self.forget())?;
+        // A nested turn is always admitted, because its callers can only finish after it.
+        if begins && !self.is_nested {
+            self.context
+                .queue
+                .admit(self.key.class, &self.key.name)
+                .inspect_err(|_| self.forget())?;
         }
         // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
         let cancels = if begins {

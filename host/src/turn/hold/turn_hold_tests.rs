@@ -33,7 +33,7 @@ fn new_hold(host: &TestHost, object: &str) -> TurnHold {
     )
 }
 
-/// The journal that a rerun would get.
+/// The journal that a replay would get.
 fn stored_journal(hold: &TurnHold) -> Journal {
     let HeldObjectKey { class, object, .. } = &hold.key;
     let turn = hold.partition.held_turn(*class, object).unwrap().unwrap();
@@ -64,9 +64,9 @@ async fn next_effect_stores_the_inputs_of_cancelled_ones() {
             was_unconfirmed |= changes.submitted.is_some();
         }
         hold.before_effect(false, soon()).await.unwrap();
-        let rerun = stored_journal(&hold);
+        let replay = stored_journal(&hold);
         for reading in readings {
-            assert_eq!(rerun.read_clock(Clock::Wall, || 0), reading, "{budget}");
+            assert_eq!(replay.read_clock(Clock::Wall, || 0), reading, "{budget}");
         }
         hold.give_up().await.unwrap();
     }

@@ -12,9 +12,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::journal::EffectList;
-use crate::turn::foreign_wait_clock::ForeignWaitClock;
-
-const NO_MEMORY: &str = "the held turn waits for memory: other held turns of its class or team use their share on this host";
 
 /// An object that a turn holds, or may hold.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -52,8 +49,6 @@ pub(crate) struct UnfinishedTurn {
     /// Notified when another turn waits for it.
     pub(super) wanted: Notify,
     runs: watch::Sender<FinishingRuns>,
-    /// The next run waits for the memory of its record.
-    waits_for_memory: watch::Sender<bool>,
     /// Cancelled when the turn is finished, or this host can no longer do so.
     done: CancellationToken,
     effects: Mutex<Option<Arc<EffectList>>>,
@@ -64,12 +59,10 @@ pub(crate) struct UnfinishedTurn {
 pub(crate) struct FinishingRuns {
     /// The id of the turn's hold. 0 before the first run.
     hold: u64,
-    /// When the current run began. `None` between runs.
-    begun: Option<Instant>,
-    pub(crate) foreign_wait: ForeignWaitClock,
+    pub(crate) is_running: bool,
     /// Runs that did not finish the turn.
     pub(crate) failed: u32,
-    /// Runs that used all of their time by themselves, since an operator has last retried the turn.
+    /// Runs that exceeded `wall_ms`, since an operator has last retried the turn.
     pub(super) slow: u32,
     /// Why the last of them did not.
     pub(crate) problem: Option<Problem>,
@@ -77,12 +70,6 @@ pub(crate) struct FinishingRuns {
     pub(crate) is_stuck: bool,
     /// An operator has permitted calls whose outcomes the callees no longer store.
     pub(crate) repeats_calls: bool,
-}
-
-impl FinishingRuns {
-    pub(crate) fn is_running(&self) -> bool {
-        self.begun.is_some()
-    }
 }
 
 impl UnfinishedTurn {
@@ -93,7 +80,6 @@ impl UnfinishedTurn {
             reported: Instant::now(),
             wanted: Notify::new(),
             runs,
-            waits_for_memory: watch::Sender::new(false),
             done: CancellationToken::new(),
             effects: Mutex::default(),
         }
@@ -133,21 +119,6 @@ impl UnfinishedTurn {
         self.done.cancelled().await;
     }
 
-    /// Like [`Self::done`], for a call of the object. `is_own` is true for a repetition of the turn's own call. Its caller may
-    /// have the memory that the turn waits for. So the caller's run must end, and its next run repeats the call.
-    ///
-    /// # Errors
-    /// Also `call-timeout` for the turn's own call, if the turn waits for memory.
-    pub(crate) async fn done_for(&self, is_own: bool) -> Result<(), Problem> {
-        let mut changes = self.waits_for_memory.subscribe();
-        let waits = async { changes.wait_for(|waits| *waits).await.is_ok() };
-        tokio::select! {
-            biased;
-            done = self.done() => done,
-            true = waits, if is_own => Err(Problem::new(Code::CallTimeout, NO_MEMORY)),
-        }
-    }
-
     /// What is known of the turn's runs.
     pub(crate) fn runs(&self) -> FinishingRuns {
         self.runs.borrow().clone()
@@ -164,40 +135,20 @@ impl UnfinishedTurn {
         self.runs()
     }
 
-    pub(super) fn begin_memory_wait(&self) {
-        let problem = Problem::new(Code::Overloaded, NO_MEMORY);
-        self.runs.send_modify(|runs| runs.problem = Some(problem));
-        self.waits_for_memory.send_replace(true);
-    }
-
-    pub(super) fn end_memory_wait(&self) {
-        self.waits_for_memory.send_replace(false);
-    }
-
-    /// See [`ForeignWaitClock::expire`].
-    #[cfg(test)]
-    pub(crate) fn expire_foreign_wait(&self, forgets_progress: bool) {
-        self.runs
-            .send_modify(|runs| runs.foreign_wait.expire(forgets_progress));
-    }
-
     pub(super) fn begin_run(&self) {
-        self.runs
-            .send_modify(|runs| runs.begun = Some(Instant::now()));
+        self.runs.send_modify(|runs| runs.is_running = true);
     }
 
     pub(super) fn end_run(&self, problem: Problem, is_stuck: bool) {
         self.runs.send_modify(|runs| {
-            let now = Instant::now();
-            let begun = runs.begun.take().unwrap_or(now);
-            runs.foreign_wait.record(&problem, begun, now);
+            runs.is_running = false;
             runs.failed += 1;
             runs.problem = Some(problem);
             runs.is_stuck = is_stuck;
         });
     }
 
-    /// The last run has used all of its time by itself.
+    /// The last run has exceeded `wall_ms`.
     pub(super) fn add_slow_run(&self) {
         self.runs.send_modify(|runs| runs.slow += 1);
     }

@@ -11,7 +11,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::fairness::{Rerun, Shareholder};
+use crate::fairness::Shareholder;
 use crate::wasm::{BufferMemory, CallContext};
 
 /// The share of the run that waits for an answer.
@@ -71,10 +71,10 @@ pub(super) fn receive(
 ) -> impl Future<Output = Result<Answer, RequestError>> {
     // boxed, so that the task has only one copy of it
     let request = Box::pin(request);
-    let answer = Rerun::inherit(async move {
+    let answer = async move {
         let answer = counted(request.await, &mut memory);
         (answer, memory)
-    });
+    };
     let task = AbortOnDropHandle::new(tokio::spawn(in_current_span(answer)));
     async move {
         match task.await {

@@ -28,15 +28,11 @@ pub(super) async fn call(
     scope: &TransactionScope,
 ) -> Result<CallOutcome, Problem> {
     scope.before_call();
-    if !outgoing.has_same_owner {
-        scope.add_foreign_call(outgoing.callee.class.as_str());
-    }
     let until = until.min(outgoing.caller_limit); // a timeout ends the run
     let OutgoingCall {
         callee,
         invoke,
         answer_share,
-        has_same_owner,
         ..
     } = outgoing;
     let invoke = Invoke {
@@ -83,9 +79,6 @@ pub(super) async fn call(
             }
             Err(RequestError::Failed(problem)) => return failure(&subject, problem),
         };
-        if has_same_owner && !called.foreign_class.is_empty() {
-            scope.add_foreign_call(&called.foreign_class);
-        }
         scope.add_call(&called)?;
         let CalledInTransaction {
             invoked, problem, ..
@@ -98,7 +91,7 @@ pub(super) async fn call(
             ));
         };
         if scope.must_roll_back() {
-            return Err(scope.with_cause(rolled_back(&subject, problem)));
+            return Err(rolled_back(&subject, problem));
         }
         if is_overloaded(&problem) && Instant::now() + OVERLOADED_PAUSE < until {
             sleep(OVERLOADED_PAUSE).await;
@@ -159,10 +152,7 @@ fn rolled_back(subject: &str, problem: Problem) -> Problem {
     // A caller's deadline can cause a timeout, so it must not become an outcome that a guest sees.
     if matches!(problem.kind(), Code::CallTimeout | Code::Deadline) {
         let detail = format!("{subject} gave no answer: {problem}");
-        return Problem {
-            busy: problem.busy,
-            ..Problem::new(Code::CallTimeout, detail)
-        };
+        return Problem::new(Code::CallTimeout, detail);
     }
     let detail = format!(
         "{subject} failed after it had changed other objects, so the atomic method was rolled back: {problem}"

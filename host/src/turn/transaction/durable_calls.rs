@@ -4,11 +4,8 @@
 //! it certainly never takes effect, and the guest can go on. Answers that no callee stores are recorded in the turn's
 //! journal. A call that only the caller's deadline has cut short is not withdrawn: the run ends, and the turn runs again.
 //!
-//! The journal also records the answers of other owners' methods. A purge deletes their stored outcomes, and a rerun could then take
-//! another branch after its effects.
-//!
-//! A call that has effects of its own cannot be withdrawn. The turn runs again until the call has ended, but it does not wait
-//! forever for the code of another owner: see [`crate::turn::foreign_waits`].
+//! A call that has effects of its own cannot be withdrawn. The host replays the turn until the call has ended, or until the
+//! deadline of the [retry policy](crate::turn::retry_policy).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +18,6 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::answer_memory::{AnswerShare, RequestError, receive};
-use super::foreign_answers::{answer_of, limit_size, owner_number};
 use super::nested_calls::{CallPlan, OutgoingCall, failure, send, withdrawn};
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Question};
@@ -64,28 +60,11 @@ pub(super) async fn call(
     hold: &TurnHold,
 ) -> Result<CallOutcome, Problem> {
     let subject = &question.callee;
-    let other_owner = match &plan {
-        CallPlan::Send(outgoing) if !outgoing.is_trusted => {
-            Some(owner_number(&client, &outgoing.callee.class))
-        }
-        _ => None,
-    };
     let question = match hold
         .journal()
         .ask(&[b"call", subject.as_bytes(), &question.payload])?
     {
-        Asked::Recorded(Answer::Digest(digest)) => {
-            let outcome = Box::pin(repeat(client, plan, replaced, until, hold)).await?;
-            return outcome
-                .filter(|outcome| answer_of(outcome).digest() == digest)
-                .ok_or_else(|| other_outcome(subject));
-        }
-        Asked::Recorded(answer) => {
-            if let Some(owner) = other_owner {
-                hold.journal().count_recorded_foreign(owner, &answer);
-            }
-            return recorded_outcome(answer);
-        }
+        Asked::Recorded(answer) => return recorded_outcome(answer),
         Asked::New(question) => question,
     };
     if let Some(replaced) = replaced
@@ -95,34 +74,16 @@ pub(super) async fn call(
             .effects()
             .begin(subject, &replaced.invoke.invocation)
             .set_state(state_of(&outcome));
-        if !replaced.is_trusted {
-            record_foreign(hold, question, &outcome)?;
-        }
         return Ok(outcome);
     }
     let outgoing = match plan {
         CallPlan::Send(outgoing) => outgoing,
         CallPlan::Reject(problem) => return record(hold, question, CallOutcome::Failed(problem)),
     };
-    let limited = |outcome| match other_owner {
-        Some(owner) => limit_size(hold, owner, subject, outcome),
-        None => outcome,
-    };
     if outgoing.reads_only() {
         hold.before_read(until).await?;
-        let is_foreign = !outgoing.has_same_owner;
-        let outcome = match send(client, outgoing, until).await {
-            // The call changes nothing, so its failure is certain. Until the limit, another run may get past a failover.
-            Err(problem)
-                if problem.kind() == Code::CallTimeout
-                    && is_foreign
-                    && hold.foreign_wait.is_over() =>
-            {
-                CallOutcome::Failed(withdrawn(subject))
-            }
-            outcome => outcome?,
-        };
-        return record(hold, question, limited(outcome));
+        let outcome = send(client, outgoing, until).await?;
+        return record(hold, question, outcome);
     }
     let effect = hold
         .journal()
@@ -132,7 +93,7 @@ pub(super) async fn call(
         hold.before_effect(false, until).await?;
         hold.add_effect();
         let outcome = send(client, with_age(outgoing, hold, false), until).await?;
-        record(hold, question, limited(outcome))?
+        record(hold, question, outcome)?
     } else {
         let outcome = call_method(client, outgoing, until, hold).await?;
         // The callee stores the outcome of a run. It does not store why there was none, such as wrong arguments.
@@ -141,9 +102,6 @@ pub(super) async fn call(
             CallOutcome::Failed(problem) => is_outcome(problem),
         };
         if is_stored {
-            if other_owner.is_some() {
-                record_foreign(hold, question, &outcome)?;
-            }
             outcome
         } else {
             record(hold, question, outcome)?
@@ -151,28 +109,6 @@ pub(super) async fn call(
     };
     effect.set_state(state_of(&outcome));
     Ok(outcome)
-}
-
-/// Gets the stored outcome of a method again. `None` if the call is not possible any longer, and has none.
-async fn repeat(
-    client: Arc<ObjectClient>,
-    plan: CallPlan,
-    replaced: Option<Box<OutgoingCall>>,
-    until: Instant,
-    hold: &TurnHold,
-) -> Result<Option<CallOutcome>, Problem> {
-    match (replaced, plan) {
-        (Some(replaced), _) => withdraw_replaced(&client, &replaced, until, hold).await,
-        (None, CallPlan::Send(outgoing)) if !outgoing.reads_only() => {
-            call_method(client, outgoing, until, hold).await.map(Some)
-        }
-        (None, _) => Ok(None),
-    }
-}
-
-fn other_outcome(subject: &str) -> Problem {
-    let detail = format!("an earlier run of this turn got another answer from {subject}");
-    Problem::new(Code::NondeterministicRerun, detail)
 }
 
 fn state_of(outcome: &CallOutcome) -> EffectState {
@@ -229,13 +165,8 @@ async fn call_method(
         return outcome;
     }
     match (outcome, withdrawal) {
-        (Err(problem), Some(withdrawal)) if problem.kind() == Code::CallTimeout => {
+        (Err(unanswered), Some(withdrawal)) if unanswered.kind() == Code::CallTimeout => {
             let subject = withdrawal.callee.to_string();
-            // A callee that cannot be withdrawn has a hold, and its own limit for other owners.
-            let unanswered = Problem {
-                busy: None,
-                ..problem
-            };
             if is_shortened {
                 return Err(unanswered); // the recovery repeats the call with all of its time
             }
@@ -376,35 +307,19 @@ fn record(
     question: Question,
     outcome: CallOutcome,
 ) -> Result<CallOutcome, Problem> {
-    hold.journal().record(question, answer_of(&outcome))?;
+    let answer = match &outcome {
+        CallOutcome::Returned(payload) => Answer::Returned(payload.clone()),
+        CallOutcome::Failed(problem) => Answer::Failed(problem.clone()),
+    };
+    hold.journal().record(question, answer)?;
     Ok(outcome)
-}
-
-/// Records an outcome that the class of another owner stores, or only its digest.
-///
-/// # Errors
-/// Those of [`crate::journal::Journal::record`].
-fn record_foreign(
-    hold: &TurnHold,
-    question: Question,
-    outcome: &CallOutcome,
-) -> Result<(), Problem> {
-    let journal = hold.journal();
-    let answer = answer_of(outcome);
-    if journal.has_room_for_outcome(&answer) {
-        journal.record(question, answer)
-    } else {
-        journal.record(question, Answer::Digest(answer.digest()))
-    }
 }
 
 fn recorded_outcome(answer: Answer) -> Result<CallOutcome, Problem> {
     match answer {
         Answer::Returned(payload) => Ok(CallOutcome::Returned(payload)),
         Answer::Failed(problem) => Ok(CallOutcome::Failed(problem)),
-        Answer::Field(_) | Answer::Objects(_) | Answer::Matches(_) | Answer::Digest(_) => {
-            Err(Answer::unexpected())
-        }
+        Answer::Field(_) | Answer::Objects(_) | Answer::Matches(_) => Err(Answer::unexpected()),
     }
 }
 
@@ -412,7 +327,6 @@ fn recorded_outcome(answer: Answer) -> Result<CallOutcome, Problem> {
 mod tests {
     use super::*;
 
-    /// The limit on waits for other owners applies to this problem.
     #[test]
     fn call_stays_unanswered_if_its_withdrawal_is_refused() {
         let refusal = Err(Problem::new(Code::DiskFull, "no space"));

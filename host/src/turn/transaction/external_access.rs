@@ -5,7 +5,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -24,7 +23,6 @@ use super::remote_objects::ObjectClient;
 use super::{atomic_calls, durable_calls};
 use crate::journal::Journal;
 use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::turn::foreign_waits::ForeignWaits;
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
 use crate::wasm::{
@@ -41,8 +39,6 @@ pub(crate) struct ExternalAccess {
     arguments_digest: Option<u128>,
     /// Created at its first use, because few runs send HTTP requests.
     requests: OnceLock<Arc<AtomicU64>>,
-    /// Created at its first use, too.
-    foreign_waits: OnceLock<Arc<ForeignWaits>>,
 }
 
 impl ExternalAccess {
@@ -53,7 +49,6 @@ impl ExternalAccess {
             calls: 0,
             arguments_digest: None,
             requests: OnceLock::new(),
-            foreign_waits: OnceLock::new(),
         }
     }
 
@@ -68,38 +63,6 @@ impl ExternalAccess {
         }
     }
 
-    /// See [`ForeignWaits::awaited_class`].
-    pub(super) fn awaited_class(&self, wall: Duration) -> Option<ClassName> {
-        self.foreign_waits.get()?.awaited_class(wall)
-    }
-
-    /// See [`ForeignWaits::unreadable_class`].
-    pub(super) fn unreadable_class(&self) -> Option<ClassName> {
-        self.foreign_waits.get()?.unreadable_class()
-    }
-
-    /// See [`crate::wasm::ObjectAccess::steps`].
-    pub(super) fn steps(&self) -> u64 {
-        self.calls + self.foreign_waits.get().map_or(0, |waits| waits.answers())
-    }
-
-    fn foreign_waits(&self) -> Arc<ForeignWaits> {
-        self.foreign_waits.get_or_init(Arc::default).clone()
-    }
-
-    /// Counts a call of the class `foreign` as a wait for another owner.
-    fn watched(
-        &self,
-        foreign: Option<ClassName>,
-        outcome: BoxFuture<'static, Result<CallOutcome, Problem>>,
-    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
-        let Some(class) = foreign else {
-            return outcome;
-        };
-        let waits = self.foreign_waits();
-        async move { waits.wait(&class, outcome).await }.boxed()
-    }
-
     /// Makes the next nested call of the run. `object` is the run's own object, which `hold` can hold.
     pub(super) fn call(
         &mut self,
@@ -110,7 +73,6 @@ impl ExternalAccess {
         hold: Option<Arc<TurnHold>>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
-        let foreign = foreign_class(call, &callee);
         let question = hold.is_some().then(|| CallQuestion::of(&callee));
         let replaced = hold
             .as_ref()
@@ -131,7 +93,7 @@ impl ExternalAccess {
             failpoint("after-call");
             outcome
         };
-        self.watched(foreign, outcome.boxed())
+        outcome.boxed()
     }
 
     /// The digest for [`CallPlan::of_function`]. `None` for a method and for the functions of its team that it waits for: the random
@@ -163,7 +125,6 @@ impl ExternalAccess {
         scope: Arc<TransactionScope>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
-        let foreign = foreign_class(call, &callee);
         let plan = self.plan(call, object, callee, true);
         let outcome = async move {
             let outcome = match plan? {
@@ -175,7 +136,7 @@ impl ExternalAccess {
             failpoint("after-call");
             outcome
         };
-        self.watched(foreign, outcome.boxed())
+        outcome.boxed()
     }
 
     /// The next call of a turn that runs again, as its earlier run may have made it, if a deployment has changed that since: the
@@ -292,26 +253,13 @@ impl ExternalAccess {
         call: &CallContext,
         journal: Option<Arc<Journal>>,
     ) -> Arc<dyn RemoteObjects> {
-        Arc::new(GuestReads::new(
-            self.client.clone(),
-            call,
-            journal,
-            self.foreign_waits(),
-        ))
+        Arc::new(GuestReads::new(self.client.clone(), call, journal))
     }
 
     /// Records the peak memory of the run.
     pub(super) fn record_memory(&self, class: &ClassName, bytes: usize) {
         self.client.record_memory(class, bytes);
     }
-}
-
-/// The class of `callee`, if it has another owner than the calling class.
-fn foreign_class(call: &CallContext, callee: &Callee) -> Option<ClassName> {
-    let is_own = call
-        .access
-        .has_same_owner(call.class.as_str(), callee.class.as_str());
-    (!is_own).then(|| callee.class.clone())
 }
 
 /// The versions that a turn can have called if it began at `begun_ms`. `versions` has the oldest one first.

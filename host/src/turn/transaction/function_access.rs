@@ -1,7 +1,6 @@
 //! What the guest of a function sees of the grid: no object of its own, only others.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -153,14 +152,6 @@ impl ObjectAccess for FunctionAccess {
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {
         self.external.record_memory(class, bytes);
-    }
-
-    fn awaited_class(&self, wall: Duration) -> Option<ClassName> {
-        self.external.awaited_class(wall)
-    }
-
-    fn steps(&self) -> u64 {
-        self.external.steps()
     }
 
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {

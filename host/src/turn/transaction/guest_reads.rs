@@ -7,18 +7,15 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::catalog::{ClassAccess, ClassUse};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::answer_memory::AnswerShare;
-use super::foreign_answers::{FOREIGN_ANSWERS_LIMIT, owner_number};
-use super::object_queries::check_query;
 use super::remote_objects::ObjectClient;
-use crate::journal::{Answer, Asked, Journal, OptionalBytes, Question};
-use crate::turn::foreign_waits::{ForeignWaits, wait_deadline};
+use crate::journal::{Answer, Asked, Journal, OptionalBytes};
 use crate::wasm::{CallContext, RemoteObjects};
 
 /// Reads other objects for the guest of one run.
@@ -27,11 +24,9 @@ pub(super) struct GuestReads {
     class: ClassName,
     class_id: u64,
     access: Arc<ClassAccess>,
-    caller_deadline: Instant,
     share: AnswerShare,
     /// Records what the turn was told. `None` if it never runs again.
     journal: Option<Arc<Journal>>,
-    foreign_waits: Arc<ForeignWaits>,
 }
 
 impl GuestReads {
@@ -40,17 +35,14 @@ impl GuestReads {
         client: Arc<ObjectClient>,
         call: &CallContext,
         journal: Option<Arc<Journal>>,
-        foreign_waits: Arc<ForeignWaits>,
     ) -> Self {
         Self {
             client,
             class: call.class.clone(),
             class_id: call.class_id,
             access: call.access.clone(),
-            caller_deadline: call.deadline,
             share: AnswerShare::of(call),
             journal,
-            foreign_waits,
         }
     }
 
@@ -65,7 +57,7 @@ impl GuestReads {
             self.client
                 .read_field(&self.share, class, object, key, until)
         };
-        self.read_in(class, until, read).await
+        self.read_in(class, read).await
     }
 
     async fn list_objects(
@@ -80,7 +72,7 @@ impl GuestReads {
             self.client
                 .list_objects(&self.share, class, prefix, after, limit, until)
         };
-        self.read_in(class, until, read).await
+        self.read_in(class, read).await
     }
 
     async fn find_objects(
@@ -90,97 +82,27 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
-        let own = self.class.as_str();
-        // A malformed query is the reader's own error. It must not count as a read without an answer.
-        if !self.access.has_same_owner(own, class.as_str()) {
-            check_query(class, &query)?;
-        }
         let read = || {
             self.client
                 .find_objects(&self.share, class, query, limit, until)
         };
-        self.read_in(class, until, read).await
-    }
-
-    /// Asks the journal. A recorded answer counts as a step, so that a run that reads more has more steps.
-    fn ask(
-        &self,
-        journal: &Journal,
-        class: &ClassName,
-        question: &[&[u8]],
-    ) -> Result<Asked, Problem> {
-        let asked = journal.ask(question)?;
-        if let Asked::Recorded(answer) = &asked {
-            self.foreign_waits.add_recorded_answer();
-            if let Some(owner) = self.other_owner(class) {
-                journal.count_recorded_foreign(owner, answer);
-            }
-        }
-        Ok(asked)
-    }
-
-    /// The owner of `class`, unless that is the owner of the reading class.
-    fn other_owner(&self, class: &ClassName) -> Option<u64> {
-        let is_own = self
-            .access
-            .has_same_owner(self.class.as_str(), class.as_str());
-        (!is_own).then(|| owner_number(&self.client, class))
-    }
-
-    /// Records the answer to a read in `class`. Another owner decides about its size, so one that does not fit into the part of
-    /// the journal for other owners counts as refused.
-    fn record(
-        &self,
-        journal: &Journal,
-        class: &ClassName,
-        question: Question,
-        answer: Answer,
-    ) -> Result<(), Problem> {
-        let Some(owner) = self.other_owner(class) else {
-            return journal.record(question, answer);
-        };
-        let recorded = if journal.admit_foreign(owner, &answer) {
-            journal.record(question, answer)
-        } else {
-            let detail =
-                format!("the method has read too much in {class}; {FOREIGN_ANSWERS_LIMIT}");
-            Err(Problem::new(Code::WriteLimit, detail))
-        };
-        recorded.inspect_err(|_| self.foreign_waits.set_unreadable(class))
+        self.read_in(class, read).await
     }
 
     /// Runs a read in `class`, if it is allowed. `read` is a function, so that this future has only one copy of the read's.
     async fn read_in<T, F: Future<Output = Result<T, Problem>>>(
         &self,
         class: &ClassName,
-        until: Instant,
         read: impl FnOnce() -> F,
     ) -> Result<T, Problem> {
         self.client.check_not_purged(self.class_id)?;
-        let own = self.class.as_str();
-        // The other owner has no say in this part of the check.
-        self.access.check_use(own, class.as_str(), ClassUse::Read)?;
-        let accepted =
-            self.client
-                .catalog()
-                .check_use(&self.class, &self.access, class, ClassUse::Read);
-        if self.access.has_same_owner(own, class.as_str()) {
-            accepted?;
-            let answer = read().await;
-            // The read has looked up the name itself, in a catalog that may be newer.
-            self.client.check_not_purged(self.class_id)?;
-            return answer;
-        }
-        accepted.inspect_err(|_| self.foreign_waits.set_unreadable(class))?;
-        let until = until.min(self.caller_deadline); // a timeout ends the run
-        let read = timeout_at(wait_deadline(until), Box::pin(read())).map(|read| {
-            read.unwrap_or_else(|_| {
-                let detail = format!("{class} could not be read in time");
-                Err(Problem::new(Code::CallTimeout, detail))
-            })
-        });
-        let answer = self.foreign_waits.wait(class, read).await;
-        answer.inspect_err(|_| self.foreign_waits.set_unreadable(class))
+        self.client
+            .catalog()
+            .check_use(&self.class, &self.access, class, ClassUse::Read)?;
+        let answer = read().await;
+        // The read has looked up the name itself, in a catalog that may be newer.
+        self.client.check_not_purged(self.class_id)?;
+        answer
     }
 }
 
@@ -210,14 +132,12 @@ impl RemoteObjects for GuestReads {
                 return self.read_field(class, object, key, until).await;
             };
             let parts = [class.as_str(), object.as_str(), key.as_str()].map(str::as_bytes);
-            match self.ask(journal, class, &[b"get", parts[0], parts[1], parts[2]])? {
+            match journal.ask(&[b"get", parts[0], parts[1], parts[2]])? {
                 Asked::Recorded(Answer::Field(OptionalBytes { value })) => Ok(value),
                 Asked::Recorded(_) => Err(Answer::unexpected()),
                 Asked::New(question) => {
                     let value = self.read_field(class, object, key, until).await?;
-                    self.record(
-                        journal,
-                        class,
+                    journal.record(
                         question,
                         Answer::Field(OptionalBytes {
                             value: value.clone(),
@@ -244,7 +164,7 @@ impl RemoteObjects for GuestReads {
             };
             let parts = [class.as_str(), prefix, after].map(str::as_bytes);
             let question = [b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()];
-            match self.ask(journal, class, &question)? {
+            match journal.ask(&question)? {
                 Asked::Recorded(Answer::Objects(ObjectPage { items, more, .. })) => {
                     Ok((items, more))
                 }
@@ -258,7 +178,7 @@ impl RemoteObjects for GuestReads {
                         more,
                         stale_ms: None,
                     };
-                    self.record(journal, class, question, Answer::Objects(page))?;
+                    journal.record(question, Answer::Objects(page))?;
                     Ok((items, more))
                 }
             }
@@ -294,14 +214,14 @@ impl RemoteObjects for GuestReads {
                         .chain(&query.fields)
                         .map(String::as_bytes),
                 );
-                self.ask(journal, class, &question)?
+                journal.ask(&question)?
             };
             match asked {
                 Asked::Recorded(Answer::Matches(page)) => Ok(page),
                 Asked::Recorded(_) => Err(Answer::unexpected()),
                 Asked::New(question) => {
                     let page = self.find_objects(class, query, limit, until).await?;
-                    self.record(journal, class, question, Answer::Matches(page.clone()))?;
+                    journal.record(question, Answer::Matches(page.clone()))?;
                     Ok(page)
                 }
             }

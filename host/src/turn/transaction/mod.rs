@@ -14,7 +14,6 @@ pub(crate) mod emitted_events;
 pub(crate) mod external_access;
 pub(crate) mod external_effects;
 pub(crate) mod field_expirations;
-mod foreign_answers;
 pub(crate) mod function_access;
 mod guest_reads;
 pub(crate) mod nested_calls;

@@ -14,7 +14,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::limits::{CALL_DEPTH, KIB};
+use oprc_types::limits::KIB;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
 use tokio::time::{Instant, sleep};
 
@@ -29,11 +29,6 @@ use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
 /// A call pauses that long again for each such part of its payload.
 const BYTES_PER_PAUSE: usize = 256 * 1024;
-
-/// Callers of one team in a row that can wait for a class of another team. So one team cannot use up a chain.
-const TEAM_CALLERS_MAX: u64 = CALL_DEPTH.default;
-/// Callers of all teams that can wait for a class of another team. It then still has the default depth.
-const ALL_CALLERS_MAX: u64 = CALL_DEPTH.cap - CALL_DEPTH.default;
 
 /// A run of a method or function that makes a call.
 pub(super) struct CallingRun<'a> {
@@ -83,10 +78,6 @@ impl CallPlan {
 pub(super) struct OutgoingCall {
     pub(super) callee: Callee,
     pub(super) invoke: Invoke,
-    /// The class of the callee has the same owner as the calling class.
-    pub(super) has_same_owner: bool,
-    /// Also, no other team has deployed the class of the callee. This differs for a calling class without limits.
-    pub(super) is_trusted: bool,
     /// The end of the wait that the deadline of the run's caller allows. If it comes before the call's own deadline, a timeout
     /// ends the run. The guest must not see it, because the caller could then choose which call fails.
     pub(super) caller_limit: Instant,
@@ -135,7 +126,7 @@ impl CallingRun<'_> {
         let Some(class) = catalog.class(callee.class.as_str()) else {
             return Ok(CallPlan::Reject(no_class(&callee.class)));
         };
-        if let Err(problem) = self.check_depth(&callee, class) {
+        if let Err(problem) = self.check_depth(&callee) {
             return Ok(CallPlan::Reject(problem));
         }
         let serving = object.map(|object| class.serving(CallTarget::Object(object)));
@@ -149,30 +140,15 @@ impl CallingRun<'_> {
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
     }
 
-    /// Checks the length of the chain. `call_depth` counts only the callers since the chain entered this team. Otherwise another
-    /// team could make the calls of a turn fail, and the turn could still commit.
-    fn check_depth(&self, callee: &Callee, class: &Class) -> Result<(), Problem> {
-        let team = self.call.team.map_or(0, Team::number);
-        let callers = self.call.chain.iter().rev();
-        let own = callers.take_while(|caller| caller.team == team).count() as u64;
-        let all = self.call.chain.len() as u64;
+    /// Checks the length of the chain against the `call_depth` of the calling class.
+    fn check_depth(&self, callee: &Callee) -> Result<(), Problem> {
+        let depth = self.call.chain.len() as u64 + 1;
         let depth_max = self.call.limits.call_depth;
-        let leaves_team = || {
-            let mut teams = class.variants().map(|version| version.settings.team());
-            teams.any(|team| team != self.call.team)
-        };
-        let limit = if own >= depth_max {
-            format!("call_depth = {depth_max}")
-        } else if all >= CALL_DEPTH.cap {
-            format!("all teams together can make {}", CALL_DEPTH.cap)
-        } else if (own >= TEAM_CALLERS_MAX || all >= ALL_CALLERS_MAX) && leaves_team() {
-            format!(
-                "a class of another team accepts {ALL_CALLERS_MAX} callers, and {TEAM_CALLERS_MAX} of the calling team"
-            )
-        } else {
+        if depth <= depth_max {
             return Ok(());
-        };
-        let detail = format!("{callee} would be call {} of the chain; {limit}", all + 1);
+        }
+        let detail =
+            format!("{callee} would be call {depth} of the chain; call_depth = {depth_max}");
         Err(Problem::new(Code::CallDepth, detail).with_execution(Execution::NotRun))
     }
 
@@ -239,8 +215,6 @@ impl CallingRun<'_> {
         OutgoingCall {
             callee,
             invoke,
-            has_same_owner,
-            is_trusted,
             caller_limit: call_deadline(self.call.deadline),
             answer_share: AnswerShare::of(self.call),
         }
@@ -376,10 +350,7 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
                 Code::CallTimeout => format!("{subject}: {}", problem.detail),
                 _ => format!("{subject} gave no answer: {problem}"),
             };
-            Err(Problem {
-                busy: problem.busy, // the callee may wait for a class of another owner
-                ..Problem::new(Code::CallTimeout, detail)
-            })
+            Err(Problem::new(Code::CallTimeout, detail))
         }
     }
 }

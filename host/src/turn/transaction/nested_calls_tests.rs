@@ -132,59 +132,6 @@ fn arguments_beyond_the_limit_of_the_callee_are_not_sent() {
 }
 
 #[test]
-fn long_chain_cannot_call_another_team() {
-    let mut call = call_with_callers(usize::try_from(ALL_CALLERS_MAX).unwrap());
-    call.team = ClassSettings::of_team("Red*").team();
-    call.limits.call_depth = CALL_DEPTH.cap;
-    let from = CallingRun {
-        call: &call,
-        object: None,
-        reads_only: false,
-        is_atomic: false,
-        number: 0,
-    };
-    let plan = from.plan(callee(None, "f"), &catalog()).unwrap();
-    assert!(matches!(plan, CallPlan::Reject(_)));
-}
-
-#[test]
-fn callers_of_another_team_do_not_use_up_the_depth_of_a_class() {
-    let red = ClassSettings::of_team("Red*").team();
-    // A class of `team` calls `C`, which has none. The first `foreign` callers are of a third team.
-    let is_sent = |team: Option<Team>, call_depth, foreign, own| {
-        let mut call = call_with_callers(foreign + own);
-        call.team = team;
-        call.limits.call_depth = call_depth;
-        for (n, caller) in call.chain.iter_mut().enumerate() {
-            caller.team = if n < foreign {
-                u64::MAX
-            } else {
-                team.map_or(0, Team::number)
-            };
-        }
-        match planned(&call, false, callee(None, "f")) {
-            Planned::Sent(_) => true,
-            Planned::Rejected(Code::CallDepth) => false,
-            other => panic!("{other:?}"),
-        }
-    };
-    for (team, call_depth, foreign, own) in [
-        (None, 16, 16, 15),
-        (None, 16, 48, 15),
-        (None, 64, 16, 47),
-        (None, 64, 0, 63),
-        (red, 64, 0, 15),
-        (red, 16, 47, 0),
-    ] {
-        assert!(is_sent(team, call_depth, foreign, own), "{foreign} + {own}");
-        assert!(
-            !is_sent(team, call_depth, foreign, own + 1),
-            "{foreign} + {own}"
-        );
-    }
-}
-
-#[test]
 fn read_only_method_calls_only_read_only_methods() {
     let call = call_with_callers(0);
     planned(&call, true, callee(Some("b"), "value")).sent();
@@ -237,7 +184,7 @@ fn atomic_method_calls_another_owner_only_with_consent() {
         (denied.kind(), denied.execution()),
         (Code::Denied, Execution::NotRun)
     );
-    assert!(matches!(plan(false), CallPlan::Send(outgoing) if !outgoing.has_same_owner));
+    assert!(matches!(plan(false), CallPlan::Send(outgoing) if outgoing.invoke.is_from_outside));
 }
 
 #[test]

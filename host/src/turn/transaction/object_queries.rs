@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use oprc_mesh::listings::{find_page, partition_sets};
-use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::indexes::ObjectQuery;
@@ -63,27 +61,6 @@ impl ObjectClient {
             ..QueryPage::default()
         })
     }
-}
-
-/// Checks the parts of a query that no setting of `class` can make valid or invalid.
-///
-/// # Errors
-/// `invalid` for a malformed or oversized part, and if no index could fit.
-pub(super) fn check_query(class: &ClassName, query: &ObjectQuery) -> Result<(), Problem> {
-    let without_indexes = Class {
-        name: class.as_str().to_owned(),
-        ..Class::default()
-    };
-    // Whether a cursor fits depends on the indexes.
-    let first_page = ObjectQuery {
-        after: Bytes::new(),
-        ..query.clone()
-    };
-    let plan = query
-        .check_limits()
-        .and_then(|()| first_page.plan(&without_indexes));
-    plan.map(drop)
-        .map_err(|problem| cannot_find(class, problem))
 }
 
 /// The error of a query that needs an index which a partition does not have.

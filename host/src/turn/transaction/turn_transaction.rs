@@ -1,7 +1,6 @@
 //! A method's run on its object: it reads the snapshot below its own writes, and its changes are buffered until the commit.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -66,8 +65,6 @@ pub(crate) struct EndedTransaction {
     /// The lease of the instance, if it may run further turns.
     pub(crate) lease: Option<InstanceLease>,
     pub(crate) effects: ExternalEffects,
-    /// The class of another owner whose failed read has ended the run.
-    pub(crate) unreadable_class: Option<ClassName>,
     /// `None` if the turn did nothing outside its object.
     pub(crate) hold: Option<Arc<TurnHold>>,
     /// The transaction that the run belongs to, if it is one of an atomic method.
@@ -166,7 +163,6 @@ impl TurnTransaction {
             memory,
             lease,
             effects,
-            unreadable_class: external.unreadable_class(),
             hold: None,
             scope: None,
         };
@@ -442,14 +438,6 @@ impl ObjectAccess for TurnTransaction {
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {
         self.external.record_memory(class, bytes);
-    }
-
-    fn awaited_class(&self, wall: Duration) -> Option<ClassName> {
-        self.external.awaited_class(wall)
-    }
-
-    fn steps(&self) -> u64 {
-        self.external.steps()
     }
 
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {

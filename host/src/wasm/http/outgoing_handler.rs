@@ -29,7 +29,6 @@ use super::open_requests::OpenRequests;
 use super::repeatable_request;
 use super::response_recording::ResponseRecording;
 use super::response_replay::{BodySink, fail_run, replay};
-use crate::fairness::{HostWait, Rerun};
 use crate::journal::{Journal, NextRequest, PendingEffect};
 use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
 use crate::wasm::buffer_memory::BufferMemory;
@@ -222,8 +221,7 @@ impl OutgoingRequests {
             let lock = OptionFuture::from(repeatable_key.map(|key| client.lock_key(key))).await;
             // If the gate fails, the state that the turn read was not committed. The turn then runs again, whatever the guest
             // does with this error.
-            HostWait::during(gate)
-                .await
+            gate.await
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
             let response = match lock {
                 Some(lock) => {
@@ -246,7 +244,6 @@ impl OutgoingRequests {
             }
             response
         };
-        let response = Rerun::inherit(response);
         self.open.count_connection(response.map_err(move |error| {
             if may_be_resent {
                 as_possibly_sent(error)

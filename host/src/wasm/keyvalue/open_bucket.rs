@@ -9,7 +9,6 @@ use oprc_types::limits::{FIELD_KEY_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{FieldPage, FieldWrite, Precondition};
 use wasmtime::component::Resource;
 
-use crate::fairness::HostWait;
 use crate::wasm::bindings::keyvalue::Bucket;
 use crate::wasm::grid_access::{BucketRead, BucketWrite};
 use crate::wasm::object_fields::{
@@ -88,7 +87,7 @@ impl OpenBucket<'_> {
         let key = field_key(name, self.operation)?;
         let objects = data.access.remote_objects(&data.call);
         let read = objects.read(&data.call.class, object, &key, data.deadline);
-        let value = HostWait::during(read).await?;
+        let value = read.await?;
         data.count_buffers(value.as_ref().map_or(0, Bytes::len))?;
         Ok(value)
     }
@@ -170,7 +169,7 @@ impl OpenBucket<'_> {
             if !more {
                 return Ok(keys);
             }
-            HostWait::during(tokio::task::yield_now()).await; // other tasks run, and the run checks its deadline
+            tokio::task::yield_now().await; // other tasks run, and the run checks its deadline
         }
     }
 
@@ -257,7 +256,7 @@ impl OpenBucket<'_> {
     async fn read(&mut self, read: BucketRead) -> Result<Option<FieldPage>, Problem> {
         let data = &mut *self.data;
         let page = data.access.read_bucket(&data.call, read, data.deadline);
-        let page = HostWait::during(page).await?;
+        let page = page.await?;
         data.count_buffers(page.as_ref().map_or(0, |page| fields_bytes(&page.items)))?;
         Ok(page)
     }
@@ -284,6 +283,6 @@ impl OpenBucket<'_> {
             precondition,
         };
         let written = data.access.write_bucket(&data.call, write, data.deadline);
-        HostWait::during(written).await
+        written.await
     }
 }

@@ -50,7 +50,7 @@ fn make_ready(
         &ReadyRecord {
             queue,
             number,
-            attempts: 0,
+            ..ReadyRecord::default()
         },
     );
     Ok(())

@@ -63,9 +63,6 @@ pub struct Message {
     /// The message was sent with a delay, so its turn begins a new trace.
     #[prost(bool, tag = "15")]
     pub delayed: bool,
-    /// How often the chain of triggers passed to another team.
-    #[prost(uint32, tag = "16")]
-    pub restarts: u32,
     /// The number that the receiver's class had when the message was sent. Absent if no class had the name. From log
     /// version 10 on.
     #[prost(uint64, optional, tag = "17")]
@@ -260,6 +257,12 @@ pub struct SettleMessage {
     /// For [`SettleAction::Dead`], if the message's held turn is released.
     #[prost(message, optional, tag = "6")]
     pub effects: Option<TurnEffects>,
+    /// The new [`crate::ReadyMessage::waiting_since_ms`], for a message that runs again.
+    #[prost(uint64, optional, tag = "7")]
+    pub waiting_since_ms: Option<u64>,
+    /// The new [`crate::ReadyMessage::lost_runs`], for [`SettleAction::SetLostRuns`].
+    #[prost(uint32, tag = "8")]
+    pub lost_runs: u32,
 }
 
 impl SettleMessage {
@@ -309,6 +312,8 @@ pub enum SettleAction {
     Forward = 3,
     /// The turn could not begin. The message runs again later, and no attempt is counted.
     Postpone = 4,
+    /// The message stays ready under its key. Only its number of lost runs changes.
+    SetLostRuns = 5,
 }
 
 #[cfg(test)]

@@ -154,6 +154,12 @@ pub(crate) struct ReadyRecord {
     /// Number of failed attempts.
     #[prost(uint32, tag = "3")]
     pub(crate) attempts: u32,
+    /// See [`crate::ReadyMessage::waiting_since_ms`].
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) waiting_since_ms: Option<u64>,
+    /// See [`crate::ReadyMessage::lost_runs`].
+    #[prost(uint32, tag = "5")]
+    pub(crate) lost_runs: u32,
 }
 
 /// Where an asynchronous call is stored, by its invocation id: in a delivery queue or among the dead letters.

@@ -24,8 +24,18 @@ pub(crate) fn settle(
     let Some(ready) = messages.get::<ReadyRecord>(&key)? else {
         return Ok(());
     };
-    messages.delete(key);
+    let ready = ReadyRecord {
+        lost_runs: settle.lost_runs,
+        ..ready
+    };
+    if action != SettleAction::SetLostRuns {
+        messages.delete(key.clone());
+    }
     match action {
+        SettleAction::SetLostRuns => {
+            messages.put(key, &ready);
+            Ok(())
+        }
         SettleAction::Consumed => delivery_queues::pop(messages, &ready),
         SettleAction::Retry => run_again(
             messages,
@@ -64,6 +74,7 @@ pub(crate) fn reads_message(settle: &SettleMessage, ready: &ReadyRecord) -> bool
         SettleAction::Consumed => message_keys::is_invocation_queue(&ready.queue),
         SettleAction::Retry | SettleAction::Postpone => settle.problem.is_some(),
         SettleAction::Forward | SettleAction::Dead => true,
+        SettleAction::SetLostRuns => false,
     }
 }
 
@@ -103,6 +114,10 @@ fn run_again(
     settle: &SettleMessage,
     ready: &ReadyRecord,
 ) -> Result<(), OdgmError> {
+    let ready = &ReadyRecord {
+        waiting_since_ms: settle.waiting_since_ms,
+        ..ready.clone()
+    };
     let at_ms = settle.retry_at_ms.max(messages.now_ms()?);
     let key = delivery_queues::put_ready(messages, at_ms, ready);
     let Some(problem) = settle.problem.clone() else {

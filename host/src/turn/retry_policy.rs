@@ -1,11 +1,20 @@
-//! What becomes of a message, or an asynchronous invocation, after its run failed.
+//! The retry policy of messages, asynchronous calls and unfinished turns. Pure.
+//!
+//! | A run ends with | Then |
+//! | --- | --- |
+//! | a failure of its own | it uses an attempt, and runs again after a [`backoff`] |
+//! | a timeout in a nested call | it runs again with the same call ids, until the [deadline](is_past_deadline) |
+//! | a failure of the cluster, or overload | it runs again; only an unfinished turn has the deadline for that |
+//!
+//! After the last attempt or the deadline, the work becomes a dead letter, unless its class [pauses](RetryPolicy::pauses).
 
 use std::time::Duration;
 
 use oprc_odgm::{ReadyKey, SettleAction, SettleMessage, shortened_problem};
-use oprc_types::catalog::{ClassLimits, ClassSettings};
+use oprc_types::catalog::{ClassLimits, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::MESSAGE_ATTEMPTS_DEFAULT;
+use oprc_types::limits::{MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS};
+use oprc_types::wire::TurnEffects;
 use tokio::time::Instant;
 
 use super::request::{Delivery, TurnSource};
@@ -22,6 +31,56 @@ const DISK_FULL_PAUSE_MS: u64 = 10_000;
 const SUSPENDED_PAUSE_MS: u64 = 10_000;
 /// The pause after a nested call gave no answer in time.
 const CALL_TIMEOUT_PAUSE_MS: u64 = 1_000;
+/// Replays of a turn that may each exceed `wall_ms`. Its object is locked meanwhile, so it gets fewer attempts than a message.
+const REPLAY_ATTEMPTS: u32 = 3;
+/// Stored outcomes answer the nested calls of a repeated run, so it must end before they expire. The margin covers a run of
+/// 80 s, and twice that for the difference between the clocks of partitions.
+const DEADLINE_MS: u64 = NESTED_CALL_RETENTION_MS - 4 * 60_000;
+
+/// How often the host repeats work that no caller repeats, and what follows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RetryPolicy {
+    attempts: u32,
+    /// Work that may have had effects waits for an operator instead of becoming a dead letter (`on_stuck = "hold"`).
+    pub(super) pauses: bool,
+}
+
+impl RetryPolicy {
+    /// The policy for the messages and asynchronous calls of a class.
+    fn of_messages(settings: &ClassSettings) -> Self {
+        let attempts = match settings.message_attempts {
+            0 => MESSAGE_ATTEMPTS_DEFAULT,
+            attempts => attempts,
+        };
+        Self {
+            attempts,
+            ..Self::of_replays(settings)
+        }
+    }
+
+    /// The policy for the unfinished turns of a class.
+    pub(super) fn of_replays(settings: &ClassSettings) -> Self {
+        Self {
+            attempts: REPLAY_ATTEMPTS,
+            pauses: settings.on_stuck() == StuckTurnPolicy::Hold,
+        }
+    }
+
+    /// Whether the attempt after `failed` earlier ones is the last.
+    pub(super) fn is_last_attempt(self, failed: u32) -> bool {
+        failed + 1 >= self.attempts
+    }
+}
+
+/// Whether work that made nested calls at `since_ms` can no longer repeat them safely. Both times are the partition's.
+pub(super) fn is_past_deadline(since_ms: u64, now_ms: u64) -> bool {
+    now_ms > since_ms + DEADLINE_MS
+}
+
+/// The pause after a failure that followed `earlier` ones.
+pub(crate) fn backoff(earlier: u32) -> Duration {
+    Duration::from_millis(backoff_ms(earlier))
+}
 
 /// The end of an attempt that begins now.
 pub(crate) fn attempt_deadline(limits: &ClassLimits) -> Instant {
@@ -36,7 +95,12 @@ pub(crate) fn decide_retry(
     settings: &ClassSettings,
     now_ms: u64,
 ) -> Option<SettleMessage> {
-    let Delivery { ready, attempts } = source.delivery()?;
+    let Delivery {
+        ready,
+        attempts,
+        waiting_since_ms,
+    } = source.delivery()?;
+    let policy = RetryPolicy::of_messages(settings);
     if is_final(problem, source) {
         return Some(settle(ready, SettleAction::Consumed)); // the failure is the invocation's outcome
     }
@@ -63,11 +127,22 @@ pub(crate) fn decide_retry(
         Code::Suspended => Some(retry(SettleAction::Postpone, SUSPENDED_PAUSE_MS)),
         // Nested calls may have taken effect. The next attempt gets their stored outcomes.
         Code::CallTimeout if !problem.counts_as_attempt => {
-            Some(retry(SettleAction::Postpone, CALL_TIMEOUT_PAUSE_MS))
+            let since_ms = waiting_since_ms.unwrap_or(now_ms);
+            if is_past_deadline(since_ms, now_ms) && !policy.pauses {
+                // A retry of all dead letters leaves out those with effects, because it gives their calls new ids.
+                return Some(SettleMessage {
+                    effects: Some(TurnEffects::default()),
+                    ..dead()
+                });
+            }
+            Some(SettleMessage {
+                waiting_since_ms: Some(since_ms),
+                ..retry(SettleAction::Postpone, CALL_TIMEOUT_PAUSE_MS)
+            })
         }
         // another attempt would repeat nested calls that took effect
         Code::NondeterministicRerun => Some(dead()),
-        _ if attempts + 1 >= attempts_max(settings) => Some(dead()),
+        _ if policy.is_last_attempt(attempts) => Some(dead()),
         _ => Some(retry(SettleAction::Retry, backoff_ms(attempts))),
     }
 }
@@ -75,7 +150,7 @@ pub(crate) fn decide_retry(
 /// Whether a failure is the outcome of an asynchronous invocation: the guest's own error, or invalid arguments, would come of
 /// every attempt. A trap or a limit may not, after a pause or a deployment.
 ///
-/// An outside caller can cause these on purpose. Its retries would block the queue of the object, and its dead letters fill the disk.
+/// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor leaves dead letters.
 pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
     let TurnSource::AsyncInvocation {
         is_from_outside, ..
@@ -95,12 +170,13 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         | Code::Unavailable
         | Code::StaleClass
         | Code::Deadline
+        | Code::Overloaded
         | Code::DiskFull
         | Code::Suspended
         | Code::Yield
         | Code::Internal
         | Code::NondeterministicRerun => false,
-        Code::CallTimeout | Code::Overloaded => is_from_outside && problem.counts_as_attempt,
+        Code::CallTimeout => is_from_outside && problem.counts_as_attempt,
         _ => is_from_outside,
     }
 }
@@ -114,13 +190,6 @@ pub(crate) fn settle(ready: ReadyKey, action: SettleAction) -> SettleMessage {
     }
 }
 
-fn attempts_max(settings: &ClassSettings) -> u32 {
-    match settings.message_attempts {
-        0 => MESSAGE_ATTEMPTS_DEFAULT,
-        attempts => attempts,
-    }
-}
-
 /// The pause before the next attempt, after `attempts` earlier failures.
 fn backoff_ms(attempts: u32) -> u64 {
     let doubled = 1u64.checked_shl(attempts).unwrap_or(u64::MAX);
@@ -131,7 +200,6 @@ fn backoff_ms(attempts: u32) -> u64 {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::turn::trigger_depth::TriggerDepth;
 
     fn delivery(attempts: u32) -> Delivery {
         Delivery {
@@ -143,7 +211,7 @@ mod tests {
     fn message(attempts: u32) -> TurnSource {
         TurnSource::Message {
             delivery: delivery(attempts),
-            trigger_depth: TriggerDepth::default(),
+            trigger_depth: 0,
         }
     }
 
@@ -232,6 +300,36 @@ mod tests {
             let settle = decide_retry(&problem, source, &settings, 0).unwrap();
             assert!(settle.problem.unwrap().backtrace.capacity() < 5_000);
         }
+    }
+
+    #[test]
+    fn timeouts_end_at_the_deadline_unless_the_class_pauses() {
+        let decide = |waiting_since_ms, now_ms, on_stuck: StuckTurnPolicy| {
+            let source = TurnSource::Message {
+                delivery: Delivery {
+                    waiting_since_ms,
+                    ..delivery(0)
+                },
+                trigger_depth: 0,
+            };
+            let settings = ClassSettings {
+                on_stuck: on_stuck as i32,
+                ..ClassSettings::default()
+            };
+            let timeout = Problem::new(Code::CallTimeout, "x");
+            decide_retry(&timeout, source, &settings, now_ms).unwrap()
+        };
+        let first = decide(None, 7, StuckTurnPolicy::Release);
+        let last = decide(
+            first.waiting_since_ms,
+            7 + DEADLINE_MS,
+            StuckTurnPolicy::Release,
+        );
+        assert_eq!(last.waiting_since_ms, Some(7));
+        let dead = decide(Some(7), 8 + DEADLINE_MS, StuckTurnPolicy::Release);
+        assert!(dead.action() == SettleAction::Dead && dead.effects.is_some());
+        let paused = decide(Some(7), 8 + DEADLINE_MS, StuckTurnPolicy::Hold);
+        assert_eq!(paused.action(), SettleAction::Postpone);
     }
 
     #[test]

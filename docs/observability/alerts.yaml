@@ -101,12 +101,12 @@ groups:
           summary: "The disk of {{ $labels.instance }} is almost full, and the host accepts only reads and deletions"
           description: "Delete data, give the host more space, or add a host."
 
-      - alert: OprcTeamOverQuota
-        expr: max by (instance) (oprc_odgm_teams_over_quota) > 0
+      - alert: OprcClassAtLimit
+        expr: max by (instance) (oprc_odgm_classes_at_limit) > 0
         labels: { severity: warning }
         annotations:
-          summary: "A team, or the messages for classes without a team, exceed a storage quota on {{ $labels.instance }}"
-          description: "`oprc status` names the quota and what fails. Delete data or dead letters, or raise --team-quota-mib."
+          summary: "A class has reached its limit of stored bytes, waiting messages or outcomes on {{ $labels.instance }}"
+          description: "`oprc status` names the class, the limit and the remedy."
 
       - alert: OprcPartitionHalted
         expr: max by (instance) (oprc_odgm_groups_halted) > 0
@@ -172,12 +172,6 @@ groups:
           summary: "A turn on {{ $labels.instance }} has held its object for more than two minutes"
           description: "Later calls of the object wait or fail. `oprc held ls CLASS` shows why the turn is not finished."
 
-      - alert: OprcOutcomesRefused
-        expr: sum by (instance) (increase(oprc_odgm_outcomes_refused_total[15m])) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} refuses calls because there is no room for their outcomes"
-          description: "A class uses more idempotency keys than a partition can store. Lower idempotency_retention_hours, or give the class more partitions."
 
       - alert: OprcTlsNotReloaded
         expr: increase(oprc_gateway_tls_reloads_total{result="failed"}[1h]) > 0

@@ -162,10 +162,6 @@ impl Host {
         host.spawn(backfill::run(odgm.clone(), fetcher));
         host.spawn(gc::run(odgm.clone(), runtime.clone()));
         host.spawn(instance_expiry::run(odgm.clone(), runtime.clone()));
-        host.tasks.spawn(
-            odgm.clone()
-                .watch_team_storage(move |digest| runtime.disk_bytes(digest), host.stop.clone()),
-        );
         // before the leaders, because their announcements name the cluster
         mesh.announce_catalog(odgm.catalog().view());
         host.spawn(announce_catalog(mesh.clone(), odgm.clone()));

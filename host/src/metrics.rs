@@ -125,7 +125,6 @@ impl Metrics {
             Rejection::Revision { .. } => 2,
             Rejection::Settled => 3,
             Rejection::Held | Rejection::HoldEnded | Rejection::TooManyHolds => 4,
-            Rejection::TooManyOutcomes => return, // it does not run again
         };
         self.reruns[cause].increment();
     }

@@ -190,6 +190,9 @@ impl Server {
             Op::ChangeDeadLetters(change) => Answer::DeadLettersChanged(
                 dead_letters::change(&self.turns, &change, deadline).await?,
             ),
+            Op::PurgeInbox(purge) => Answer::InboxPurged(
+                call_listings::purge_inbox(&self.turns, &purge, deadline).await?,
+            ),
             Op::Submit(request) => {
                 Answer::Submitted(submit(&self.turns, &self.invocations, request, deadline).await?)
             }
@@ -304,7 +307,7 @@ impl Server {
     fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {
         let calls = &self.turns.metrics.calls;
         ClassStatistics {
-            storage: self.odgm.team_storage(&address.class),
+            storage: self.odgm.class_storage(&address.class),
             ..calls.recent_calls(&self.odgm.catalog().view(), &address.class)
         }
     }
@@ -346,7 +349,7 @@ impl Server {
             stalled: self.odgm.stalled_replicas().borrow().clone(),
             old_copies: self.odgm.old_copies(),
             disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
-            exceeded_teams: self.odgm.exceeded_teams(),
+            reached_limits: self.odgm.reached_limits(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             halted: self
@@ -406,6 +409,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadEvents(read) => ("watch", read.class.clone()),
         Op::ReadLogs(read) => ("read logs of", read.class.clone()),
         Op::ListDeadLetters(list) => ("list dead letters of", list.class.clone()),
+        Op::PurgeInbox(purge) => ("purge the inbox of", purge.class.clone()),
         Op::ChangeDeadLetters(change) => ("change dead letters of", change.class.clone()),
         Op::ListHeldTurns(list) => ("list held turns of", list.class.clone()),
         Op::ChangeHeldTurn(change) => (

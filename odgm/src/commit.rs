@@ -49,15 +49,13 @@ pub struct CommitOutcome {
     /// Distinguishes the call from another one with the same id. Empty if ids are never reused.
     #[prost(bytes = "bytes", tag = "1")]
     pub fingerprint: Bytes,
-    /// How long to store the outcome. A large result may be dropped earlier, and leaves
-    /// [`StoredResult::Dropped`].
+    /// How long to store the outcome.
     #[prost(uint64, tag = "2")]
     pub retention_ms: u64,
     /// The caller's result.
     #[prost(oneof = "StoredResult", tags = "3, 4, 5, 6, 7")]
     pub result: Option<StoredResult>,
-    /// A turn has made the call. It must get the same result if it runs again, so the partition keeps the
-    /// result for at least 30 minutes.
+    /// A turn has made the call. It must get the same result if it runs again.
     #[prost(bool, tag = "8")]
     pub is_nested: bool,
 }
@@ -77,8 +75,7 @@ pub enum StoredResult {
     /// The call succeeded, but its result of this number of bytes is too large to store.
     #[prost(uint64, tag = "6")]
     TooLarge(u64),
-    /// The call succeeded, but its result of this number of bytes was dropped, because the partition needed
-    /// the space for newer ones. A nested call may also have failed.
+    /// The call succeeded, but its result of this number of bytes was not stored, because the disk was full.
     #[prost(uint64, tag = "7")]
     Dropped(u64),
 }
@@ -119,7 +116,7 @@ pub enum CommitReply {
     Rejected(Rejection),
 }
 
-/// Why a commit had no effect. Except for [`Self::Settled`] and [`Self::TooManyOutcomes`], the caller can read the object again and repeat
+/// Why a commit had no effect. Except for [`Self::Settled`], the caller can read the object again and repeat
 /// the turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
@@ -140,8 +137,6 @@ pub enum Rejection {
     },
     /// Another turn has settled the message. This turn must not be repeated.
     Settled,
-    /// The partition has no room for the outcome of another call. The call must be repeated later.
-    TooManyOutcomes,
     /// Another turn holds the object, or the message. It must be finished first.
     Held,
     /// The hold of this turn has ended: another run has finished the turn, or an operator has released it.
@@ -160,4 +155,7 @@ pub struct Head {
     /// single small write.
     #[prost(uint64, tag = "2")]
     pub field_generation: u64,
+    /// The size of the object with all its fields, before compression. It counts for the quota of the class.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
 }

@@ -1,10 +1,9 @@
 //! Settings of a host's object grid.
 
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use oprc_types::limits::{MIB_U64, SPLIT_LOG_MIB_DEFAULT, TEAM_WRITE_KIB_DEFAULT};
+use oprc_types::limits::{MIB_U64, SPLIT_LOG_MIB_DEFAULT};
 
 /// How a host without a cluster gets one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +49,6 @@ pub struct OdgmConfig {
     pub database_files_max: usize,
     /// Free disk space below which the host accepts only deletions. `None` for a twentieth of the disk.
     pub disk_reserve_bytes: Option<u64>,
-    /// Disk space that each team can use on this host. `None` for 1/32 of the disk.
-    pub team_quota_bytes: Option<u64>,
-    /// KiB per second that each team can add to the logs that this host leads: in large writes, and again in small ones.
-    pub team_write_kib: NonZeroU32,
     /// A checkpoint is due after this number of log bytes, of all groups together.
     pub checkpoint_bytes: u64,
     /// A checkpoint is also due after this number of log entries, of all groups together.
@@ -80,8 +75,6 @@ impl OdgmConfig {
             write_buffer_mib: 64,
             database_files_max: 512,
             disk_reserve_bytes: None,
-            team_quota_bytes: None,
-            team_write_kib: TEAM_WRITE_KIB_DEFAULT,
             checkpoint_bytes: 24 * MIB_U64,
             checkpoint_entries: 20_000,
             entries_in_flight: 2,

@@ -16,6 +16,7 @@
 mod backup;
 mod bootstrap;
 mod catalog;
+mod class_storage;
 mod clock;
 mod commit;
 mod config;
@@ -27,7 +28,6 @@ mod group_metrics;
 mod leadership_drain;
 mod load_statistics;
 mod maintenance;
-mod measured_team;
 mod metrics;
 mod node;
 mod outbox_relay;
@@ -37,14 +37,11 @@ mod placement;
 mod quorum_loss_recovery;
 mod raft;
 mod restored_cluster;
-mod share_rotation;
 mod startup;
 mod state_machine;
 mod storage;
-mod team_storage;
 #[cfg(test)]
 mod testing;
-mod usage_reports;
 mod wrong_clock_handover;
 
 pub use catalog::client::Catalog;

@@ -8,12 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use oprc_telemetry::metrics::{Encoder, MetricSource};
-use oprc_types::wire::VerificationResult;
+use oprc_types::wire::{StorageLimit, VerificationResult};
 
 use crate::group_metrics::{Grids, GroupSnapshot, encode_grids, encode_groups};
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
-use crate::state_machine::RetainedOutcomes as _;
 use crate::storage::QueueDepths;
 
 /// Messages, timers and dead letters that are counted for one scrape. If there are more, the metrics show
@@ -21,14 +20,14 @@ use crate::storage::QueueDepths;
 const COUNTED_MAX: u64 = 100_000;
 /// The same for one kind in one partition.
 const COUNTED_IN_PARTITION_MAX: u64 = 10_000;
-/// Teams that have series of their own: those that use the most disk space.
-const TEAM_SERIES_MAX: usize = 100;
+/// Classes that have series of their own in each metric: those that use the most.
+const CLASS_SERIES_MAX: usize = 100;
 
 impl MetricSource for Odgm {
     fn encode(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
         self.encode_log(encoder)?;
         self.encode_state(encoder)?;
-        self.encode_teams(encoder)?;
+        self.encode_classes(encoder)?;
         self.encode_queries(encoder)?;
         encode_groups(&self.groups(), encoder)?;
         encoder.counter(
@@ -42,8 +41,7 @@ impl MetricSource for Odgm {
         )?;
         self.encode_messages(encoder)?;
         self.encode_held_turns(encoder)?;
-        self.encode_verifications(encoder)?;
-        self.encode_outcomes(encoder)
+        self.encode_verifications(encoder)
     }
 }
 
@@ -188,25 +186,44 @@ impl Odgm {
         encoder.counters("oprc_odgm_query_reads", help, reads)
     }
 
-    fn encode_teams(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
-        let state = &self.context.store.state;
-        let mut teams = state.teams.all();
-        teams.sort_by_key(|team| Reverse(team.used_bytes));
-        let largest = teams.iter().take(TEAM_SERIES_MAX);
-        encoder.gauges(
-            "oprc_odgm_team_storage_bytes",
-            "Disk space that a team uses on this host.",
-            largest.map(|team| ([("team", team.team.as_str())], team.used_bytes)),
-        )?;
+    fn encode_classes(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
+        let mut classes = self.stored_classes();
+        for (limit, name, help) in [
+            (
+                StorageLimit::Bytes,
+                "oprc_odgm_class_storage_bytes",
+                "What a class stores on this host, before compression.",
+            ),
+            (
+                StorageLimit::Backlog,
+                "oprc_odgm_class_backlog",
+                "Messages from a class, and asynchronous calls of it, that wait on this host.",
+            ),
+            (
+                StorageLimit::Outcomes,
+                "oprc_odgm_class_outcomes",
+                "Outcomes that a class stores under the keys of clients on this host.",
+            ),
+        ] {
+            classes.sort_by_key(|(_, storage)| Reverse(storage.of(limit).used));
+            let largest = classes.iter().take(CLASS_SERIES_MAX);
+            encoder.gauges(
+                name,
+                help,
+                largest
+                    .map(|(class, storage)| ([("class", class.as_str())], storage.of(limit).used)),
+            )?;
+        }
+        classes.retain(|(_, storage)| storage.reached().next().is_some());
         encoder.gauge(
-            "oprc_odgm_team_quota_bytes",
-            "Disk space that each team can use on this host.",
-            state.disk.team_quota_bytes().min(i64::MAX.unsigned_abs()),
+            "oprc_odgm_classes_at_limit",
+            "Classes that have reached one of these limits on this host.",
+            classes.len(),
         )?;
-        encoder.gauge(
-            "oprc_odgm_teams_over_quota",
-            "Teams, accounts of senders and their total that exceed the storage quota on this host.",
-            teams.iter().filter(|team| team.is_exceeded()).count() as u64,
+        encoder.counter(
+            "oprc_odgm_limit_refusals",
+            "Commits and asynchronous calls refused at such a limit.",
+            self.context.store.state.counters.refused.get(),
         )
     }
 
@@ -232,47 +249,6 @@ impl Odgm {
             "oprc_odgm_disk_full",
             "1 while the host accepts only deletions, because its disk is almost full.",
             u64::from(disk.is_short()),
-        )
-    }
-
-    /// The stored outcomes of calls, in the partitions that this host leads.
-    fn encode_outcomes(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
-        let mut ids = [("short", 0), ("long", 0)];
-        let mut results = [("short", 0), ("long", 0), ("nested", 0)];
-        for partition in self
-            .partitions()
-            .iter()
-            .filter(|partition| partition.leader_term().is_ok())
-        {
-            // If the database cannot be read, `oprc_odgm_poisoned` shows it.
-            let retention = partition.state().retention().unwrap_or_default();
-            let spaces = retention.spaces;
-            ids[0].1 += spaces.short_ids.count;
-            ids[1].1 += spaces.long_ids.count;
-            results[0].1 += spaces.short_results.bytes;
-            results[1].1 += spaces.long_results.bytes;
-            results[2].1 += spaces.nested_results.bytes;
-        }
-        let ids = ids.map(|(kind, count)| ([("retention", kind)], count));
-        let name = "oprc_odgm_stored_outcomes";
-        encoder.gauges(
-            name,
-            "Stored outcomes of calls in partitions that this host leads.",
-            ids,
-        )?;
-        let results = results.map(|(kind, bytes)| ([("kind", kind)], bytes));
-        let name = "oprc_odgm_stored_result_bytes";
-        encoder.gauges(name, "Size of their large results.", results)?;
-        let counts = &self.context.store.state.counters;
-        encoder.counter(
-            "oprc_odgm_results_dropped",
-            "Results that this host has dropped before their outcomes expired.",
-            counts.results_dropped.get(),
-        )?;
-        encoder.counter(
-            "oprc_odgm_outcomes_refused",
-            "Calls refused because there was no room for their outcome.",
-            counts.outcomes_refused.get(),
         )
     }
 

@@ -6,7 +6,6 @@
 use std::io;
 
 use futures::FutureExt as _;
-use oprc_types::access::ClassPatterns;
 use oprc_types::error::{Code, Execution};
 use oprc_types::wire::{FieldWrite, Tag};
 
@@ -15,9 +14,8 @@ use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::partition::group_command::run_command;
 use crate::state_machine::holds::{BeginHold, HoldChange};
-use crate::state_machine::messaging::{AcceptMessages, AsyncInvocation, Message, MessageEffects};
+use crate::state_machine::messaging::{AcceptMessages, Message, MessageEffects};
 use crate::storage::failure_latch::Poison;
-use crate::storage::quota_usage::TeamUsage;
 use crate::storage::records::{SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
 use crate::testing::{copy_dir, fields, id, pairs};
@@ -288,36 +286,5 @@ async fn delivered_batch_outlasts_its_caller_and_is_proposed_once() {
     drop(paused);
     assert_eq!(accept(3, 0).await.unwrap(), 3);
     assert_eq!(accept(3, 4).await.unwrap(), 4);
-    odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn call_is_refused_if_its_quota_is_exceeded_while_it_waits() {
-    let temp = tempfile::tempdir().unwrap();
-    let odgm = open(temp.path(), u64::MAX).await;
-    let partition = odgm.partitions().remove(0);
-    let call = |object: &str| {
-        let message = Message {
-            class: "R".into(),
-            object: object.into(),
-            payload: vec![0; 1024 * 1024].into(), // two such calls exceed the budget
-            async_invocation: Some(AsyncInvocation::default()),
-            ..Message::default()
-        };
-        Box::pin(partition.enqueue_invocation(message, true, 9, u64::MAX))
-    };
-    let paused = partition.raft().rpc().pause_proposals().await;
-    let mut first = call("a");
-    let mut second = call("b");
-    assert!(first.as_mut().now_or_never().is_none());
-    assert!(second.as_mut().now_or_never().is_none());
-    let unowned = TeamUsage {
-        deployable: ClassPatterns::default(),
-        bytes: 2,
-    };
-    partition.state().db().teams.set_usage(1, [unowned]);
-    drop(paused);
-    first.await.unwrap();
-    assert_eq!(second.await.unwrap_err().kind(), Code::DiskFull);
     odgm.shutdown().await;
 }

@@ -147,7 +147,6 @@ impl OpenedDataDir {
                 catalog_group: catalog_group.clone(),
                 partitions: partitions.clone(),
                 rpc: context.rpc.clone(),
-                store: context.store.clone(),
                 last_foreign_host: AtomicU64::new(0),
             },
             backup: HostBackup::new(context.rpc.clone(), shared_catalog.clone()),
@@ -180,7 +179,7 @@ impl OpenedDataDir {
             moves_max: config.moves_max,
         };
         spawn_reconciler(&odgm, &shared_catalog, &*peers, plan);
-        spawn_storage_tasks(&odgm, &shared_catalog);
+        spawn_storage_tasks(&odgm);
         spawn_relays(&odgm, &shared_catalog, client.clone());
         spawn_wrong_clock_handover(&odgm);
         let split_log_bytes = config.split_logs.then_some(config.split_log_bytes);
@@ -279,7 +278,7 @@ fn spawn_catalog_followers(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, cli
 }
 
 /// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
-fn spawn_storage_tasks(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>) {
+fn spawn_storage_tasks(odgm: &Odgm) {
     let context = &odgm.context;
     let state = context.store.state.clone();
     odgm.tasks
@@ -304,11 +303,9 @@ fn spawn_storage_tasks(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>) {
             .map(|partition| partition.state().clone())
             .collect()
     };
-    let catalog = shared_catalog.clone();
     odgm.tasks.spawn(garbage_collector::run(
         context.garbage.clone(),
         states,
-        move || catalog.teams(),
         odgm.stop.clone(),
     ));
 }
@@ -368,7 +365,8 @@ fn spawn_relays(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, peers: PeerCli
         async move {
             tokio::join!(
                 relay_messages(&context, &partition),
-                fire_timers(&partition, &context.catalog),
+                fire_timers(&partition),
+                partition.expire_outcomes(),
                 run_schedules(&partition, &context.catalog),
                 purge_classes(&partition, &context.catalog),
                 maintain_indexes(&partition, &context.catalog),

@@ -98,6 +98,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
             http.post("/api/v1/cluster/nodes/0000000000000001/drain"),
             "admin",
         ),
+        (http.post(at("/inbox/purge")), "admin"),
         (http.post(at("/dead-letters/purge")), "admin"),
         (http.post(at("/held/o/release")), "admin"),
         (http.delete(at("")), "deploy"),

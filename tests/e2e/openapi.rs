@@ -244,6 +244,7 @@ async fn class_management(class: &Class) -> Vec<Reply> {
         http.get(at("/openapi.json")).send().await.expect(200),
         http.get(at("/logs?tail=5")).send().await.expect(200),
         http.get(at("/dead-letters")).send().await.expect(200),
+        post("/inbox/purge").send().await.expect(200),
         post("/dead-letters/retry").send().await.expect(200),
         post("/dead-letters/purge?id=1-2-3")
             .send()

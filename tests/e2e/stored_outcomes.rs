@@ -1,15 +1,12 @@
-//! A call under a key takes effect once, however many calls with large results follow in its partition. Old results are
-//! dropped for new ones; then a retry gets the answer that the call took effect.
+//! A call under a key takes effect once and keeps its result, however many calls with large results follow in its partition.
 
 use futures::StreamExt as _;
 use futures::stream;
-use oprc_tests::metrics::Metrics;
 use oprc_tests::{Class, Kind, Object, Reply, Server, guests, run};
-use oprc_types::error::Code;
 use serde_json::json;
 
-/// With results of 0.9 MB, these are more than a class can store in one partition (102 MiB).
-const CALLS: usize = 130;
+/// With results of 0.9 MB, these are more than the write buffer holds.
+const CALLS: usize = 40;
 
 async fn letters(class: &Class, number: usize) -> Reply {
     let call = class
@@ -67,24 +64,11 @@ async fn displaced_results() {
         "the call took effect once"
     );
 
-    let dropped = letters(&class, 0).await;
-    assert_eq!(dropped.header("idempotency-replayed"), Some("true"));
-    let problem = dropped.problem(Code::PayloadTooLarge);
-    let detail = problem["detail"].as_str().unwrap();
-    assert!(
-        detail.contains("took effect") && detail.contains("no longer stored"),
-        "{detail}"
-    );
-    let newest = letters(&class, CALLS - 1).await.expect(200);
-    assert_eq!(
-        (newest.body.len(), newest.header("idempotency-replayed")),
-        (900_002, Some("true"))
-    );
-    let metrics = Metrics::of_host(&server).await;
-    assert!(
-        metrics
-            .samples
-            .iter()
-            .any(|sample| sample.family == "oprc_odgm_results_dropped")
-    );
+    for number in [0, CALLS - 1] {
+        let again = letters(&class, number).await.expect(200);
+        assert_eq!(
+            (again.body.len(), again.header("idempotency-replayed")),
+            (900_002, Some("true"))
+        );
+    }
 }

@@ -68,6 +68,7 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             };
             of_class(name, class, json!({ "count": letters.len() }))
         }
+        Op::PurgeInbox(purge) => of_class("purge-inbox", &purge.class, json!({})),
         Op::ChangeHeldTurn(change) => of_held_turn(change),
         Op::ReadInvocation(read) if read.cancel => AuditedOperation {
             object: read.object.clone().unwrap_or_default(),

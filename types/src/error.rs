@@ -108,7 +108,7 @@ codes! {
     NondeterministicRerun = 27, "nondeterministic-rerun", 500, 9, "run again, the function called something else";
     /// Only within the mesh: the called object waits for the caller, which must give way and run again.
     Yield = 28, "yield", 503, 14, "another turn goes first";
-    /// The host has too little disk space for new data, or the team exceeds its storage quota. The host accepts only deletions.
+    /// The host has too little disk space for new data, or the class has reached its storage quota. The host accepts only deletions.
     DiskFull = 32, "disk-full", 507, 8, "the disk is full";
     /// An administrator has made the class read-only, or has quarantined the method.
     Suspended = 33, "suspended", 503, 14, "suspended by an administrator";

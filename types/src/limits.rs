@@ -3,8 +3,6 @@
 //!
 //! Each comment says what happens beyond the limit. A test checks each limit at its value and one past it.
 
-use std::num::NonZeroU32;
-
 /// Bytes of a kibibyte.
 pub const KIB: usize = 1024;
 /// Bytes of a mebibyte.
@@ -20,8 +18,6 @@ pub const DEFAULT_GRID_PARTITIONS: u32 = 16;
 pub const GRID_PARTITIONS_MAX: u32 = 256;
 /// Disk space of the partitions that share a log, by default. Beyond it, the log is split.
 pub const SPLIT_LOG_MIB_DEFAULT: u64 = 8 * 1024;
-/// What a team can write per second on one host, by default. Beyond it, writes wait, and then fail with `overloaded`.
-pub const TEAM_WRITE_KIB_DEFAULT: NonZeroU32 = NonZeroU32::new(4 * 1024).unwrap();
 
 /// Length of class, method and function names; longer is `invalid`.
 pub const CLASS_NAME_BYTES_MAX: usize = 64;
@@ -214,12 +210,6 @@ pub const CLASSES_MAX: usize = 20_000;
 /// Size of all versions of these classes in the catalog. Beyond it, old versions are deleted. If that is not
 /// enough, the deployment is `conflict`.
 pub const CLASSES_BYTES_MAX: u64 = 64 * MIB_U64;
-/// The same for the classes that a caller can deploy if it cannot deploy all.
-pub const TEAM_CLASSES_MAX: usize = 1_000;
-/// The same for the size of their versions.
-pub const TEAM_CLASSES_BYTES_MAX: u64 = 8 * MIB_U64;
-/// Partitions in the own grids of the classes that such a caller can deploy; more is `conflict`. Splits can give each a Raft group.
-pub const TEAM_PARTITIONS_MAX: usize = GRID_PARTITIONS_MAX as usize;
 
 /// Records of the audit log. Beyond it, the oldest are deleted.
 pub const AUDIT_RECORDS_MAX: u64 = 50_000;
@@ -277,6 +267,36 @@ pub const UPLOAD_MIB: LimitSetting = LimitSetting {
     default: 0,
     cap: 4_096,
 };
+/// What a class stores on one host; more is `disk-full`. 0 for most of the disk, which is also the limit for larger values.
+pub const STORAGE_MIB: LimitSetting = LimitSetting {
+    key: "storage_mib",
+    default: 0,
+    cap: 1_000_000_000,
+};
+/// Size of the commits that a class has in flight in one log; further ones wait. 0 for [`IN_FLIGHT_KIB_DEFAULT`].
+pub const IN_FLIGHT_KIB: LimitSetting = LimitSetting {
+    key: "in_flight_kib",
+    default: 0,
+    cap: 65_536,
+};
+/// A log has about as much in its pending entries, so one class can keep it busy.
+pub const IN_FLIGHT_KIB_DEFAULT: u64 = 2_048;
+/// Messages from a class, and asynchronous calls of it, that wait on one host; more is `overloaded`. 0 for [`BACKLOG_DEFAULT`].
+pub const BACKLOG_MAX: LimitSetting = LimitSetting {
+    key: "backlog_max",
+    default: 0,
+    cap: 1_000_000_000,
+};
+/// A host runs this many small messages in a few minutes.
+pub const BACKLOG_DEFAULT: u64 = 1_000_000;
+/// Outcomes that a class stores under the keys of clients on one host; more is `overloaded`. 0 for [`OUTCOMES_DEFAULT`].
+pub const OUTCOMES_MAX: LimitSetting = LimitSetting {
+    key: "outcomes_max",
+    default: 0,
+    cap: 2_000_000_000,
+};
+/// Enough for 1,150 calls with keys per second at the default retention.
+pub const OUTCOMES_DEFAULT: u64 = 100_000_000;
 /// Size of the keys and values that one turn writes; more is `write-limit`.
 pub const WRITE_KIB: LimitSetting = LimitSetting {
     key: "write_kib",
@@ -307,10 +327,8 @@ pub const CALL_DEPTH: LimitSetting = LimitSetting {
 pub const ATOMIC_OBJECTS_MAX: usize = 256;
 /// Size of the keys, values and messages that an atomic method commits in one partition; more is `write-limit`.
 pub const ATOMIC_WRITE_BYTES_MAX: usize = WRITE_KIB.cap as usize * KIB;
-/// The part of this that the classes of teams can use: the fields and the messages of one turn with default limits.
-pub const TEAM_ATOMIC_WRITE_BYTES_MAX: usize = 2 * WRITE_KIB.default as usize * KIB;
-/// Fields, timers, messages and events that an atomic method changes in the classes of teams; one more is `write-limit`.
-pub const TEAM_ATOMIC_ITEMS_MAX: usize = 65_536;
+/// Fields, timers, messages and events that an atomic method changes; one more is `write-limit`.
+pub const ATOMIC_ITEMS_MAX: usize = 65_536;
 
 /// How long a turn waits for a nested call, within its own limit; longer is `call-timeout`.
 pub const NESTED_CALL_MS_MAX: u64 = 10_000;
@@ -346,7 +364,7 @@ pub const MESSAGE_ATTEMPTS_DEFAULT: u32 = 8;
 pub const MESSAGE_ATTEMPTS_MAX: u32 = 100;
 
 /// All limits that a manifest can set, for its parser and the reference page.
-pub const LIMIT_SETTINGS: [LimitSetting; 13] = [
+pub const LIMIT_SETTINGS: [LimitSetting; 17] = [
     CPU_MS,
     WALL_MS,
     MEMORY_MIB,
@@ -360,6 +378,10 @@ pub const LIMIT_SETTINGS: [LimitSetting; 13] = [
     BURST,
     CONCURRENCY,
     UPLOAD_MIB,
+    STORAGE_MIB,
+    IN_FLIGHT_KIB,
+    BACKLOG_MAX,
+    OUTCOMES_MAX,
 ];
 
 /// The gateway retries a call under a generated id until its deadline. Its outcome is stored for this much
@@ -388,7 +410,7 @@ const _: () = {
     assert!(FIELD_VALUE_BYTES_MAX + FIELD_KEY_BYTES_MAX <= WRITE_KIB.default as usize * KIB);
     // An atomic method can do what one turn can: write fields with expiry, send, fire triggers, cancel all timers, and emit.
     let turn_items = 2 * WRITE_KEYS.default + 2 * MESSAGES_MAX.default + OBJECT_TIMERS_MAX;
-    assert!(turn_items as usize + EMITTED_EVENTS_MAX <= TEAM_ATOMIC_ITEMS_MAX);
+    assert!(turn_items as usize + EMITTED_EVENTS_MAX <= ATOMIC_ITEMS_MAX);
     assert!(FIELD_VALUE_BYTES_MAX <= PAYLOAD_KIB.default as usize * KIB);
     // the gateway reads any payload that a class allows, also in base64
     assert!(REQUEST_BYTES_MAX >= PAYLOAD_KIB.cap as usize * KIB * 4 / 3);
@@ -424,7 +446,6 @@ const _: () = {
         OBJECT_TIMERS_MAX >= MESSAGES_MAX.cap
             && OBJECT_TIMERS_BYTES_MAX > WRITE_KIB.cap * KIB as u64
     );
-    assert!(TEAM_CLASSES_MAX <= CLASSES_MAX && TEAM_CLASSES_BYTES_MAX <= CLASSES_BYTES_MAX);
     let mut i = 0;
     while i < LIMIT_SETTINGS.len() {
         assert!(LIMIT_SETTINGS[i].default <= LIMIT_SETTINGS[i].cap);

@@ -14,6 +14,9 @@ pub(crate) struct CallsArgs {
     /// The object; for the inbox also a class
     #[arg(value_name = "CLASS[/ID]")]
     pub(crate) address: Address,
+    /// Delete all that waits in the inbox of the class, instead of listing it
+    #[arg(long)]
+    pub(crate) purge: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

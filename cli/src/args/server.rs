@@ -1,11 +1,10 @@
 //! Flags of the commands that run a server: `up`, `host`, `gateway` and `router`.
 
 use std::net::SocketAddr;
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
-use oprc_types::limits::{SPLIT_LOG_MIB_DEFAULT, TEAM_WRITE_KIB_DEFAULT};
+use oprc_types::limits::SPLIT_LOG_MIB_DEFAULT;
 
 use super::authentication::{AccessArgs, TlsArgs};
 use super::cluster::ClusterArgs;
@@ -129,26 +128,6 @@ pub(crate) struct StoreArgs {
         hide_short_help = true
     )]
     pub(crate) disk_reserve_mib: Option<u64>,
-    /// Disk space of this host for each team whose key can deploy only some classes, in MiB [default: 1/32 of the disk]
-    #[arg(
-        long,
-        env = "OPRC_TEAM_QUOTA_MIB",
-        value_name = "MIB",
-        value_parser = clap::value_parser!(u64).range(1..),
-        hide_short_help = true
-    )]
-    pub(crate) team_quota_mib: Option<u64>,
-    /// KiB per second that each team can write on this host, after a burst of one minute
-    ///
-    /// Writes of up to 4 KiB have this rate, and larger ones have it again. It limits how fast a team can fill the archive.
-    #[arg(
-        long,
-        env = "OPRC_TEAM_WRITE_KIB",
-        value_name = "KIB",
-        default_value_t = TEAM_WRITE_KIB_DEFAULT,
-        hide_short_help = true
-    )]
-    pub(crate) team_write_kib: NonZeroU32,
     /// Logs that the partitions of the shared grid use at first; takes effect when the cluster is created
     ///
     /// One log commits the calls of all its partitions together. Hosts add logs unless --split-logs is false, and so

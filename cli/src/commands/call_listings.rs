@@ -1,11 +1,12 @@
 //! `oprc calls`: lists the calls in an inbox or a mailbox, or the stored outcomes of an object.
 
 use oprc_types::wire::CallListing;
+use reqwest::Method;
 use serde::Deserialize;
 
 use super::pagination;
 use super::relative_time::age;
-use crate::args::{CallsArgs, CallsListing};
+use crate::args::{CallsArgs, CallsListing, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output;
@@ -29,6 +30,9 @@ struct Sender {
 }
 
 pub(crate) async fn run(args: CallsArgs) -> Result<(), Failure> {
+    if args.purge {
+        return purge(&args).await;
+    }
     let listing = match args.listing {
         CallsListing::Inbox => CallListing::Inbox,
         CallsListing::Mailbox => CallListing::Mailbox,
@@ -53,6 +57,25 @@ pub(crate) async fn run(args: CallsArgs) -> Result<(), Failure> {
         table,
     )
     .await
+}
+
+async fn purge(args: &CallsArgs) -> Result<(), Failure> {
+    #[derive(Deserialize)]
+    struct Purged {
+        count: u64,
+    }
+    if args.listing != CallsListing::Inbox || args.address.object.is_some() {
+        let usage = "only the inbox of a whole class can be purged";
+        return Err(Failure::Usage(usage.to_owned()));
+    }
+    let client = Client::new(&args.client)?;
+    let path = ["classes", args.address.class.as_str(), "inbox", "purge"];
+    let response = client.send(client.request(Method::POST, &path)).await?;
+    if args.client.output == Format::Json {
+        return output::json_text(&response.body);
+    }
+    let Purged { count } = client.parse(&response.body)?;
+    output::line(&format!("deleted messages and calls: {count}"))
 }
 
 fn table(calls: Vec<Call>) -> String {

@@ -69,7 +69,7 @@ struct Description {
     suspension: Option<Suspension>,
     /// From the statistics of the class.
     #[serde(skip)]
-    storage: Option<TeamStorage>,
+    storage: Option<Storage>,
     #[serde(flatten)]
     methods: Methods,
 }
@@ -77,26 +77,30 @@ struct Description {
 /// The statistics of a class, as far as they are shown.
 #[derive(Debug, Deserialize)]
 struct Statistics {
-    storage: Option<TeamStorage>,
+    storage: Option<Storage>,
 }
 
-/// The disk space that the team of a class uses on one host.
+/// What a class stores on one host.
 #[derive(Debug, Deserialize)]
-struct TeamStorage {
+struct Storage {
     used_bytes: u64,
     quota_bytes: u64,
+    backlog: u64,
 }
 
-impl TeamStorage {
+impl Storage {
     fn text(&self) -> String {
         let used_mib = self.used_bytes.div_ceil(MIB_U64);
         let quota_mib = self.quota_bytes / MIB_U64;
-        let effect = if self.used_bytes > self.quota_bytes {
+        let effect = if self.used_bytes >= self.quota_bytes {
             ": only reads and deletions"
         } else {
             ""
         };
-        format!("{used_mib} of {quota_mib} MiB{effect}")
+        format!(
+            "{used_mib} of {quota_mib} MiB{effect}; {} waiting messages",
+            self.backlog
+        )
     }
 }
 
@@ -242,7 +246,7 @@ impl Description {
         );
         self.add_access(&mut add);
         if let Some(storage) = &self.storage {
-            add("team storage", storage.text());
+            add("storage", storage.text());
         }
         for Index {
             name,
@@ -363,12 +367,10 @@ pub(crate) async fn describe(args: ClassArgs) -> Result<(), Failure> {
         return output::json_text(&response.body);
     }
     let mut description: Description = client.parse(&response.body)?;
-    if description.reach.is_some() {
-        let path = ["classes", args.class.as_str(), "statistics"];
-        // The description is useful also if the statistics are denied or unavailable.
-        if let Ok(response) = client.get(&path, &[]).await {
-            description.storage = client.parse::<Statistics>(&response.body)?.storage;
-        }
+    let path = ["classes", args.class.as_str(), "statistics"];
+    // The description is useful also if the statistics are denied or unavailable.
+    if let Ok(response) = client.get(&path, &[]).await {
+        description.storage = client.parse::<Statistics>(&response.body)?.storage;
     }
     output::line(&description.text())
 }

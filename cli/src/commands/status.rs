@@ -32,7 +32,7 @@ pub(crate) struct Cluster {
     /// Read-only classes and quarantined methods.
     #[serde(default)]
     pub(crate) suspended: Vec<String>,
-    /// Teams that exceed their storage quota.
+    /// Classes that have reached a limit of what they store.
     #[serde(default)]
     exceeded_quotas: Vec<String>,
 }

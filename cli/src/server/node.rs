@@ -140,8 +140,6 @@ pub(super) fn store_config(store: StoreArgs) -> OdgmConfig {
         split_logs: store.split_logs,
         split_log_bytes: store.split_log_mib.saturating_mul(1 << 20),
         disk_reserve_bytes: store.disk_reserve_bytes(),
-        team_write_kib: store.team_write_kib,
-        team_quota_bytes: store.team_quota_mib.map(|mib| mib.saturating_mul(1 << 20)),
         ..OdgmConfig::new(store.data_dir)
     }
 }

@@ -43,8 +43,6 @@ mod tests {
             secrets_key_file,
             block_cache_mib: 1,
             disk_reserve_mib: None,
-            team_quota_mib: None,
-            team_write_kib: oprc_types::limits::TEAM_WRITE_KIB_DEFAULT,
             logs: 1,
             split_logs: false,
             split_log_mib: 1,

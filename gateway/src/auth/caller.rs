@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::access::{Action, ClassPatterns, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token};
+use oprc_types::access::{Action, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
@@ -60,25 +60,6 @@ impl Caller {
             }
             _ => None,
         }
-    }
-
-    /// Names the account for the caller's asynchronous calls of `class`: the patterns of its team, its key, or the scope of its JWT.
-    /// `None` for other callers that can deploy or write the class, and so need no calls to fill it.
-    pub(crate) fn storage_account(&self, class: &ClassName) -> Option<ClassPatterns> {
-        let deployable = self.deployable_classes()?;
-        if !deployable.patterns.is_empty() {
-            return Some(deployable);
-        }
-        if self.scopes.allow(Action::Invoke, Some(class)) {
-            return None;
-        }
-        let name = match self.principal.as_ref()? {
-            Principal::Key { name, .. } => name.to_string(),
-            Principal::Jwt(_) => format!("jwt:{}", self.scopes.pattern_for_calls(class)?.as_str()),
-        };
-        Some(ClassPatterns {
-            patterns: vec![name],
-        })
     }
 
     /// The limits that apply to the caller at this gateway.

@@ -7,7 +7,6 @@ use oprc_types::access::{Action, Token};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
-use oprc_types::id::ClassName;
 use serde_json::{Value, json};
 
 use super::jwt::test_issuer::{TestIssuer, claims, config, key_set};
@@ -103,26 +102,6 @@ async fn jwt_is_accepted_besides_api_keys() {
     let token = issuer.sign(&valid_claims(&[("scope", json!("openid"))]));
     let without_scopes = authenticate(&authenticator, &token, &view).await;
     assert_eq!(without_scopes.err().unwrap().problem().kind(), Code::Denied);
-}
-
-#[tokio::test]
-async fn jwts_with_the_same_scope_have_one_storage_account() {
-    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
-    let (authenticator, _folder) = with_issuer(&issuer);
-    let class = ClassName::parse("ShopCart").unwrap();
-    for (scope, expected) in [
-        ("call:Pay call:Shop*", Some("jwt:Shop*")),
-        ("call deploy:Pay*", Some("Pay*")),
-        ("call invoke:ShopCart", None),
-        ("admin", None),
-    ] {
-        let token = issuer.sign(&valid_claims(&[("scope", json!(scope))]));
-        let caller = authenticate(&authenticator, &token, &view()).await.unwrap();
-        let account = caller
-            .storage_account(&class)
-            .map(|account| account.patterns.concat());
-        assert_eq!(account.as_deref(), expected, "{scope}");
-    }
 }
 
 #[tokio::test]

@@ -166,6 +166,7 @@ fn backlog(table: Table) -> Table {
         .route("list calls", READ, routes!(calls::outcomes))
         .group("classes", Load::Admin)
         .route("list calls", READ, routes!(calls::class_inbox))
+        .route("purge inbox", Admin, routes!(calls::purge_inbox))
         .route("list dead letters", READ, routes!(dead_letters::list))
         .route("change dead letters", Admin, routes!(dead_letters::retry))
         .route("change dead letters", Admin, routes!(dead_letters::purge))

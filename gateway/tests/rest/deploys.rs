@@ -4,8 +4,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::stream;
-use oprc_gateway::{Access, GatewayConfig};
-use oprc_types::access::{ApiKey, Token};
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, DEADLINE_MS_MAX};
 use oprc_types::wire::Op;
@@ -13,7 +11,7 @@ use reqwest::Body;
 use reqwest::header::CONTENT_TYPE;
 
 use crate::fake_host::settings;
-use crate::test_gateway::{TestGateway, json, problem, start, start_with, text};
+use crate::test_gateway::{TestGateway, json, problem, start, text};
 
 /// Offset and total size of the chunks that the host received, in order.
 fn chunks(server: &TestGateway) -> Vec<(u64, u64)> {
@@ -103,40 +101,6 @@ async fn settings_can_be_query_parameters() {
     assert_eq!(deploy.settings.readonly, ["value"]);
     assert_eq!(deploy.settings.limits.cpu_ms, 800);
     assert_eq!(deploy.settings.own_grid.unwrap().partitions, 2);
-}
-
-/// The host limits how many of them there are.
-#[tokio::test]
-async fn deployment_names_the_classes_that_the_key_can_deploy() {
-    let access = Access::Keys {
-        root: None,
-        jwt: None,
-    };
-    let server = start_with(GatewayConfig {
-        access,
-        ..GatewayConfig::default()
-    })
-    .await;
-    for (id, scope, expected) in [
-        (1, "deploy:New*", Some(vec!["New*".to_owned()])),
-        (2, "deploy", None),
-    ] {
-        let token = Token::new(id, [1; 32]);
-        server.host.add_key(ApiKey {
-            name: format!("key{id}"),
-            scopes: vec![scope.to_owned()],
-            tokens: vec![token.hash()],
-            ..ApiKey::default()
-        });
-        let class = format!("/classes/New{id}");
-        json(
-            server.put(&class, "component").bearer_auth(token.reveal()),
-            201,
-        )
-        .await;
-        let deployable = server.host.deployments().pop().unwrap().deployable;
-        assert_eq!(deployable.map(|classes| classes.patterns), expected);
-    }
 }
 
 #[tokio::test]

@@ -52,28 +52,13 @@ pub(crate) struct DeployContext {
     pub(crate) deployments: Deployments,
 }
 
-/// Stores a chunk of an uploaded component. The component counts for the storage quota of its team, even if no deployment
-/// follows.
+/// Stores a chunk of an uploaded component.
 ///
 /// # Errors
-/// `disk-full` because of the disk or the quota, and the errors of the component store.
+/// `disk-full`, and the errors of the component store.
 pub(crate) async fn upload(host: &DeployContext, chunk: PutChunk) -> Result<ChunkStored, Problem> {
     host.odgm.check_disk_space()?;
-    let Some(team) = chunk.deployable.clone() else {
-        return host.runtime.components().put(chunk).await;
-    };
-    host.odgm.check_team_component(&team)?;
-    let digest = Digest::from_bytes(&chunk.digest)?;
-    let size = chunk.size;
-    if chunk.offset.saturating_add(chunk.data.len() as u64) == size {
-        // The store completes the component even if the client disconnects now.
-        host.odgm.add_team_component(&team, digest, size);
-    }
-    let stored = host.runtime.components().put(chunk).await?;
-    if stored.complete {
-        host.odgm.add_team_component(&team, digest, size);
-    }
-    Ok(stored)
+    host.runtime.components().put(chunk).await
 }
 
 /// Deploys a component as a new revision of its class, or as its canary for a percentage of the objects. Returns the result,
@@ -233,7 +218,6 @@ async fn check_revision(
         deployed_at_ms: now_ms(),
         force: deploy.force,
         canary: canary_percent,
-        deployable: deploy.deployable,
         start: None,
     })
 }
@@ -265,11 +249,6 @@ pub(crate) async fn roll_back(
             .map_err(|problem| problem.with_execution(Execution::NotRun))?;
         version = Some(target.version); // exactly the one that was checked
     }
-    let deployable = scopes.as_ref().and_then(Scopes::deployable_classes);
-    if let Some(team) = &deployable {
-        // all hosts store the compiled code of this version again
-        host.odgm.check_team_component(team)?;
-    }
     // the catalog here may lag, so an unknown version is for the catalog's leader to decide
     if let Ok(target) = target {
         load_and_replicate(host, &class, &target, deadline)
@@ -282,7 +261,7 @@ pub(crate) async fn roll_back(
         }
     }
     let deployed = catalog
-        .rollback(&class, version, deployable, now_ms(), operation)
+        .rollback(&class, version, now_ms(), operation)
         .await?;
     host.deployments.replace(&class);
     Ok(deployed)
@@ -292,7 +271,7 @@ pub(crate) async fn roll_back(
 ///
 /// # Errors
 /// `not-found` for the class, `conflict` if it has no canary, `denied` if this can reach more than the caller,
-/// `disk-full` beyond twice the quota of the caller's team, `unavailable`, `no-quorum`.
+/// `unavailable`, `no-quorum`.
 pub(crate) async fn promote(
     host: &DeployContext,
     request: Promotion,
@@ -307,14 +286,6 @@ pub(crate) async fn promote(
         .and_then(|class| class.canary.as_ref())
         .map(|canary| canary.class.without_methods());
     if let Some(canary) = canary {
-        let scopes = Scopes::from_words(request.scopes.iter().map(String::as_str));
-        // an administrator's request has no scopes
-        if !request.scopes.is_empty()
-            && let Some(team) = scopes.deployable_classes()
-        {
-            // all hosts store the compiled code of the canary
-            host.odgm.check_team_component(&team)?;
-        }
         load_and_replicate(host, &class, &canary, deadline)
             .await
             .map_err(|problem| problem.on("promote", &class))?;

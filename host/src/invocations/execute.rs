@@ -12,7 +12,7 @@ use super::lookup::cancelled;
 use super::running_invocations::{InvocationKey, RunningGuard, RunningInvocations};
 use crate::components::class_registry::LoadedClass;
 use crate::turn::TurnExecutor;
-use crate::turn::idempotency::{IdempotencyKey, client_retention_ms};
+use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, receiver};
 use crate::turn::retry_policy::{attempt_deadline, is_final};
@@ -89,8 +89,6 @@ pub(crate) async fn execute(
         source,
         deadline,
     };
-    // Without room for its outcome, a function would run again and again.
-    partition.check_outcome_room(invocation.class, client_retention_ms(&limits))?;
     let result = run(
         turns,
         running,

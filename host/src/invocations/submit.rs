@@ -2,7 +2,6 @@
 
 use oprc_odgm::{AsyncInvocation, EnqueueResult, Message};
 use oprc_telemetry::trace::Span;
-use oprc_types::access::ClassPatterns;
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
@@ -58,20 +57,11 @@ pub(crate) async fn submit(
     }
     // It would wait at the head of its queue, and block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
-    let retention_ms = key.retention_ms(&loaded.class.settings.limits);
-    location
-        .partition
-        .check_outcome_room(location.key.class, retention_ms)?;
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
-    let message = message(&invoke, &key, location.key.class, submit.team);
+    let message = message(&invoke, &key, location.key.class);
     match location
         .partition
-        .enqueue_invocation(
-            message,
-            submit.is_from_team,
-            PENDING_ASYNC_CALLS_MAX,
-            PENDING_ASYNC_BYTES_MAX,
-        )
+        .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
         .await?
     {
         EnqueueResult::Accepted => Ok(accepted()),
@@ -123,12 +113,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     Ok(())
 }
 
-fn message(
-    invoke: &Invoke,
-    key: &IdempotencyKey<'_>,
-    class: u64,
-    team: Option<ClassPatterns>,
-) -> Message {
+fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: u64) -> Message {
     let invocation = AsyncInvocation {
         class,
         invocation: invoke.invocation.clone(),
@@ -136,7 +121,6 @@ fn message(
         accept: invoke.result_form,
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
-        team,
         is_from_outside: invoke.is_from_outside,
     };
     let object = invoke.object.clone().unwrap_or_default();

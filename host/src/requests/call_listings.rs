@@ -6,8 +6,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::PAGE_BYTES_MAX;
 use oprc_types::wire::{
-    CallListing, CallPage, Consistency, FINGERPRINT_BYTES, InvocationState, ListCalls, ListedCall,
-    WaitingCaller,
+    CallListing, CallPage, Consistency, FINGERPRINT_BYTES, InboxPurged, InvocationState, ListCalls,
+    ListedCall, PurgeInbox, WaitingCaller,
 };
 use prost::Message as _;
 use tokio::time::Instant;
@@ -252,6 +252,30 @@ fn mailbox(
 
 fn invalid(detail: &str) -> Problem {
     Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun)
+}
+
+/// Deletes the messages and asynchronous calls that wait for a class in one partition.
+///
+/// # Errors
+/// `not-leader`, `no-quorum`, `unavailable` or `deadline`. Some may have been deleted before the error.
+pub(crate) async fn purge_inbox(
+    turns: &TurnExecutor,
+    purge: &PurgeInbox,
+    deadline: Instant,
+) -> Result<InboxPurged, Problem> {
+    let class = ClassName::parse(&purge.class)?;
+    let partition = turns.locator.partition(purge.group)?;
+    partition.confirm_leadership(Consistency::Lease).await?;
+    let Ok(count) = tokio::time::timeout_at(deadline, partition.purge_inbox(&class)).await else {
+        let problem = Problem::new(
+            Code::Deadline,
+            "only a part of the messages was deleted in time",
+        );
+        return Err(
+            problem.hint("make the class read-only if it still sends, and repeat the purge")
+        );
+    };
+    Ok(InboxPurged { count: count? })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use oprc_mesh::OperationHandler;
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, FieldKey, ObjectId};
-use oprc_types::limits::{CPU_MS, KIB, MIB, TEAM_ATOMIC_ITEMS_MAX, WALL_MS};
+use oprc_types::limits::{ATOMIC_ITEMS_MAX, CPU_MS, KIB, MIB, WALL_MS};
 use oprc_types::manifest::Manifest;
 use oprc_types::triggers::TRIGGERS_MAX;
 use oprc_types::wire::{
@@ -341,18 +341,18 @@ async fn host_measures_its_work_for_each_kind_of_commit_of_a_team() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn atomic_method_of_a_team_changes_a_limited_number_of_fields() {
+async fn atomic_method_changes_a_limited_number_of_fields() {
     let host = start_for_team().await;
     // Each partition is within the limit.
     let mut ids = objects(&host, Location::SamePartition, 4);
     ids.extend(objects(&host, Location::OtherLog, 4));
     let payload = |keys: usize| format!("put-keys {} {keys}", ids.join(","));
-    let keys = TEAM_ATOMIC_ITEMS_MAX / ids.len();
+    let keys = ATOMIC_ITEMS_MAX / ids.len();
     let problem = call(&host, "call-all", payload(keys + 1))
         .await
         .unwrap_err();
     assert!(
-        problem.kind() == Code::WriteLimit && problem.detail.contains("classes of teams"),
+        problem.kind() == Code::WriteLimit && problem.detail.contains("messages and events"),
         "{problem}"
     );
     host.odgm.shutdown().await;

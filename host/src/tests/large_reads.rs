@@ -387,7 +387,7 @@ async fn state_of_a_call_uses_the_pool_only_for_its_dead_letter() {
         ..Message::default()
     };
     partition
-        .enqueue_invocation(message, false, 1, MIB_U64)
+        .enqueue_invocation(message, 1, MIB_U64)
         .await
         .unwrap();
     let state = async |cancel| {

@@ -215,7 +215,7 @@ async fn each_page_of_hidden_messages_is_a_large_read_of_its_own() {
             async_invocation: Some(call),
             ..Message::default()
         };
-        let enqueued = partition.enqueue_invocation(message, false, 10, MIB_U64);
+        let enqueued = partition.enqueue_invocation(message, 10, MIB_U64);
         enqueued.await.unwrap();
     };
     enqueue("old-1").await;

@@ -155,7 +155,6 @@ pub(super) fn new_revision(
         deployed_at_ms: 0,
         force: false,
         canary: None,
-        deployable: None,
         start: None,
     }
 }

@@ -18,6 +18,7 @@ fn head(version: u64) -> Head {
             version,
         },
         field_generation: 7,
+        bytes: 0,
     }
 }
 

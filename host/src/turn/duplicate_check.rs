@@ -47,10 +47,6 @@ pub(super) async fn check_duplicate(
     if let Some(stored) = reads.read_for_turn(&snapshot.class, read).await? {
         return Ok(DuplicateCheck::Duplicate(Box::new(stored)));
     }
-    let location = &snapshot.location;
-    location
-        .partition
-        .check_outcome_room(location.class, key.retention_ms(&location.limits))?;
     Ok(DuplicateCheck::New)
 }
 

@@ -472,7 +472,6 @@ impl TurnExecutor {
             // Of the commits that end a turn, only the decision of a transaction begins a hold.
             Rejection::TooManyHolds => Err(too_many_transactions()),
             Rejection::Settled => Err(already_settled()),
-            Rejection::TooManyOutcomes => Err(snapshot.location.partition.refuse_outcome()),
         }
     }
 }

@@ -57,6 +57,7 @@ impl MessageSender<'_> {
             dead_letter_retries: 0,
             traceparent: String::new(),
             delayed: false,
+            sender_number: None,
             class_number: None,
         };
         OutgoingMessage {

@@ -58,7 +58,7 @@ impl TurnOutcome {
             Some(StoredResult::Dropped(bytes)) => {
                 return Err(no_result(
                     bytes,
-                    "is no longer stored, because newer results needed the space",
+                    "was not stored, because the disk was full",
                 ));
             }
             None => return Err(unexpected_kind()),

@@ -12,6 +12,7 @@ const HEAD: Head = Head {
         version: 3,
     },
     field_generation: 8,
+    bytes: 0,
 };
 
 fn changing(change: Change) -> WriteSet {
@@ -29,6 +30,7 @@ fn next_head_is_foreseen_unless_the_object_begins_anew() {
             version: 4,
         },
         field_generation: 8,
+        bytes: 0,
     };
     for (change, head, expected) in [
         (Change::Merge, Some(HEAD), Some(next)),

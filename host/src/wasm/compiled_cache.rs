@@ -101,11 +101,6 @@ impl CompiledCache {
         self.path(digest).is_file()
     }
 
-    /// Returns the size of the file for the component; 0 if there is none.
-    pub(super) fn size(&self, digest: &Digest) -> u64 {
-        fs::metadata(self.path(digest)).map_or(0, |file| file.len())
-    }
-
     /// Returns the footprint from an earlier [`Self::get`]. That in the file could be damaged, and then prevent every load.
     pub(super) fn known_footprint(&self, digest: &Digest) -> Option<Footprint> {
         self.footprints.lock().get(digest).copied()

@@ -152,11 +152,6 @@ impl Runtime {
         &self.0.compiler
     }
 
-    /// Returns the size of a component and its compiled code on disk; 0 if there is neither. Blocks on the file system.
-    pub(crate) fn disk_bytes(&self, digest: &Digest) -> u64 {
-        self.0.components.size(digest).unwrap_or(0) + self.0.compiled.size(digest)
-    }
-
     /// Returns the resources in use.
     pub(crate) fn usage(&self) -> RuntimeUsage {
         let Shared {

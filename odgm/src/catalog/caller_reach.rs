@@ -35,8 +35,8 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     canary.map_or(Ok(()), |canary| canary.class.check_reach(&scopes))
 }
 
-/// Checks that a team adds a canary only to a version of its own. Quotas and shares of logs count for the team of the current
-/// version, so the canary would otherwise use those of another team, or have none.
+/// Checks that a team adds a canary only to a version of its own. Access rules take the owner of a class from its current
+/// version.
 fn check_team(state: &CatalogState, canary: &DeployRecord) -> Result<(), Problem> {
     let team = canary.settings.team();
     let current = state

@@ -44,7 +44,6 @@ impl TestCatalog {
             class: "A".into(),
             to,
             at_ms: 9,
-            deployable: None,
         }))
     }
 

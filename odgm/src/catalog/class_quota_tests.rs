@@ -3,25 +3,21 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
-use oprc_types::catalog::{ClassSettings, ConfigEntry, ConfigValue, OwnGrid};
+use oprc_types::catalog::{ClassSettings, ConfigEntry, ConfigValue};
 use oprc_types::wire::ChangeConfig;
 
 use super::*;
 use crate::catalog::test_catalog::TestCatalog;
 use crate::storage::records::{ClassRecord, DeployRecord, RollbackRecord};
 
-/// A deployment by a caller that can deploy the classes `Shop*` (`is_limited`), or all.
+/// A deployment whose settings have about this size.
 struct Deployment {
-    is_limited: bool,
     settings_bytes: usize,
 }
 
 impl Deployment {
-    fn by(is_limited: bool) -> Self {
-        Self {
-            is_limited,
-            settings_bytes: 10,
-        }
+    fn small() -> Self {
+        Self { settings_bytes: 10 }
     }
 
     fn run(
@@ -37,16 +33,9 @@ impl Deployment {
                 readonly: vec!["x".repeat(self.settings_bytes)],
                 ..ClassSettings::default()
             },
-            deployable: self.is_limited.then(shop_classes),
             ..DeployRecord::default()
         };
         catalog.run(&CatalogCommand::Deploy(deploy)).map(drop)
-    }
-}
-
-fn shop_classes() -> ClassPatterns {
-    ClassPatterns {
-        patterns: vec!["Shop*".into()],
     }
 }
 
@@ -78,71 +67,64 @@ fn versions(catalog: &TestCatalog, class: &str) -> Vec<u64> {
 
 #[test]
 fn number_of_classes_is_limited() {
-    for (is_limited, classes_max) in [(true, TEAM_CLASSES_MAX), (false, CLASSES_MAX)] {
-        let caller = Deployment::by(is_limited);
-        let mut catalog = TestCatalog::without_store();
-        (1..classes_max).for_each(|n| add_class(&mut catalog, &format!("Shop{n}"), 0));
-        caller.run(&mut catalog, "ShopA", "one").unwrap();
-        let refused = caller.run(&mut catalog, "ShopB", "one").unwrap_err();
-        assert_eq!(refused.kind(), Code::Conflict);
-        assert!(
-            refused.detail.contains(&format!("{classes_max} classes")),
-            "{refused}"
-        );
-        caller.run(&mut catalog, "ShopA", "two").unwrap();
-        let others = Deployment::by(false).run(&mut catalog, "ShopB", "one");
-        assert_eq!(
-            others.is_ok(),
-            is_limited,
-            "a caller that can deploy all classes has the limit of the cluster"
-        );
-    }
+    let caller = Deployment::small();
+    let mut catalog = TestCatalog::without_store();
+    (1..CLASSES_MAX).for_each(|n| add_class(&mut catalog, &format!("Shop{n}"), 0));
+    caller.run(&mut catalog, "ShopA", "one").unwrap();
+    let refused = caller.run(&mut catalog, "ShopB", "one").unwrap_err();
+    assert_eq!(refused.kind(), Code::Conflict);
+    assert!(
+        refused.detail.contains(&format!("{CLASSES_MAX} classes")),
+        "{refused}"
+    );
+    caller.run(&mut catalog, "ShopA", "two").unwrap();
 }
 
 #[test]
 fn size_of_current_versions_is_limited() {
-    for (is_limited, bytes_max) in [(true, TEAM_CLASSES_BYTES_MAX), (false, CLASSES_BYTES_MAX)] {
-        let caller = Deployment::by(is_limited);
-        let with_used = |bytes| {
-            let mut catalog = TestCatalog::without_store();
-            add_class(&mut catalog, "Shop", bytes);
-            catalog
-        };
-        let mut empty = with_used(0);
-        caller.run(&mut empty, "ShopA", "one").unwrap();
-        let bytes = empty.state.classes["ShopA"].bytes;
+    let caller = Deployment::small();
+    let with_used = |bytes| {
+        let mut catalog = TestCatalog::without_store();
+        add_class(&mut catalog, "Shop", bytes);
+        catalog
+    };
+    let mut empty = with_used(0);
+    caller.run(&mut empty, "ShopA", "one").unwrap();
+    let bytes = empty.state.classes["ShopA"].bytes;
 
-        let refused = caller
-            .run(&mut with_used(bytes_max - bytes + 1), "ShopA", "one")
-            .unwrap_err();
-        assert!(
-            refused
-                .detail
-                .ends_with(&format!("{bytes_max} are allowed")),
-            "{refused}"
-        );
-        let mut full = with_used(bytes_max - bytes);
-        caller.run(&mut full, "ShopA", "one").unwrap();
-        // the new version replaces the old one, but must not be larger
-        caller.run(&mut full, "ShopA", "two").unwrap();
-        assert_eq!(versions(&full, "ShopA"), [2]);
-        assert!(caller.run(&mut full, "ShopA", "three").is_err());
+    let refused = caller
+        .run(
+            &mut with_used(CLASSES_BYTES_MAX - bytes + 1),
+            "ShopA",
+            "one",
+        )
+        .unwrap_err();
+    assert!(
+        refused
+            .detail
+            .ends_with(&format!("{CLASSES_BYTES_MAX} are allowed")),
+        "{refused}"
+    );
+    let mut full = with_used(CLASSES_BYTES_MAX - bytes);
+    caller.run(&mut full, "ShopA", "one").unwrap();
+    // the new version replaces the old one, but must not be larger
+    caller.run(&mut full, "ShopA", "two").unwrap();
+    assert_eq!(versions(&full, "ShopA"), [2]);
+    assert!(caller.run(&mut full, "ShopA", "three").is_err());
 
-        // Beyond the limit, a class can still be replaced by a version that is not larger.
-        add_class(&mut full, "ShopLarge", bytes_max);
-        assert!(caller.run(&mut full, "ShopB", "one").is_err());
-        caller.run(&mut full, "ShopA", "one").unwrap();
-        assert_eq!(versions(&full, "ShopA"), [3]);
-    }
+    // Beyond the limit, a class can still be replaced by a version that is not larger.
+    add_class(&mut full, "ShopLarge", CLASSES_BYTES_MAX);
+    assert!(caller.run(&mut full, "ShopB", "one").is_err());
+    caller.run(&mut full, "ShopA", "one").unwrap();
+    assert_eq!(versions(&full, "ShopA"), [3]);
 }
 
 #[test]
 fn old_versions_are_deleted_for_new_ones() {
     let mut catalog = TestCatalog::without_store();
-    let small = Deployment::by(true);
+    let small = Deployment::small();
     let large = Deployment {
         settings_bytes: 1_000,
-        ..Deployment::by(true)
     };
     for digest in ["one", "two", "3rd"] {
         small.run(&mut catalog, "ShopA", digest).unwrap();
@@ -150,32 +132,24 @@ fn old_versions_are_deleted_for_new_ones() {
     for digest in ["one", "two"] {
         large.run(&mut catalog, "ShopB", digest).unwrap();
     }
-    let other_team = Deployment {
-        settings_bytes: 9_000,
-        ..Deployment::by(false)
-    };
-    for digest in ["one", "two"] {
-        other_team.run(&mut catalog, "Other", digest).unwrap();
-    }
     let used: u64 = ["ShopA", "ShopB"]
         .map(|class| catalog.state.classes[class].bytes)
         .iter()
         .sum();
-    add_class(&mut catalog, "Shop", TEAM_CLASSES_BYTES_MAX - used);
-    let all =
-        |catalog: &TestCatalog| ["ShopA", "ShopB", "Other"].map(|class| versions(catalog, class));
+    add_class(&mut catalog, "Shop", CLASSES_BYTES_MAX - used);
+    let all = |catalog: &TestCatalog| ["ShopA", "ShopB"].map(|class| versions(catalog, class));
 
     small.run(&mut catalog, "ShopC", "one").unwrap();
     assert_eq!(
         all(&catalog),
-        [vec![2, 3], vec![1, 2], vec![1, 2]],
+        [vec![2, 3], vec![1, 2]],
         "ShopA had the only third version"
     );
     small.run(&mut catalog, "ShopD", "one").unwrap();
     assert_eq!(
         all(&catalog),
-        [vec![2, 3], vec![2], vec![1, 2]],
-        "ShopB is the largest class of the team"
+        [vec![2, 3], vec![2]],
+        "ShopB is the largest class"
     );
 }
 
@@ -189,19 +163,18 @@ fn configuration_uses_space_of_its_class() {
     };
     for missing_bytes in [0, 1] {
         let mut catalog = TestCatalog::without_store();
-        Deployment::by(true)
+        Deployment::small()
             .run(&mut catalog, "ShopA", "one")
             .unwrap();
         let used = catalog.state.classes["ShopA"].bytes + entry.encoded_len() as u64;
         add_class(
             &mut catalog,
             "Shop",
-            TEAM_CLASSES_BYTES_MAX - used + missing_bytes,
+            CLASSES_BYTES_MAX - used + missing_bytes,
         );
         let change = ChangeConfig {
             class: "ShopA".into(),
             set: vec![entry.clone()],
-            deployable: Some(shop_classes()),
             ..ChangeConfig::default()
         };
         let change = CatalogChange::from(CatalogCommand::ChangeConfig(change));
@@ -211,67 +184,29 @@ fn configuration_uses_space_of_its_class() {
 }
 
 #[test]
-fn rollback_has_the_limit_of_its_caller() {
-    for (deployable, expected) in [(Some(shop_classes()), vec![2, 3]), (None, vec![1, 2, 3])] {
-        let mut catalog = TestCatalog::without_store();
-        for digest in ["one", "two"] {
-            Deployment::by(true)
-                .run(&mut catalog, "ShopA", digest)
-                .unwrap();
-        }
-        let used = catalog.state.classes["ShopA"].bytes;
-        add_class(&mut catalog, "Shop", TEAM_CLASSES_BYTES_MAX - used);
-        let rollback = RollbackRecord {
-            class: "ShopA".into(),
-            deployable,
-            ..RollbackRecord::default()
-        };
-        let change = CatalogChange::from(CatalogCommand::Rollback(rollback));
-        catalog.run_change(&change).unwrap();
-        assert_eq!(versions(&catalog, "ShopA"), expected);
+fn rollback_deletes_old_versions_too() {
+    let mut catalog = TestCatalog::without_store();
+    for digest in ["one", "two"] {
+        Deployment::small()
+            .run(&mut catalog, "ShopA", digest)
+            .unwrap();
     }
-}
-
-#[test]
-fn partitions_of_a_team_are_limited() {
-    let mut catalog = TestCatalog::with_nodes(1);
-    let mut deploy = |class: &str, partitions: usize, deployable| {
-        let own_grid = Some(OwnGrid {
-            partitions: partitions as u32,
-            replicas: 1,
-        });
-        let deploy = DeployRecord {
-            class: class.into(),
-            settings: ClassSettings {
-                own_grid,
-                ..ClassSettings::default()
-            },
-            deployable,
-            ..DeployRecord::default()
-        };
-        let change = CatalogChange::from(CatalogCommand::Deploy(deploy));
-        catalog
-            .run_change(&change)
-            .map(drop)
-            .map_err(|problem| problem.kind())
+    let used = catalog.state.classes["ShopA"].bytes;
+    add_class(&mut catalog, "Shop", CLASSES_BYTES_MAX - used);
+    let rollback = RollbackRecord {
+        class: "ShopA".into(),
+        ..RollbackRecord::default()
     };
-    let team = || Some(shop_classes());
-    assert_eq!(deploy("Other", 1, None), Ok(()));
-    assert_eq!(deploy("ShopA", TEAM_PARTITIONS_MAX - 1, team()), Ok(()));
-    assert_eq!(deploy("ShopB", 1, team()), Ok(()));
-    assert_eq!(deploy("ShopC", 1, team()), Err(Code::Conflict));
-    assert_eq!(
-        deploy("ShopC", 1, None),
-        Ok(()),
-        "a caller that can deploy all classes"
-    );
+    let change = CatalogChange::from(CatalogCommand::Rollback(rollback));
+    catalog.run_change(&change).unwrap();
+    assert_eq!(versions(&catalog, "ShopA"), [2, 3]);
 }
 
 #[test]
 fn check_and_readers_share_the_stored_versions() {
     let mut catalog = TestCatalog::without_store();
     for digest in ["one", "two"] {
-        Deployment::by(true)
+        Deployment::small()
             .run(&mut catalog, "ShopA", digest)
             .unwrap();
     }

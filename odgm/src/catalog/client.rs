@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::access::{ChangeKey, ClassPatterns};
+use oprc_types::access::ChangeKey;
 use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Node, NodeState};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
@@ -38,7 +38,7 @@ use crate::storage::records::{
 /// recorded in the audit log, as the given operation, by the same log entry. Without an effect they are not recorded.
 pub struct Catalog {
     pub(super) group: Arc<Group>,
-    pub(super) shared: Arc<SharedCatalog>,
+    pub(crate) shared: Arc<SharedCatalog>,
     pub(super) peers: PeerClient,
     commands: CommandRouter,
     /// The components that future voters have confirmed so far.
@@ -200,7 +200,7 @@ impl Catalog {
     }
 
     /// Deploys an earlier version of a class again, as a new version. The leader of the catalog chooses the
-    /// default, like [`Self::rollback_target`]. `deployable` is the same as in [`NewRevision`].
+    /// default, like [`Self::rollback_target`].
     ///
     /// # Errors
     /// Those of [`Self::rollback_target`]; `conflict` if there is no space for the version in the catalog; `not-leader`,
@@ -209,7 +209,6 @@ impl Catalog {
         &self,
         class: &ClassName,
         to: Option<u64>,
-        deployable: Option<ClassPatterns>,
         at_ms: u64,
         operation: &AuditedOperation,
     ) -> Result<Deployed, Problem> {
@@ -217,7 +216,6 @@ impl Catalog {
             class: class.as_str().to_owned(),
             to: to.unwrap_or(0),
             at_ms,
-            deployable,
         };
         let reply = self
             .run_requested(CatalogCommand::Rollback(record), operation)

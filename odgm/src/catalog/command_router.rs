@@ -18,7 +18,7 @@ use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pendi
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{Command, Group, Reply};
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{AuditEntry, CatalogChange, CatalogCommand};
+use crate::storage::records::{CatalogChange, CatalogCommand};
 
 /// Time for a command, including retries.
 const COMMAND_MS: u64 = 10_000;

@@ -16,7 +16,6 @@ mod change_set;
 mod class_config;
 mod class_quota;
 mod class_suspension;
-mod class_teams;
 mod classes;
 #[cfg(test)]
 mod classes_tests;
@@ -33,7 +32,6 @@ mod old_copies;
 mod partitions;
 #[cfg(test)]
 mod partitions_tests;
-pub(crate) mod purged_classes;
 mod record_keys;
 mod rollback;
 #[cfg(test)]
@@ -46,13 +44,11 @@ mod stale_deployments;
 #[cfg(test)]
 mod stale_deployments_tests;
 mod state;
-pub(crate) mod teams;
 #[cfg(test)]
 pub(crate) mod test_catalog;
 mod voter_changes;
 
 pub(crate) use self::change_set::CatalogReply;
-pub(crate) use self::class_teams::ClassTeams;
 pub(crate) use self::old_copies::{check_start, is_old_copy, old_copy};
 pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
 pub(crate) use self::shared_catalog::{CatalogContent, SharedCatalog};

@@ -1,7 +1,6 @@
 //! A deployment as the host requests it, and its command for the log.
 
 use bytes::Bytes;
-use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{ClassSettings, Method, StateShape};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::wire::DeploymentStart;
@@ -31,8 +30,6 @@ pub struct NewRevision {
     pub force: bool,
     /// Deploy it as a canary that serves this percentage of the objects.
     pub canary: Option<u32>,
-    /// The classes that the caller can deploy; `None` for all. There is a limit for them.
-    pub deployable: Option<ClassPatterns>,
     /// When the deployment began; `None` if it may overwrite any change.
     pub start: Option<DeploymentStart>,
 }
@@ -49,7 +46,6 @@ impl NewRevision {
             state: self.state,
             deployed_at_ms: self.deployed_at_ms,
             keep_methods: !self.force,
-            deployable: self.deployable,
             start: self.start,
         };
         match self.canary {

@@ -29,7 +29,6 @@ pub(super) fn roll_back(
         deployed_at_ms: rollback.at_ms,
         // A rollback may remove methods that were added since.
         keep_methods: false,
-        deployable: None,
         start: None,
     };
     let current = state

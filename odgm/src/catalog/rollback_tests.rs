@@ -15,7 +15,6 @@ fn rollback(catalog: &mut TestCatalog, to: u64) -> Result<Deployed, Problem> {
         class: "A".into(),
         to,
         at_ms: 77,
-        deployable: None,
     };
     catalog.run_deployment(&CatalogCommand::Rollback(record))
 }

@@ -127,7 +127,6 @@ mod tests {
             class: "A".into(),
             to: 0,
             at_ms: 40,
-            deployable: None,
         };
         catalog.run(&CatalogCommand::Rollback(rollback)).unwrap();
         assert_eq!(starts(&catalog), [10, 40]);

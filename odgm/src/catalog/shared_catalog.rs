@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use oprc_types::access::Team;
-use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::catalog::{CatalogView, Class, ClassLimits};
 use oprc_types::error::Problem;
 use parking_lot::RwLock;
 use tokio::sync::watch;
@@ -12,11 +12,9 @@ use tokio::sync::watch;
 use super::apply_command::apply_change;
 use super::audit::record_of;
 use super::change_set::CatalogReply;
-use super::class_teams::ClassTeams;
-use super::purged_classes::PurgedClasses;
 use super::record_keys::CatalogWrite;
 use super::rollback;
-use super::state::{CatalogState, ClassEntry};
+use super::state::CatalogState;
 use crate::error::OdgmError;
 use crate::storage::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
 
@@ -24,9 +22,6 @@ use crate::storage::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
 pub(crate) struct SharedCatalog {
     state: RwLock<CatalogState>,
     view: watch::Sender<Arc<CatalogView>>,
-    teams: RwLock<Arc<ClassTeams>>,
-    /// Grows while `state` is locked, so that no reader misses a class.
-    pub(super) purged_classes: PurgedClasses,
 }
 
 /// The catalog at one revision.
@@ -52,8 +47,6 @@ impl SharedCatalog {
         Self {
             state: RwLock::default(),
             view: watch::Sender::new(Arc::default()),
-            teams: RwLock::default(),
-            purged_classes: PurgedClasses::default(),
         }
     }
 
@@ -66,14 +59,7 @@ impl SharedCatalog {
             state.apply(CatalogWrite::Put(record.item.ok_or_else(unknown)?));
         }
         let view = Arc::new(state.view());
-        let classes = state.classes.values();
-        let teams = ClassTeams::new(classes.filter_map(ClassEntry::newest));
-        let mut current = self.state.write();
-        let known = newest_versions(current.classes.values());
-        self.purged_classes.add(&known, &state);
-        *current = state;
-        drop(current);
-        *self.teams.write() = Arc::new(teams);
+        *self.state.write() = state;
         self.view.send_replace(view);
         Ok(())
     }
@@ -118,54 +104,31 @@ impl SharedCatalog {
             .collect();
         let before = self.view();
         let mut state = self.state.write();
-        let known = changed.iter().filter_map(|name| state.classes.get(name));
-        let newest = newest_versions(known.clone());
-        let mut purged: Vec<_> = known
-            .map(|entry| (entry.record.id, entry.record.name.clone()))
-            .collect();
         for write in writes {
             state.apply(write);
         }
         let view = Arc::new(state.view_after(&before, &changed));
-        purged.retain(|(class, _)| state.is_purged(*class));
-        self.purged_classes.add(&newest, &state);
-        // first, so that a turn that sees a class also sees its team
-        self.update_teams(&state, &changed, &purged);
         drop(state);
         self.view.send_replace(view);
     }
 
-    fn update_teams(
-        &self,
-        state: &CatalogState,
-        changed: &BTreeSet<String>,
-        purged: &[(u64, String)],
-    ) {
-        let mut teams = self.teams.write();
-        for (class, name) in purged {
-            Arc::make_mut(&mut teams).purge(*class, name);
-        }
-        let newest = |name| state.classes.get::<String>(name)?.newest();
-        for class in changed.iter().filter_map(newest) {
-            Arc::make_mut(&mut teams).put(class);
-        }
-    }
-
-    /// The current teams of all classes.
-    pub(crate) fn teams(&self) -> Arc<ClassTeams> {
-        self.teams.read().clone()
-    }
-
     /// The team of the class with this number, if it has one.
     pub(crate) fn team_of(&self, class: u64) -> Option<Team> {
-        self.teams.read().of(class)
+        self.state.read().newest_version(class)?.settings.team()
     }
 
-    /// Like [`ClassTeams::sender_of`], but a class that the catalog does not know yet has no team.
-    pub(crate) fn sender_of(&self, class: u64) -> Option<Team> {
-        let teams = self.teams();
-        let sender = teams.sender_of(class)?;
-        (teams.of(class).is_some() || self.with(|state| state.is_purged(class))).then_some(sender)
+    /// The name of the class with this number, unless it is purged.
+    pub(crate) fn name_of(&self, class: u64) -> Option<String> {
+        Some(self.state.read().newest_version(class)?.name.clone())
+    }
+
+    /// The limits of the class with this number. None is set if the class is unknown.
+    pub(crate) fn limits_of(&self, class: u64) -> ClassLimits {
+        let state = self.state.read();
+        state
+            .newest_version(class)
+            .map(|class| class.settings.limits)
+            .unwrap_or_default()
     }
 
     /// The version that a rollback of a class restores; see [`rollback::target`].
@@ -210,11 +173,6 @@ impl SharedCatalog {
     }
 }
 
-fn newest_versions<'c>(classes: impl Iterator<Item = &'c ClassEntry>) -> Vec<Arc<Class>> {
-    let newest = classes.filter_map(|entry| entry.versions.last());
-    newest.cloned().collect()
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -223,7 +181,7 @@ mod tests {
     use super::*;
     use crate::storage::records::{CatalogCommand, DeployRecord, RemoveRecord};
 
-    /// Applies a command, and compares view and teams with those that a start would build.
+    /// Applies a command, and compares the view with the one that a start would build.
     fn run(catalog: &SharedCatalog, command: CatalogCommand) {
         let index = catalog.view().revision + 1;
         let outcome = catalog.decide(&command.into(), index).unwrap();
@@ -231,9 +189,6 @@ mod tests {
         catalog.apply(outcome.writes);
         let state = catalog.with(CatalogState::clone);
         assert_eq!(*catalog.view(), state.view());
-        let classes = state.classes.values();
-        let teams = ClassTeams::new(classes.filter_map(ClassEntry::newest));
-        assert_eq!(*catalog.teams(), teams);
         let revision = state.counters.revision;
         assert!(
             catalog.at_revision(revision).is_some() && catalog.at_revision(revision - 1).is_none()
@@ -255,24 +210,6 @@ mod tests {
             keeps_suspended: false,
             drained_at: None,
         })
-    }
-
-    #[test]
-    fn team_of_a_purged_class_is_remembered_until_nothing_counts_for_it() {
-        let catalog = SharedCatalog::new();
-        run(&catalog, deploy("Red1", "Red*"));
-        run(&catalog, remove("Red1", false));
-        let purged = &catalog.purged_classes;
-        assert!(purged.by_team().is_empty());
-        run(&catalog, remove("Red1", true));
-        let left_after = |deleted: &[u64], is_needed: bool| {
-            purged.forget(&deleted.iter().copied().collect(), |_| is_needed);
-            (purged.numbers().len(), purged.by_team().len())
-        };
-        assert_eq!(left_after(&[], false), (1, 1));
-        assert_eq!(left_after(&[1], false), (0, 1));
-        assert_eq!(left_after(&[], true), (0, 1));
-        assert_eq!(left_after(&[], false), (0, 0));
     }
 
     #[test]

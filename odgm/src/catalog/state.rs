@@ -125,6 +125,11 @@ impl Default for CatalogState {
 }
 
 impl CatalogState {
+    /// The last version of the class with this number, also if the class was removed.
+    pub(crate) fn newest_version(&self, class: u64) -> Option<&Class> {
+        self.classes.get(self.class_names.get(&class)?)?.newest()
+    }
+
     /// Applies one write.
     pub(super) fn apply(&mut self, write: CatalogWrite) {
         match write {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use oprc_types::catalog::{ClassList, Index};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::ObjectEntry;
-use prost::Message as _;
 
 use super::index_rotation::{IndexRotation, IndexStep, PendingClass};
 use crate::catalog::SharedCatalog;
@@ -55,9 +54,9 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
         match take_step(partition, class, pending).await {
             Ok(true) => refused_steps = 0,
             Ok(false) => rotation.finish(class),
-            // The classes of a team that exceeds its storage quota or write rate must not delay the others.
+            // A class at its storage quota must not delay the others.
             Err(problem)
-                if matches!(problem.kind(), Code::DiskFull | Code::Overloaded)
+                if problem.kind() == Code::DiskFull
                     && refused_steps < rotation.pending_classes() =>
             {
                 refused_steps += 1;
@@ -119,7 +118,6 @@ async fn take_step(
         revision: pending.revision,
         indexes: pending.indexes.clone(),
     };
-    let _paused = partition.pause_class(class).await;
     change(partition, class, IndexOperation::Define(define)).await?;
     pending.step = IndexStep::Build;
     Ok(true)
@@ -132,7 +130,6 @@ async fn build_next(partition: &Partition, class: u64) -> Result<bool, Problem> 
         return Ok(false);
     };
     partition.check_class_space(class)?;
-    partition.admit_background(class, 0)?; // avoids a search whose entry would be refused
     let reader = partition.reader();
     let index = index.clone();
     let search = move |state: &GroupState| -> Result<BuildIndex, OdgmError> {
@@ -149,7 +146,6 @@ async fn build_next(partition: &Partition, class: u64) -> Result<bool, Problem> 
         })
     };
     let build = partition.state().run_search(search).await?;
-    partition.admit_background(class, build.encoded_len())?;
     change(partition, class, IndexOperation::Build(build)).await?;
     Ok(true)
 }

@@ -22,7 +22,7 @@ use crate::storage::records::{PurgeClass, PurgeState};
 
 /// Interval at which the leader searches again. A turn that began before the purge may have committed since.
 const INTERVAL: Duration = Duration::from_mins(1);
-/// Pause after a failure, and while parked timers wait for room in an outbox.
+/// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 /// Timers that are examined for one entry.
 const TIMERS_PER_ENTRY: usize = 1_024;
@@ -34,7 +34,7 @@ const BYTES_PER_ENTRY: usize = MIB;
 const INVOCATIONS_PER_STEP: usize = 1_024;
 /// Dead letters that are examined at once, up to [`BYTES_PER_ENTRY`].
 const LETTERS_PER_STEP: usize = 256;
-/// The pause after such a step, as a multiple of the time of its read. A search reads the dead letters of all teams.
+/// The pause after such a step, as a multiple of the time of its read. A search reads the dead letters of all classes.
 const PAUSE_FACTOR: u32 = 20;
 
 /// Purges classes until the future is dropped. Run it only while this host leads the partition.
@@ -113,12 +113,10 @@ async fn delete_dead_letters(
 /// Deletes all other data of purged classes.
 async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
-    let mut waiting = BTreeSet::new();
     loop {
         let before = catalog.purged_count();
-        let pause = match purge_all(partition, catalog, &mut waiting).await {
-            Ok(()) if waiting.is_empty() => INTERVAL,
-            Ok(()) => RETRY,
+        let pause = match purge_all(partition, catalog).await {
+            Ok(()) => INTERVAL,
             Err(problem) => {
                 tracing::debug!(group = partition.group(), %problem, "a purge continues later");
                 RETRY
@@ -130,13 +128,8 @@ async fn purge_objects(partition: &Partition, catalog: &SharedCatalog) {
     }
 }
 
-/// Purges all classes that the catalog has purged and whose data the partition has. `waiting` has those whose holds could
-/// not all end yet. They do not delay the others, because a purge is the remedy for a full disk.
-async fn purge_all(
-    partition: &Partition,
-    catalog: &SharedCatalog,
-    waiting: &mut BTreeSet<u64>,
-) -> Result<(), Problem> {
+/// Purges all classes that the catalog has purged and whose data the partition has.
+async fn purge_all(partition: &Partition, catalog: &SharedCatalog) -> Result<(), Problem> {
     let state = partition.state();
     for class in catalog.purged(state.classes_with_invocations()?) {
         delete_dead_invocations(partition, class).await?;
@@ -148,27 +141,13 @@ async fn purge_all(
         return Ok(());
     }
     begin_purges(partition, &classes, &view).await?;
-    let mut searched = BTreeSet::new();
-    let mut still_held = Vec::new();
-    for class in classes {
-        if waiting.contains(&class) && !has_room(partition, class)? {
-            continue;
-        }
-        if end_holds(partition, class, &view).await? {
-            waiting.remove(&class);
-        } else if waiting.contains(&class) {
-            continue;
-        } else {
-            still_held.push(class);
-        }
-        searched.insert(class);
+    for &class in &classes {
+        end_holds(partition, class, &view).await?;
     }
-    // Without holds no commit takes effect, so no timer is added during the search. With holds it is repeated later.
-    let searched = Arc::new(searched);
-    delete_timers(partition, catalog, &searched, purges).await?;
-    // Not earlier: the retry of a failed search would skip these classes.
-    waiting.extend(still_held);
-    for &class in searched.difference(waiting) {
+    // Without holds no commit takes effect, so no timer is added during the search.
+    let classes = Arc::new(classes);
+    delete_timers(partition, catalog, &classes, purges).await?;
+    for &class in &*classes {
         let last = PurgeClass {
             is_last: true,
             ..empty_step(class, &view)
@@ -217,35 +196,13 @@ fn empty_step(class: u64, view: &CatalogView) -> PurgeClass {
     }
 }
 
-/// Whether the outboxes have room for the timers of a purged class.
-fn has_room(partition: &Partition, class: u64) -> Result<bool, OdgmError> {
-    match partition.sender_of(class) {
-        Some(team) => partition.timer_windows.has_room(partition.state(), team),
-        None => Ok(true),
-    }
-}
-
-/// Gives up the held turns of a purged class, which sends their parked timers. Returns `false` if some must wait for room.
-async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Result<bool, Problem> {
+/// Gives up the held turns of a purged class, which sends their parked timers.
+async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Result<(), Problem> {
     let state = partition.state();
     loop {
         let held = state.held_objects(class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
         if held.is_empty() {
-            return Ok(true);
-        }
-        let mut parked = Vec::new();
-        for object in &held {
-            let object = object.clone();
-            let loads = state.run_search(move |state| state.parked_loads(class, &object));
-            parked.extend(loads.await?);
-        }
-        if !parked.is_empty() && !has_room(partition, class)? {
-            return Ok(false);
-        }
-        if let Some(team) = partition.sender_of(class) {
-            for timer in parked {
-                partition.timer_windows.charge(team, timer);
-            }
+            return Ok(());
         }
         let step = PurgeClass {
             held,
@@ -257,7 +214,7 @@ async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Res
 
 /// Deletes the timers of purged classes. Those that are due are messages that have been sent, and belong to their receivers.
 ///
-/// One search serves all classes, because it reads the timers of all teams. If the catalog has more than `purges` meanwhile, the
+/// One search serves all classes, because it reads the timers of all classes. If the catalog has more than `purges` meanwhile, the
 /// objects of these classes do not wait for its end.
 async fn delete_timers(
     partition: &Partition,
@@ -265,9 +222,6 @@ async fn delete_timers(
     classes: &Arc<BTreeSet<u64>>,
     mut purges: u64,
 ) -> Result<(), Problem> {
-    if classes.is_empty() {
-        return Ok(());
-    }
     let mut next = Some(ReadyKey::first_at(partition.now_ms()));
     while let Some(from) = next {
         if catalog.purged_count() != purges {

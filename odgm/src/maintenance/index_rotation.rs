@@ -1,14 +1,11 @@
 //! Decides which class gets the next log entry for its indexes.
 //!
 //! The classes take turns, and a change of the catalog does not restart the rotation. So a class that has many objects, or is
-//! deployed again and again, delays each step of another class by at most one entry. The same holds for all classes of
-//! a team together.
+//! deployed again and again, delays each step of another class by at most one entry.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use oprc_types::catalog::{Class, Index};
-
-use crate::share_rotation::{ShareRotation, WaitingClass};
 
 /// What a class needs next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,17 +24,15 @@ pub(super) struct PendingClass {
     pub(super) revision: u64,
     pub(super) indexes: Vec<Index>,
     pub(super) step: IndexStep,
-    waiting: WaitingClass,
 }
 
 /// The classes of one partition that have or had indexes.
 pub(super) struct IndexRotation {
     /// The last known revision of each class.
     revisions: HashMap<u64, u64>,
-    pending: HashMap<u64, PendingClass>,
-    /// The classes of `pending`.
-    waiting: BTreeSet<WaitingClass>,
-    rotation: ShareRotation,
+    pending: BTreeMap<u64, PendingClass>,
+    /// The class that had the last step.
+    last_class: u64,
 }
 
 impl IndexRotation {
@@ -45,9 +40,8 @@ impl IndexRotation {
     pub(super) fn new(stored: impl Iterator<Item = u64>) -> Self {
         Self {
             revisions: stored.map(|class| (class, 0)).collect(),
-            pending: HashMap::new(),
-            waiting: BTreeSet::new(),
-            rotation: ShareRotation::default(),
+            pending: BTreeMap::new(),
+            last_class: 0,
         }
     }
 
@@ -66,17 +60,10 @@ impl IndexRotation {
                 Some(IndexStep::Define) => IndexStep::Define,
                 _ => IndexStep::Compare,
             };
-            self.finish(class.id); // its team may have changed
-            let waiting = WaitingClass {
-                share: class.share_number(),
-                class: class.id,
-            };
-            self.waiting.insert(waiting);
             let pending = PendingClass {
                 revision: class.revision,
                 indexes: class.settings.indexes.clone(),
                 step,
-                waiting,
             };
             self.pending.insert(class.id, pending);
         }
@@ -92,7 +79,9 @@ impl IndexRotation {
 
     /// The class that has the next step. `None` if all indexes are complete.
     pub(super) fn next_class(&mut self) -> Option<(u64, &mut PendingClass)> {
-        let class = self.rotation.next_turn(&self.waiting)?.class;
+        let later = self.pending.range(self.last_class + 1..);
+        let class = *later.chain(&self.pending).next()?.0;
+        self.last_class = class;
         Some((class, self.pending.get_mut(&class)?))
     }
 
@@ -103,9 +92,7 @@ impl IndexRotation {
 
     /// Records that the indexes of a class are complete.
     pub(super) fn finish(&mut self, class: u64) {
-        if let Some(pending) = self.pending.remove(&class) {
-            self.waiting.remove(&pending.waiting);
-        }
+        self.pending.remove(&class);
     }
 }
 
@@ -167,17 +154,5 @@ mod tests {
         assert_eq!((pending.revision, pending.step), (2, IndexStep::Define));
         rotation.forget(|classes| classes);
         assert!(rotation.next_class().is_none() && rotation.revisions.is_empty());
-    }
-
-    #[test]
-    fn classes_of_a_team_get_one_step_in_each_round() {
-        let mut classes = [1, 2, 3, 4].map(|id| class(id, 1, 1));
-        for class in &mut classes[1..] {
-            class.settings.access = ClassSettings::of_team("Red*").access;
-        }
-        let mut rotation = IndexRotation::new([].into_iter());
-        rotation.update(classes.iter());
-        let steps = [(); 8].map(|()| rotation.next_class().unwrap().0);
-        assert_eq!(steps, [1, 2, 1, 3, 1, 4, 1, 2]);
     }
 }

@@ -6,7 +6,6 @@
 
 mod accept_delivery;
 mod leader_tasks;
-mod overdue_timers;
 mod relay;
 mod schedule_agenda;
 mod schedules;

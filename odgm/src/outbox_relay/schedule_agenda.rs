@@ -1,16 +1,13 @@
 //! The schedules of one partition with their next times.
 //!
 //! A change of the catalog affects only the classes with a new revision, so the others keep their timetables and times. Classes
-//! with due schedules take turns, so a class with many of them does not delay the others. The classes of a team have one
-//! turn together.
+//! with due schedules take turns, so a class with many of them does not delay the others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_types::catalog::{Class, ClassList, Schedule};
 use oprc_types::schedules::Timetable;
-
-use crate::share_rotation::{ShareRotation, WaitingClass};
 
 /// Schedules of a partition that are decided at the same time. Each has an entry of its own in the log.
 const CONCURRENT_MAX: usize = 8;
@@ -23,7 +20,8 @@ const RETRY_MS_MAX: u64 = 16_000;
 pub(super) struct ScheduleAgenda {
     /// By the numbers of the classes.
     classes: BTreeMap<u64, ClassSchedules>,
-    rotation: ShareRotation,
+    /// The class that had the last turn.
+    last_class: u64,
     /// The classes of the last update.
     known: ClassList,
 }
@@ -31,8 +29,6 @@ pub(super) struct ScheduleAgenda {
 /// The schedules of one revision of a class that the partition runs.
 struct ClassSchedules {
     class: Arc<Class>,
-    /// See [`Class::share_number`].
-    share: u64,
     schedules: Vec<PlannedSchedule>,
 }
 
@@ -72,7 +68,6 @@ impl ScheduleAgenda {
             };
             let planned = ClassSchedules {
                 class: class.clone(),
-                share: class.share_number(),
                 schedules,
             };
             self.classes.insert(class.id, planned);
@@ -83,20 +78,12 @@ impl ScheduleAgenda {
     pub(super) fn next_due(&mut self, now_ms: u64) -> Vec<(&Class, &mut PlannedSchedule)> {
         let has_due =
             |class: &ClassSchedules| class.schedules.iter().any(|planned| planned.is_due(now_ms));
-        let due = self.classes.iter().filter(|(_, class)| has_due(class));
-        let mut waiting: BTreeSet<_> = due
-            .map(|(id, class)| WaitingClass {
-                share: class.share,
-                class: *id,
-            })
-            .collect();
-        let mut chosen = Vec::new();
-        while chosen.len() < CONCURRENT_MAX
-            && let Some(next) = self.rotation.next_turn(&waiting)
-        {
-            waiting.remove(&next);
-            chosen.push(next.class);
-        }
+        let later = self.classes.range(self.last_class + 1..);
+        let due = later
+            .chain(self.classes.range(..=self.last_class))
+            .filter(|(_, class)| has_due(class));
+        let chosen: Vec<u64> = due.map(|(id, _)| *id).take(CONCURRENT_MAX).collect();
+        self.last_class = chosen.last().copied().unwrap_or(self.last_class);
         let mut next = Vec::new();
         for (id, class) in &mut self.classes {
             if chosen.contains(id) {
@@ -232,18 +219,5 @@ mod tests {
             assert!(!planned.is_due(4 + pause_ms) && planned.is_due(5 + pause_ms));
             assert!(planned.is_due(4), "the clock was set back");
         }
-    }
-
-    #[test]
-    fn many_classes_of_a_team_do_not_delay_another_team() {
-        let mut classes: Vec<_> = (1..=100).map(|id| class(id, 1, 32)).collect();
-        for class in &mut classes {
-            let team = if class.id == 100 { "Blue*" } else { "Red*" };
-            class.settings.access = ClassSettings::of_team(team).access;
-        }
-        let mut agenda = ScheduleAgenda::default();
-        agenda.update(&classes.into_iter().collect(), |_, _| true);
-        assert_eq!(decide(&mut agenda), [1, 2, 3, 4, 5, 6, 7, 100]);
-        assert_eq!(decide(&mut agenda), [8, 9, 10, 11, 12, 13, 14, 100]);
     }
 }

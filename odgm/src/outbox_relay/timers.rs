@@ -5,16 +5,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::overdue_timers::{OverdueTimers, TIMERS_PER_ENTRY};
-use crate::catalog::SharedCatalog;
 use crate::clock::Sleeper;
 use crate::error::OdgmError;
 use crate::failpoint::failpoint;
 use crate::partition::handle::Partition;
-use crate::state_machine::messaging::{FireListedTimers, FireTimers, MessageOperation, ReadyKey};
-use crate::storage::{GroupState, bytes_read, read_within};
+use crate::state_machine::messaging::{FireTimers, MessageOperation, ReadyKey};
+use crate::storage::GroupState;
 
-/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per second for each team.
+/// Timers that one entry fires.
+const TIMERS_PER_ENTRY: u32 = 256;
+/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per second.
 const FULL_ENTRY_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -27,7 +27,7 @@ const LOOKAHEAD_MAX_MS: u64 = 30_000;
 
 /// What is known about the timers of a partition between two searches.
 ///
-/// Each new or fired timer causes a search, and a team can put many deleted timers or a large one in its way. So a search looks
+/// Each new or fired timer causes a search, and many deleted timers or a large one can be in its way. So a search looks
 /// ahead only for twice the time since the last one. Between two searches that reach the same key, a third of the time until that
 /// key has therefore passed. No key is read more than about 20 times in its last 30 s, however often timers are set.
 #[derive(Default)]
@@ -62,14 +62,11 @@ impl TimerSearch {
 }
 
 /// Fires the timers of a partition until the future is dropped. Run it only while this host leads the partition.
-pub(crate) async fn fire_timers(partition: &Partition, catalog: &SharedCatalog) {
+pub(crate) async fn fire_timers(partition: &Partition) {
     let mut search = TimerSearch::default();
     let mut sleeper = Sleeper::default();
-    let mut has_rounds = false;
     loop {
-        // With teams, all timers fire in rounds, which respect their windows. Timers outlast the purge of the last team.
-        has_rounds |= !catalog.teams().is_empty();
-        let pause = match fire_due(partition, catalog, &mut search, has_rounds).await {
+        let pause = match fire_due(partition, &mut search).await {
             Ok(pause) => pause,
             Err(error) => {
                 tracing::warn!(group = partition.group(), %error, "cannot read the timers");
@@ -91,24 +88,19 @@ pub(crate) async fn fire_timers(partition: &Partition, catalog: &SharedCatalog) 
 /// shorten it.
 async fn fire_due(
     partition: &Partition,
-    catalog: &SharedCatalog,
     search: &mut TimerSearch,
-    has_rounds: bool,
 ) -> Result<Option<Duration>, OdgmError> {
     let now = partition.now_ms();
     let Some(due_ms) = search.next_due_ms(partition.state(), now).await? else {
         return Ok(None);
     };
-    // Rounds take only timers that are before the clock. So their first entry only advances it.
-    let fire_ms = due_ms.saturating_add(u64::from(has_rounds));
-    if fire_ms > now {
-        return Ok(Some(Duration::from_millis(fire_ms - now).min(SLEEP_MAX)));
+    if due_ms > now {
+        return Ok(Some(Duration::from_millis(due_ms - now).min(SLEEP_MAX)));
     }
     failpoint("before-tick");
-    let from_ms = &mut search.from_ms;
     let fire = MessageOperation::FireTimers(FireTimers {
-        from_ms: *from_ms,
-        limit: if has_rounds { 0 } else { TIMERS_PER_ENTRY },
+        from_ms: search.from_ms,
+        limit: TIMERS_PER_ENTRY,
     });
     match partition.change_messages(fire).await {
         Ok(fired) => {
@@ -116,58 +108,13 @@ async fn fire_due(
             if fired >= u64::from(TIMERS_PER_ENTRY) {
                 tokio::time::sleep(FULL_ENTRY_PAUSE).await;
             }
-            if !has_rounds {
-                return Ok(Some(Duration::ZERO));
-            }
-            fire_overdue(partition, catalog, from_ms).await.map(Some)
+            Ok(Some(Duration::ZERO))
         }
         Err(problem) => {
             tracing::debug!(group = partition.group(), %problem, "timers are delayed");
             Ok(Some(RETRY_PAUSE))
         }
     }
-}
-
-/// Fires the timers that are before the clock, in rounds of the teams. Returns the time until the next attempt.
-async fn fire_overdue(
-    partition: &Partition,
-    catalog: &SharedCatalog,
-    from_ms: &mut u64,
-) -> Result<Duration, OdgmError> {
-    let mut overdue = OverdueTimers::new(*from_ms);
-    while let Some(round) = overdue
-        .next_round(
-            partition.state(),
-            &catalog.teams(),
-            &partition.timer_windows,
-        )
-        .await?
-    {
-        for timers in round.entries {
-            // An outbox can be full for hours, and the log must be idle meanwhile.
-            if timers.is_empty() && !must_advance_clock(partition.state(), partition.now_ms())? {
-                continue;
-            }
-            let fire = MessageOperation::FireListedTimers(FireListedTimers { timers });
-            if let Err(problem) = partition.change_messages(fire).await {
-                tracing::debug!(group = partition.group(), %problem, "timers are delayed");
-                return Ok(RETRY_PAUSE);
-            }
-        }
-        if round.is_limited {
-            tokio::time::sleep(FULL_ENTRY_PAUSE).await;
-        }
-    }
-    *from_ms = overdue.fired_until_ms();
-    Ok(Duration::ZERO)
-}
-
-/// Whether a timer has become due since the last entry. A deleted one counts too, because each call would step over it again.
-fn must_advance_clock(state: &GroupState, now_ms: u64) -> Result<bool, OdgmError> {
-    let keys = ReadyKey::first_at(state.clock_ms()?)..ReadyKey::first_at(now_ms);
-    let before = bytes_read();
-    let first = read_within(0, || state.first_timer_in(keys)).transpose()?;
-    Ok(!matches!(first, Some(None)) || bytes_read() > before)
 }
 
 #[cfg(test)]
@@ -177,6 +124,7 @@ mod tests {
     use crate::state_machine::messaging::{
         Message, MessageCommand, OutgoingMessage, apply_command, cancel_timer, send,
     };
+    use crate::storage::bytes_read;
     use crate::testing::{TestDataDir, message_entry};
 
     #[tokio::test]
@@ -278,17 +226,6 @@ mod tests {
             next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
         }
         assert_eq!(bytes_read(), before);
-    }
-
-    #[test]
-    fn clock_must_advance_only_past_a_live_or_deleted_timer() {
-        let dir = TestDataDir::new();
-        let group = dir.group(1);
-        for (index, due_ms) in [(1, 150), (2, 900)] {
-            replace_timer(&group, index, due_ms, 1);
-            assert!(!must_advance_clock(&group, 150).unwrap());
-            assert!(must_advance_clock(&group, 151).unwrap());
-        }
     }
 
     #[tokio::test]

@@ -19,8 +19,6 @@ use tokio_util::sync::CancellationToken;
 use super::entry_builder::EntryBuilder;
 use super::pending_entries::{CommitCaller, EntryCallers, PendingEntries, fail_all};
 use super::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
-use super::work_shares::{QueuedWork, TeamPermit, WorkShare};
-use crate::catalog::SharedCatalog;
 use crate::commit::ENTRY_COMMITS_MAX;
 use crate::raft::{Command, Group, ProposalError, Reply};
 use crate::storage::failure_latch::Poison;
@@ -33,7 +31,7 @@ const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// How long a small entry waits for more commits while another one is pending. On slow links, entries still overlap.
 const GROWTH_WAIT_MAX: Duration = Duration::from_millis(5);
 /// Interval at which the proposer checks the leadership while it waits for a pending entry.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a stopping proposer waits for pending entries. By then, [`PendingEntries`] has replied to all
 /// callers.
 const STOP_MAX: Duration = Duration::from_secs(8);
@@ -49,7 +47,8 @@ pub(super) struct QueuedCommit {
     pub(super) bytes: usize,
     /// Its positions in the entry, with those of `others`. At most [`ENTRY_COMMITS_MAX`].
     pub(super) positions: usize,
-    pub(super) work: QueuedWork,
+    /// Its part of the bytes that its class may have in flight.
+    pub(super) permit: Option<OwnedSemaphorePermit>,
     pub(super) caller: CommitCaller,
 }
 
@@ -57,8 +56,6 @@ pub(super) struct QueuedCommit {
 pub(crate) struct Proposer {
     group: Arc<Group>,
     poison: Poison,
-    /// Says which teams the classes have.
-    catalog: Arc<SharedCatalog>,
     queue: mpsc::Receiver<QueuedCommit>,
     /// Commits for the next entries.
     received: VecDeque<QueuedCommit>,
@@ -75,7 +72,6 @@ impl Proposer {
     pub(super) fn new(
         group: Arc<Group>,
         poison: Poison,
-        catalog: Arc<SharedCatalog>,
         queue: mpsc::Receiver<QueuedCommit>,
         entry_permits: Arc<Semaphore>,
         finished: CancellationToken,
@@ -83,7 +79,6 @@ impl Proposer {
         Self {
             group,
             poison,
-            catalog,
             queue,
             received: VecDeque::new(),
             entries_max: entry_permits.available_permits() as u32,
@@ -214,29 +209,24 @@ impl Proposer {
     }
 
     async fn propose(&self, entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
-        let teams = self.catalog.teams();
-        let mut builder = EntryBuilder::new(self.group.now_ms(), &teams);
+        let mut builder = EntryBuilder::new(self.group.now_ms());
         let mut callers = Vec::with_capacity(entry.len());
         let mut positions = Vec::with_capacity(entry.len());
-        let mut shares = Vec::new();
-        let mut large_commits = Vec::new();
+        let mut permits = vec![permit];
         for queued in entry {
             positions.push(builder.add(queued.partition, queued.commits, queued.others));
             callers.push(queued.caller);
-            drop(queued.work.permit);
-            large_commits.extend(queued.work.team_permit.and_then(TeamPermit::proposed));
-            shares.extend(queued.work.shares);
+            permits.extend(queued.permit);
         }
         let reply_indexes = builder.reply_indexes(&positions);
         let command = Command::from(SharedOperation::Commits(builder.finish()));
-        let callers = Arc::new(EntryCallers::new(callers, large_commits));
+        let callers = Arc::new(EntryCallers::new(callers));
         self.pending.add(&callers);
         let guard = ReplyGuard {
             callers,
             reply_indexes,
             poison: self.poison.clone(),
-            _permit: permit,
-            _shares: shares,
+            _permits: permits,
         };
         // If the proposal fails, the guard is dropped, and replies to the callers.
         let _ = self
@@ -252,9 +242,8 @@ struct ReplyGuard {
     /// For each caller, the index of its reply among those of the entry.
     reply_indexes: Vec<usize>,
     poison: Poison,
-    _permit: OwnedSemaphorePermit,
-    /// See [`QueuedWork::shares`].
-    _shares: Vec<Arc<WorkShare>>,
+    /// That of the entry, and those of its commits.
+    _permits: Vec<OwnedSemaphorePermit>,
 }
 
 impl ReplyGuard {

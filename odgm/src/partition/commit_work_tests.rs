@@ -1,36 +1,15 @@
-//! The work that commits count with, and the shares that they use.
+//! The work that commits count with.
 
 #![allow(clippy::unwrap_used)]
 
 use std::slice::from_ref;
 
-use oprc_types::catalog::ClassSettings;
-use oprc_types::limits::OBJECT_ID_BYTES_MAX;
-use oprc_types::wire::FieldWrite;
-
 use super::*;
-use crate::partition::work_shares::TEAM_QUEUED_BYTES_MAX;
 use crate::state_machine::holds::BeginHold;
 use crate::state_machine::messaging::{
     OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send,
 };
 use crate::testing::{TestDataDir, applied, commit, message_entry};
-
-/// A commit that uses this much of the share of its team.
-fn sized(class: u64, bytes: usize) -> CommitRecord {
-    let mut commit = CommitRecord {
-        class,
-        writes: vec![FieldWrite::default()],
-        ..commit("o", Tag::default(), Change::Merge, &[])
-    };
-    // The lengths in the encoding grow with the value.
-    let mut value_bytes = bytes;
-    while commit.bytes() + overhead_bytes(from_ref(&commit)) != bytes {
-        commit.writes[0].value = Some(vec![0; value_bytes].into());
-        value_bytes -= 1;
-    }
-    commit
-}
 
 fn timer(name: &str, payload_bytes: u64) -> OutgoingMessage {
     let mut timer = OutgoingMessage {
@@ -53,13 +32,10 @@ fn commit_counts_with_the_timers_that_it_removes() {
             send(messages, 1, &timer(name, HALF)).unwrap();
         }
     });
-    let work = CommitWork {
-        state: &group,
-        shares: &WorkShares::default(),
-    };
+    let work = CommitWork { state: &group };
     let counted_timers = |second: CommitRecord| {
         let commits = [CommitRecord::default(), second];
-        work.bytes(&commits, &mut Vec::new()).unwrap() as u64 / HALF
+        work.bytes(&commits).unwrap() as u64 / HALF
     };
     let changing = |change| commit("o", Tag::default(), change, &[]);
     let cancelling = |names: &[&str]| CommitRecord {
@@ -87,10 +63,7 @@ fn commit_counts_with_the_timers_that_it_removes() {
 }
 
 fn work_bytes(state: &Arc<GroupState>, commit: &CommitRecord) -> usize {
-    let shares = &WorkShares::default();
-    CommitWork { state, shares }
-        .bytes(from_ref(commit), &mut Vec::new())
-        .unwrap()
+    CommitWork { state }.bytes(from_ref(commit)).unwrap()
 }
 
 #[test]
@@ -157,7 +130,7 @@ fn settlement_counts_with_the_message_that_replicas_read() {
             },
         )
     };
-    assert_eq!(counted(0, SettleAction::Consumed, false), 0);
+    assert!(counted(0, SettleAction::Consumed, false) > BYTES);
     assert_eq!(counted(0, SettleAction::Retry, false), 0);
     assert!(counted(0, SettleAction::Dead, true) > BYTES);
     assert!(counted(0, SettleAction::Forward, false) > BYTES);
@@ -188,119 +161,4 @@ fn commit_counts_with_the_held_turn_of_its_object() {
     let end = with_hold(Some(HoldChange::End(1)));
     assert_eq!(work_bytes(&group, &beside), 0);
     assert_eq!(work_bytes(&group, &end), BYTES);
-}
-
-#[test]
-fn classes_of_a_team_have_one_share_of_the_queue() {
-    let dir = TestDataDir::new();
-    let work = CommitWork {
-        state: &dir.group(1),
-        shares: &WorkShares::default(),
-    };
-    let admit = |commit: &CommitRecord, team: Option<&str>| {
-        let team = team.and_then(|team| ClassSettings::of_team(team).team());
-        work.admit(from_ref(commit), &[], team)
-            .now_or_never()
-            .map(Result::unwrap)
-    };
-    let red = Some("Red*");
-    let half = TEAM_QUEUED_BYTES_MAX / 2;
-    let first = admit(&sized(1, half), red).unwrap();
-    assert!(admit(&sized(2, half + 1), red).is_none());
-    let second = admit(&sized(2, half), red).unwrap();
-    assert!(admit(&sized(3, SMALL_COMMIT_BYTES_MAX), red).is_some());
-    assert!(admit(&sized(3, SMALL_COMMIT_BYTES_MAX + 1), red).is_none());
-    let sending = CommitRecord {
-        sends: vec![OutgoingMessage::default(); 8],
-        ..sized(3, 1_000)
-    };
-    assert!(admit(&sending, red).is_none());
-    assert!(admit(&sending, Some("Blue*")).is_some() && admit(&sending, None).is_some());
-    let with_keys = CommitRecord {
-        writes: vec![FieldWrite::default(); SMALL_COMMIT_BYTES_MAX / ITEM_OVERHEAD_BYTES],
-        ..CommitRecord::default()
-    };
-    let small = [sized(3, SMALL_COMMIT_BYTES_MAX)];
-    let team = ClassSettings::of_team("Red*").team();
-    let both = [CommitRecord::default(), with_keys];
-    assert!(
-        work.admit(&both, &[], team).now_or_never().is_none(),
-        "each key has a cost"
-    );
-    let with_part = work.admit(&small, &[(work, &small)], team).now_or_never();
-    assert!(with_part.is_none(), "parts in other partitions count too");
-    drop((first, second));
-    assert!(
-        admit(&sized(3, 2 * half + 1), red).is_some(),
-        "a single commit may have more"
-    );
-}
-
-#[test]
-fn tiny_fields_count_with_the_id_of_their_object_in_entry_and_share() {
-    const FIELD_BYTES: usize = ITEM_OVERHEAD_BYTES + OBJECT_ID_BYTES_MAX;
-    let dir = TestDataDir::new();
-    let work = CommitWork {
-        state: &dir.group(1),
-        shares: &WorkShares::default(),
-    };
-    let id = "x".repeat(OBJECT_ID_BYTES_MAX);
-    let with_fields = |count| CommitRecord {
-        writes: vec![FieldWrite::default(); count],
-        ..commit(&id, Tag::default(), Change::Merge, &[])
-    };
-    let patch = [with_fields(380)];
-    let part = [with_fields(20)];
-    let without_team = work.admit(&patch, &[(work, &part)], None).now_or_never();
-    assert_eq!(without_team.unwrap().unwrap().0, 400 * FIELD_BYTES);
-
-    let team = ClassSettings::of_team("Red*").team();
-    let admit = || work.admit(&patch, &[], team).now_or_never();
-    let queued: Vec<_> = std::iter::from_fn(admit).take(100).collect();
-    assert_eq!(queued.len(), TEAM_QUEUED_BYTES_MAX / (380 * FIELD_BYTES));
-}
-
-#[test]
-fn commit_counts_with_the_deleted_timers_that_replicas_step_over() {
-    let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let leave_deleted = |prefix: Vec<u8>, count: u32| {
-        let mut batch = rocksdb::WriteBatch::default();
-        for number in 0..count {
-            let key = [&prefix[..], &number.to_be_bytes()].concat();
-            batch.delete(group.space().message_record(&key));
-        }
-        group.db().write(batch).unwrap();
-    };
-    let delete = commit("o", Tag::default(), Change::Delete, &[]);
-    let end = CommitRecord {
-        hold: Some(HoldChange::End(1)),
-        ..commit("o", Tag::default(), Change::Keep, &[])
-    };
-    let counted = || [&delete, &end].map(|commit| work_bytes(&group, commit));
-    leave_deleted(message_keys::timer_names_prefix(1, "o"), 10);
-    assert_eq!(counted(), [0, 0]);
-    leave_deleted(message_keys::timer_names_prefix(1, "o"), 1_000);
-    assert_eq!(counted(), [64_000, 0]);
-    leave_deleted(message_keys::parked_timers_prefix(1, "o"), 40_000);
-    assert_eq!(counted(), [64_000, TEAM_QUEUED_BYTES_MAX + 1]);
-}
-
-#[test]
-fn commit_counts_with_the_large_blocks_of_its_absent_keys() {
-    const BYTES: usize = 200_000;
-    let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let large = "v".repeat(BYTES);
-    // Deleted keys pass the filter of their file, like one in a hundred other absent keys.
-    let absent = ["a", "c", "e", "g", "i"].map(|key| (key, None));
-    let filling = ["b", "d", "f", "h", "j"].map(|key| (key, Some(large.as_str())));
-    let created = commit("o", Tag::default(), Change::Merge, &filling);
-    let tag = applied(&group, 1, created);
-    let tag = applied(&group, 2, commit("o", tag, Change::Merge, &absent));
-    let counted = || work_bytes(&group, &commit("o", tag, Change::Merge, &absent));
-    assert_eq!(counted(), 0, "the write buffer has no blocks");
-    group.db().flush_through(group.db().sequence()).unwrap();
-    let bytes = counted();
-    assert!((2 * BYTES..5 * BYTES).contains(&bytes), "{bytes}");
 }

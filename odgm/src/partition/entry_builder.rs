@@ -1,27 +1,21 @@
 //! Arranges the commits of one entry by partition. Commits to the same partition keep their order. Pure.
 
-use oprc_types::access::Team;
-
-use crate::catalog::ClassTeams;
-use crate::state_machine::holds::{HoldChange, share_number};
 use crate::storage::records::{
     CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, PartitionCommits, SharedCommits,
 };
 
 /// The commits of the next entry.
-pub(super) struct EntryBuilder<'t> {
+pub(super) struct EntryBuilder {
     commits: SharedCommits,
     now_ms: u64,
-    teams: &'t ClassTeams,
 }
 
-impl<'t> EntryBuilder<'t> {
+impl EntryBuilder {
     /// An entry without commits. [`CommitBatch`] describes the numbers.
-    pub(super) fn new(now_ms: u64, teams: &'t ClassTeams) -> Self {
+    pub(super) fn new(now_ms: u64) -> Self {
         Self {
             commits: SharedCommits::default(),
             now_ms,
-            teams,
         }
     }
 
@@ -47,9 +41,6 @@ impl<'t> EntryBuilder<'t> {
     }
 
     fn add_part(&mut self, partition: u64, mut added: Vec<CommitRecord>) -> CommitPart {
-        set_teams(&mut added, |class| {
-            self.teams.of(class).map_or(0, Team::number)
-        });
         let partitions = &mut self.commits.partitions;
         let known = partitions
             .iter()
@@ -90,41 +81,9 @@ impl<'t> EntryBuilder<'t> {
     }
 }
 
-/// Sets the teams of the commits of one part, if they use a share. `team_of` maps the number of a class to that of its team, or to 0.
-fn set_teams(commits: &mut [CommitRecord], team_of: impl Fn(u64) -> u64) {
-    let first_class = commits[0].class;
-    for (nth, commit) in commits.iter_mut().enumerate() {
-        if nth > 0 && commit.class == 0 {
-            // The decision of a transaction has no class. Otherwise those of all teams would use one share.
-            commit.team = share_number(first_class, team_of(first_class));
-        } else if commit.outcome.is_some() || matches!(commit.hold, Some(HoldChange::Begin(_))) {
-            commit.team = team_of(commit.class);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_machine::holds::BeginHold;
-
-    #[test]
-    fn decision_uses_the_share_of_its_atomic_method() {
-        let decision = CommitRecord {
-            hold: Some(HoldChange::Begin(BeginHold::default())),
-            ..CommitRecord::default()
-        };
-        // Only class 1 has a team.
-        for (class, share) in [(1, 77), (2, 2)] {
-            let method = CommitRecord {
-                class,
-                ..CommitRecord::default()
-            };
-            let mut commits = [method, decision.clone()];
-            set_teams(&mut commits, |class| if class == 1 { 77 } else { 0 });
-            assert_eq!(share_number(commits[1].class, commits[1].team), share);
-        }
-    }
 
     #[test]
     fn commits_keep_their_order_and_callers_find_their_replies() {
@@ -132,8 +91,7 @@ mod tests {
             object: object.into(),
             ..CommitRecord::default()
         };
-        let teams = ClassTeams::default();
-        let mut builder = EntryBuilder::new(0, &teams);
+        let mut builder = EntryBuilder::new(0);
         let positions = [
             builder.add(7, vec![named("a")], Vec::new()),
             builder.add(

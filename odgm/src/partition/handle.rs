@@ -15,13 +15,8 @@ use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
 use super::pending_messages::SenderLocks;
 use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
-use super::send_limits::SendLimits;
-use super::timer_windows::TimerWindows;
-use super::work_shares::ClosedShare;
 use crate::error::OdgmError;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
-use crate::storage::commit_growth::Growth;
-use crate::storage::team_quota::QuotaChecks;
 use crate::storage::{EventFilter, EventWaiter, GroupState, QueryReader, Reader};
 
 /// One partition's replica on this host. It accepts commits while it leads, and reads at any time.
@@ -37,9 +32,7 @@ pub struct Partition {
     is_leaving: AtomicBool,
     /// Ends [`Self::follow`].
     left: CancellationToken,
-    pub(super) send_limits: SendLimits,
     pub(super) senders: SenderLocks,
-    pub(crate) timer_windows: TimerWindows,
 }
 
 impl Partition {
@@ -53,9 +46,7 @@ impl Partition {
             is_serving: watch::Sender::new(false),
             is_leaving: AtomicBool::new(false),
             left: CancellationToken::new(),
-            send_limits: SendLimits::default(),
             senders: SenderLocks::default(),
-            timer_windows: TimerWindows::default(),
         }
     }
 
@@ -234,39 +225,9 @@ impl Partition {
         }
     }
 
-    /// Like [`Self::check_space`], for new data of a class. Also checks the storage quota of its team.
-    ///
-    /// # Errors
-    /// `disk-full`
-    pub(crate) fn check_class_space(&self, class: u64) -> Result<(), Problem> {
-        self.check_space()?;
-        self.check_quotas(|quotas| quotas.check_class(class, Growth::Data))
-    }
-
-    /// Runs `check` if any team exceeds its storage quota.
-    pub(super) fn check_quotas(
-        &self,
-        check: impl FnOnce(QuotaChecks<'_>) -> Result<(), Problem>,
-    ) -> Result<(), Problem> {
-        let checks = self.state.db().teams.checks(|| self.log.catalog.teams());
-        checks.map_or(Ok(()), check)
-    }
-
     /// The team of the class with this number, if it has one.
     pub fn team_of(&self, class: u64) -> Option<Team> {
         self.log.catalog.team_of(class)
-    }
-
-    /// Like [`Self::team_of`], for the limits of outboxes. Purged classes form one team there.
-    pub(crate) fn sender_of(&self, class: u64) -> Option<Team> {
-        self.log.catalog.sender_of(class)
-    }
-
-    /// Waits until the submitted commits of a class are proposed. Its further commits wait while the result exists.
-    pub(crate) async fn pause_class(&self, class: u64) -> ClosedShare<'_> {
-        let closed = self.log.shares.close(class).await;
-        self.log.flush_queue().await;
-        closed
     }
 
     /// Follows the number of the newest event that [`Self::read_events`] returns.

@@ -146,9 +146,6 @@ impl Partition {
                 CommitReply::Duplicate(stored) => return Ok(Withdrawal::TookEffect(stored)),
                 CommitReply::Rejected(Rejection::Held) => return Ok(Withdrawal::Unfinished),
                 CommitReply::Rejected(Rejection::Term { .. }) => return Err(not_leader(None)),
-                CommitReply::Rejected(Rejection::TooManyOutcomes) => {
-                    return Err(self.refuse_outcome());
-                }
                 // A new revision of the class was committed since it was read.
                 CommitReply::Rejected(_) => {}
             }

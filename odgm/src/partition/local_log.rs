@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::batch_proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
-use super::pending_entries::CommitCaller;
+use super::bytes_in_flight::BytesInFlight;
 use super::pending_messages::MessageBudgets;
-use super::work_shares::{QueuedWork, WorkShares};
-use super::write_rates::WriteRates;
 use crate::catalog::SharedCatalog;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
@@ -21,13 +19,11 @@ pub(crate) struct LocalLog {
     pub(super) group: Arc<Group>,
     pub(super) poison: Poison,
     pub(super) commits: mpsc::Sender<QueuedCommit>,
-    pub(super) shares: WorkShares,
-    /// All logs of the host share them.
-    pub(super) write_rates: Arc<WriteRates>,
+    pub(super) in_flight: BytesInFlight,
     pub(super) budgets: MessageBudgets,
     /// See [`Self::spawn`].
     tasks: TaskTracker,
-    /// Says which teams the classes have.
+    /// Has the limits of classes.
     pub(super) catalog: Arc<SharedCatalog>,
     /// One permit for each entry that may be pending.
     entry_permits: Arc<Semaphore>,
@@ -44,7 +40,6 @@ impl LocalLog {
         group: Arc<Group>,
         entries_in_flight: usize,
         catalog: Arc<SharedCatalog>,
-        write_rates: Arc<WriteRates>,
         stop: CancellationToken,
     ) -> (Self, Proposer) {
         let (commits, queue) = mpsc::channel(QUEUED_COMMITS_MAX);
@@ -55,7 +50,6 @@ impl LocalLog {
         let proposer = Proposer::new(
             group.clone(),
             poison.clone(),
-            catalog.clone(),
             queue,
             entry_permits.clone(),
             finished.clone(),
@@ -65,8 +59,7 @@ impl LocalLog {
                 group,
                 poison,
                 commits,
-                shares: WorkShares::default(),
-                write_rates,
+                in_flight: BytesInFlight::default(),
                 budgets: MessageBudgets::new(),
                 tasks: TaskTracker::new(),
                 catalog,
@@ -95,28 +88,6 @@ impl LocalLog {
     /// Waits until no entry is pending. No further entry is proposed while the returned permit exists.
     pub(super) async fn pause(&self) -> Option<SemaphorePermit<'_>> {
         self.entry_permits.acquire_many(self.entries_max).await.ok() // The semaphore is never closed.
-    }
-
-    /// Waits until the commits that are in the queue now are proposed, or have failed.
-    pub(super) async fn flush_queue(&self) {
-        // The proposer drops a commit without a caller when it collects an entry. It has proposed that entry when it
-        // drops the second one.
-        for _ in 0..2 {
-            let (reply, _) = oneshot::channel();
-            let (end, ended) = oneshot::channel();
-            let marker = QueuedCommit {
-                partition: 0,
-                commits: Vec::new(),
-                others: Vec::new(),
-                bytes: 0,
-                positions: 0,
-                work: QueuedWork::default(),
-                caller: CommitCaller { reply, end },
-            };
-            if self.commits.send(marker).await.is_ok() {
-                let _ = ended.await; // The sender is only dropped.
-            }
-        }
     }
 
     /// Accepts no further commits, waits for the outcome of the submitted ones, and stops the group.

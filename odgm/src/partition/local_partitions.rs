@@ -21,7 +21,6 @@ use tokio_util::task::TaskTracker;
 use super::handle::Partition;
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
-use super::write_rates::WriteRates;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
@@ -44,7 +43,6 @@ pub(crate) struct LocalPartitions {
     leadership: Arc<HostLeaderships>,
     tasks: TaskTracker,
     entries_in_flight: usize,
-    write_rates: Arc<WriteRates>,
     /// See [`Self::set_catalog_current`].
     is_catalog_current: AtomicBool,
     /// Locked while partitions start and stop.
@@ -107,7 +105,6 @@ impl LocalPartitions {
             leadership,
             tasks,
             entries_in_flight: config.entries_in_flight,
-            write_rates: Arc::new(WriteRates::new(config.team_write_kib)),
             is_catalog_current: AtomicBool::new(false),
             stopped: Mutex::new(StoppedGroups {
                 leftovers,
@@ -256,7 +253,6 @@ impl LocalPartitions {
             group,
             self.entries_in_flight,
             self.catalog.clone(),
-            self.write_rates.clone(),
             stop.clone(),
         );
         self.tasks.spawn(proposer.run(stop));

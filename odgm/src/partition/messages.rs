@@ -5,22 +5,20 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{MIB, PAGE_BYTES_MAX};
-use tokio::sync::{OwnedMutexGuard, oneshot};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-use super::commit_work::SMALL_COMMIT_BYTES_MAX;
 use super::group_command::{COMMAND_MAX, run_command, run_holding};
 use super::handle::Partition;
 use super::held_turns::ATTEMPTS_MAX;
-use super::problems::{no_quorum, not_leader, stopped_while_pending, unconfirmed};
-use super::work_shares::PendingCommand;
+use super::problems::{not_leader, stopped_while_pending, unconfirmed};
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::raft::{Command, Reply};
 use crate::state_machine::EntryNumbers;
 use crate::state_machine::messaging::{
     AcceptMessages, ChangeDeadLetters, DeadLetterKey, DeadLetterRecord, Message, MessageCommand,
-    MessageOperation, MessageReply, ReadyKey, SettleMessage,
+    MessageOperation, MessageReply, PurgeQueues, ReadyKey, SettleMessage,
 };
 use crate::storage::records::{
     CommitRecord, IndexChange, PartitionIndexes, PartitionMessages, PartitionPurge, PurgeClass,
@@ -30,6 +28,8 @@ use crate::storage::{NamedTimer, PageRange, ReadyEntry, ReadyMessage, RecordPage
 
 /// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be larger.
 const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
+/// Delivery queues that a purge examines for one entry.
+const QUEUES_PER_ENTRY: usize = 1_024;
 
 impl Partition {
     /// Whether the outbox has messages for partitions of other grids.
@@ -240,16 +240,57 @@ impl Partition {
                 letters: change.letters.drain(..count).collect(),
                 action: change.action,
             });
-            let permit = self.wait_for_team_share(&change.class, bytes).await?;
+            let permit = self
+                .wait_for_bytes(self.class_number(&change.class), bytes)
+                .await?;
             let MessageReply::Done(changed) = self.run_operation(operation, permit).await? else {
                 return Err(not_leader(None));
             };
-            if changed > 0 {
-                state.db().teams.count_deletion();
-            }
             total += changed;
         }
         Ok(total)
+    }
+
+    /// Deletes the messages and asynchronous calls that wait for a class, except for those of held objects. Returns their number.
+    /// This ends only when it finds no more, so the caller needs a deadline.
+    ///
+    /// # Errors
+    /// Those of [`Self::change_dead_letters`].
+    pub async fn purge_inbox(&self, name: &ClassName) -> Result<u64, Problem> {
+        let class = self.class_number(name.as_str());
+        let mut total = 0;
+        // An entry can leave a part of a long queue, under another key. So passes repeat until one deletes nothing.
+        loop {
+            let before = total;
+            let mut from = ReadyKey::default();
+            loop {
+                let search = self
+                    .state()
+                    .run_search(move |state| state.ready_entries(from, QUEUES_PER_ENTRY));
+                let page = search.await?;
+                let Some(last) = page.last() else { break };
+                from = last.key.successor();
+                let of_class = page.iter().filter(|entry| entry.class == *name);
+                let queues: Vec<_> = of_class.map(|entry| entry.key).collect();
+                if queues.is_empty() {
+                    tokio::task::yield_now().await;
+                } else {
+                    let purge = MessageOperation::PurgeQueues(PurgeQueues { class, queues });
+                    total += self.change_messages(purge).await?;
+                }
+            }
+            if total == before {
+                return Ok(total);
+            }
+        }
+    }
+
+    /// The number of the class with this name; 0 if there is none.
+    fn class_number(&self, name: &str) -> u64 {
+        self.log
+            .catalog
+            .with(|state| state.class_number(name))
+            .unwrap_or(0)
     }
 
     /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new
@@ -311,32 +352,6 @@ impl Partition {
                 Err(not_leader(None))
             }
         }
-    }
-
-    /// Waits until the team of a class may propose an entry for which replicas read or write `bytes`. As with commits, a small
-    /// entry and a class without a team need no permit. The entry must keep the result until it has an outcome.
-    pub(super) async fn wait_for_team_share(
-        &self,
-        class: &str,
-        bytes: usize,
-    ) -> Result<Option<oneshot::Sender<()>>, Problem> {
-        if bytes <= SMALL_COMMIT_BYTES_MAX {
-            return Ok(None);
-        }
-        let Some(team) = self.log.catalog.teams().of_name(class) else {
-            return Ok(None);
-        };
-        if self.raft().has_lost_quorum() {
-            return Err(no_quorum());
-        }
-        let permit = self.log.shares.of_team(team).acquire(bytes).await;
-        let group = Arc::downgrade(self.raft());
-        let can_commit = move || {
-            group
-                .upgrade()
-                .is_some_and(|group| group.is_leader() && !group.has_lost_quorum())
-        };
-        Ok(permit.map(|permit| PendingCommand::new(permit).keep_while(COMMAND_MAX, can_commit)))
     }
 
     /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps `permits` until then.

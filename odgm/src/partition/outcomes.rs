@@ -1,16 +1,18 @@
-//! The stored outcomes of a partition: their listing, and whether there is room for another one.
+//! The stored outcomes of a partition: their listing, and their expiry while no commits arrive.
 
-use oprc_types::access::Team;
-use oprc_types::error::{Code, Execution, Problem};
+use std::time::Duration;
+
 use oprc_types::id::ObjectId;
 
+use super::group_command::run_command;
 use super::handle::Partition;
 use crate::error::OdgmError;
-use crate::state_machine::has_room;
+use crate::state_machine::RetainedOutcomes as _;
+use crate::storage::records::{CommitBatch, PartitionCommits, SharedCommits, SharedOperation};
 use crate::storage::{ListedOutcome, PageRange, RecordPage};
 
-/// The `Retry-After` of a call that was refused. Room appears when earlier outcomes expire.
-const RETRY_AFTER_MS: u64 = 5_000;
+/// Interval at which a leader checks whether expired outcomes keep a class at a limit.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Partition {
     /// A page of an object's stored outcomes. Their positions are their invocation ids.
@@ -26,35 +28,39 @@ impl Partition {
         self.state().outcome_page(class, object.as_str(), range)
     }
 
-    /// Checks before a call runs that its outcome can probably be stored. The commit decides; this check saves a
-    /// run that could not commit.
+    /// Deletes expired outcomes while a class is at a limit, until the future is dropped. Run it only while this host leads.
     ///
-    /// # Errors
-    /// `overloaded` if the class or its team has used up its share of the space for outcomes that are stored this long.
-    pub fn check_outcome_room(&self, class: u64, retention_ms: u64) -> Result<(), Problem> {
-        let now_ms = self.now_ms();
-        for share in [class]
-            .into_iter()
-            .chain(self.team_of(class).map(Team::number))
-        {
-            if !has_room(&**self.state(), share, retention_ms, now_ms)? {
-                return Err(self.refuse_outcome());
+    /// Usually commits delete them. But the commits of such a class are refused, and the partition may have no others.
+    pub(crate) async fn expire_outcomes(&self) {
+        loop {
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            while self.state().earliest_expiry_ms() <= self.now_ms()
+                && self.has_outcomes_of_full_class()
+            {
+                let batch = CommitBatch {
+                    commits: Vec::new(),
+                    now_ms: self.now_ms(),
+                };
+                let entry = SharedOperation::Commits(SharedCommits {
+                    partitions: vec![PartitionCommits {
+                        partition: self.group(),
+                        batch,
+                    }],
+                    cross_partition: Vec::new(),
+                });
+                if self.leader_term().is_err()
+                    || run_command(self.raft(), entry.into()).await.is_err()
+                {
+                    break;
+                }
             }
         }
-        Ok(())
     }
 
-    /// The problem of a call whose commit got [`crate::Rejection::TooManyOutcomes`].
-    pub fn refuse_outcome(&self) -> Problem {
-        self.state().db().counters.outcomes_refused.increment();
-        let detail = "the object's partition has no room for the outcome of another call of this class, and \
-                      without it a retry could run the call twice";
-        Problem::new(Code::Overloaded, detail)
-            .with_execution(Execution::NotRun)
-            .retry_after_ms(RETRY_AFTER_MS)
-            .hint(
-                "retry later; if this happens often, lower `idempotency_retention_hours` of the class or give it \
-                 more partitions",
-            )
+    fn has_outcomes_of_full_class(&self) -> bool {
+        let mut classes = self.state().usage().all().into_iter();
+        classes.any(|(class, usage)| {
+            usage.outcome_bytes > 0 && self.storage_of(class).reached().next().is_some()
+        })
     }
 }

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::problems::unconfirmed;
-use super::work_shares::LargeCommit;
 use crate::commit::CommitReply;
 use crate::raft::Group;
 
@@ -36,27 +35,23 @@ pub(super) struct CommitCaller {
 /// The callers of the commits in one entry. Each of them gets one reply: the entry's, or that of a timeout.
 pub(super) struct EntryCallers {
     replies: Mutex<Vec<oneshot::Sender<CommitResult>>>,
-    /// Dropped with the replies: without a majority, the next commits of their teams must fail too instead of waiting.
-    large_commits: Mutex<Vec<LargeCommit>>,
     _ends: Vec<oneshot::Sender<()>>,
 }
 
 impl EntryCallers {
-    pub(super) fn new(callers: Vec<CommitCaller>, large_commits: Vec<LargeCommit>) -> Self {
+    pub(super) fn new(callers: Vec<CommitCaller>) -> Self {
         let (replies, ends): (Vec<_>, _) = callers
             .into_iter()
             .map(|caller| (caller.reply, caller.end))
             .unzip();
         Self {
             replies: Mutex::new(replies),
-            large_commits: Mutex::new(large_commits),
             _ends: ends,
         }
     }
 
     /// Returns the callers that still wait for a reply. The receiver of this list must reply to them.
     pub(super) fn take_waiting(&self) -> Vec<oneshot::Sender<CommitResult>> {
-        self.large_commits.lock().clear();
         std::mem::take(&mut *self.replies.lock())
     }
 
@@ -153,10 +148,7 @@ mod tests {
         assert!(!pending.check(false));
         let (reply, mut received) = oneshot::channel();
         let (end, mut ended) = oneshot::channel();
-        let callers = Arc::new(EntryCallers::new(
-            vec![CommitCaller { reply, end }],
-            Vec::new(),
-        ));
+        let callers = Arc::new(EntryCallers::new(vec![CommitCaller { reply, end }]));
         pending.add(&callers);
         // A successful check resets the count.
         for can_commit in [false, true] {

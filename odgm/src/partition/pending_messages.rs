@@ -17,16 +17,14 @@ const SMALL_BATCH_BYTES_MAX: usize = 16 * KIB;
 const MEDIUM_BATCH_BYTES_MAX: usize = 256 * KIB;
 /// Pending bytes of the small batches of a log, and also of the medium ones.
 const SMALL_PENDING_BYTES_MAX: usize = MIB;
-/// Pending bytes of the large batches of a log, and also of its medium and of its large calls. A single entry may be larger.
+/// Pending bytes of the large batches of a log. A single entry may be larger.
 const LARGE_PENDING_BYTES_MAX: usize = 2 * MIB;
 
-/// The byte budgets of one log. Batches and calls wait only for those of a similar size.
+/// The byte budgets of one log. Batches wait only for those of a similar size.
 pub(super) struct MessageBudgets {
-    small_batches: ByteBudget,
-    medium_batches: ByteBudget,
-    large_batches: ByteBudget,
-    medium_calls: ByteBudget,
-    large_calls: ByteBudget,
+    small: ByteBudget,
+    medium: ByteBudget,
+    large: ByteBudget,
 }
 
 /// Limits the total size of some pending entries.
@@ -42,32 +40,20 @@ pub(super) struct SenderLocks(Mutex<HashMap<u64, Arc<AsyncMutex<()>>>>);
 impl MessageBudgets {
     pub(super) fn new() -> Self {
         Self {
-            small_batches: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
-            medium_batches: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
-            large_batches: ByteBudget::new(LARGE_PENDING_BYTES_MAX),
-            medium_calls: ByteBudget::new(LARGE_PENDING_BYTES_MAX),
-            large_calls: ByteBudget::new(LARGE_PENDING_BYTES_MAX),
+            small: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
+            medium: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
+            large: ByteBudget::new(LARGE_PENDING_BYTES_MAX),
         }
     }
 
     /// Waits until a delivered batch of this size may be proposed.
     pub(super) async fn admit_batch(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let budget = if bytes <= SMALL_BATCH_BYTES_MAX {
-            &self.small_batches
+            &self.small
         } else if bytes <= MEDIUM_BATCH_BYTES_MAX {
-            &self.medium_batches
+            &self.medium
         } else {
-            &self.large_batches
-        };
-        budget.acquire(bytes).await
-    }
-
-    /// Waits until an asynchronous call of this size may be proposed. For calls that use no share of a team.
-    pub(super) async fn admit_call(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let budget = if bytes <= MEDIUM_BATCH_BYTES_MAX {
-            &self.medium_calls
-        } else {
-            &self.large_calls
+            &self.large
         };
         budget.acquire(bytes).await
     }
@@ -127,20 +113,6 @@ mod tests {
         assert!(admit(1).is_none());
         drop(large);
         assert_eq!(fill(LARGE_PENDING_BYTES_MAX + 1).len(), 1);
-    }
-
-    #[test]
-    fn large_call_does_not_keep_out_medium_ones() {
-        let budgets = MessageBudgets::new();
-        let admit = |bytes| budgets.admit_call(bytes).now_or_never().flatten();
-        let _large = admit(LARGE_PENDING_BYTES_MAX + 1).unwrap();
-        assert!(admit(MEDIUM_BATCH_BYTES_MAX + 1).is_none());
-        let medium: Vec<_> = std::iter::from_fn(|| admit(MEDIUM_BATCH_BYTES_MAX)).collect();
-        assert_eq!(
-            medium.len() * MEDIUM_BATCH_BYTES_MAX,
-            LARGE_PENDING_BYTES_MAX
-        );
-        assert!(admit(1).is_none());
     }
 
     #[test]

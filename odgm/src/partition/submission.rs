@@ -1,25 +1,28 @@
 //! Checks the commits to a partition, and passes them to the proposer of its log.
 
+use std::pin::pin;
 use std::sync::Arc;
 
-use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
-use tokio::sync::oneshot;
+use oprc_types::limits::MIB;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::time::timeout;
 
-use super::batch_proposer::QueuedCommit;
-use super::commit_work::{CommitWork, total_bytes};
+use super::batch_proposer::{CHECK_INTERVAL, QueuedCommit};
+use super::bytes_in_flight::SMALL_COMMIT_BYTES_MAX;
+use super::commit_work::{CommitWork, overhead_bytes, total_bytes};
 use super::handle::Partition;
-use super::hold_ends::HoldEnds;
 use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
-use super::send_limits::{SendLimits, SendingPart};
-use super::work_shares::QueuedWork;
-use super::write_rates::WriteKind;
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::state_machine::ObjectWrite;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
+
+/// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
+/// entry that followers refuse.
+const COMMIT_BYTES_MAX: usize = 192 * MIB;
 
 /// A commit that takes effect together with another one; see [`Partition::submit_together`].
 pub struct OtherCommit {
@@ -33,6 +36,18 @@ pub struct OtherCommit {
 struct OtherPart {
     partition: Arc<Partition>,
     commits: Vec<CommitRecord>,
+}
+
+/// Fails with `write-limit` if a commit and its other parts have more than [`COMMIT_BYTES_MAX`].
+fn check_bytes(first: &CommitRecord, bytes: usize) -> Result<(), Problem> {
+    if bytes <= COMMIT_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "the commit of object {:?} has {bytes} bytes; {COMMIT_BYTES_MAX} are allowed",
+        first.object
+    );
+    Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
 }
 
 /// Returns the positions that a commit and its other parts take in an entry.
@@ -95,7 +110,7 @@ impl PendingCommit {
     }
 }
 
-/// Whether a commit is checked against the disk's reserve, and the quotas and write rates of teams.
+/// Whether a commit is checked against the disk's reserve, and the limits of its class.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Space {
     Needed,
@@ -108,7 +123,7 @@ impl Partition {
     /// dropped before the commit is proposed, the commit is withdrawn.
     ///
     /// # Errors
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    /// `disk-full` or `overloaded` at a limit of the class; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn commit(&self, commit: Commit) -> Result<CommitReply, Problem> {
         self.commit_record(commit.into()).await
     }
@@ -121,7 +136,7 @@ impl Partition {
     }
 
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
-    /// submitted. The end of a team's hold first waits until the outboxes have room for what it sends.
+    /// submitted. A large commit first waits until its class has few bytes in flight.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
@@ -186,20 +201,7 @@ impl Partition {
         (own, others)
     }
 
-    /// Counts an entry of background work for the write rate of the class's team.
-    ///
-    /// # Errors
-    /// `overloaded` at once, if the team is too far ahead of its rate.
-    pub(crate) fn admit_background(&self, class: u64, bytes: usize) -> Result<(), Problem> {
-        let Some(team) = self.team_of(class) else {
-            return Ok(());
-        };
-        self.log
-            .write_rates
-            .admit_background(self.raft(), team, bytes)
-    }
-
-    /// Checks the parts of a commit, and queues them. The first of `commits` decides which class and team they count for.
+    /// Checks the parts of a commit, and queues them. The first of `commits` decides whose bytes in flight they are.
     async fn submit_parts(
         &self,
         mut commits: Vec<CommitRecord>,
@@ -211,7 +213,8 @@ impl Partition {
             return Err(no_quorum());
         }
         self.check_part(&mut commits, space)?;
-        let mut other_bytes = total_bytes(&commits[1..]);
+        let mut bytes = total_bytes(&commits);
+        let mut work_bytes = self.work().bytes(&commits)? + overhead_bytes(&commits);
         for other in &mut others {
             // The term fence would compare the terms of two logs.
             if !Arc::ptr_eq(&self.log, &other.partition.log) {
@@ -219,31 +222,17 @@ impl Partition {
                 return Err(problem.with_execution(Execution::NotRun));
             }
             other.partition.check_part(&mut other.commits, space)?;
-            other_bytes += total_bytes(&other.commits);
+            bytes += total_bytes(&other.commits);
+            work_bytes +=
+                other.partition.work().bytes(&other.commits)? + overhead_bytes(&other.commits);
         }
-        let first = &commits[0];
-        let bytes = Self::checked_bytes(first, other_bytes)?;
+        check_bytes(&commits[0], bytes)?;
         let positions = checked_positions(&commits, &others)?;
-        let team = self.team_of_commit(first);
-        if space == Space::Needed
-            && let Some(team) = team
-        {
-            let bytes = bytes + self.work().rewritten_bytes(first);
-            let rates = &self.log.write_rates;
-            rates
-                .admit(self.raft(), team, bytes, WriteKind::of(first))
-                .await?;
-        }
-        let (work_bytes, work) = self.admit_work(&commits, &others, team).await?;
-        // Without this, each commit that waits for the share would need its own round of the proposer to fail.
-        let has_share = work.permit.is_some() || work.team_permit.is_some();
-        if has_share && self.log.group.has_lost_quorum() {
-            return Err(no_quorum());
-        }
-        // After the share, which limits how many admitted messages are not stored yet.
-        self.admit_messages(&commits, &others).await?;
+        let permit = self
+            .wait_for_bytes(commits[0].class, bytes + work_bytes)
+            .await?;
         // Not `send`, whose future would store the large commit several times.
-        let Ok(place) = self.log.commits.reserve().await else {
+        let Ok(slot) = self.log.commits.reserve().await else {
             return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
         };
         let (reply_sender, reply) = oneshot::channel();
@@ -255,13 +244,13 @@ impl Partition {
         let others = others
             .into_iter()
             .map(|other| (other.partition.group(), other.commits));
-        place.send(QueuedCommit {
+        slot.send(QueuedCommit {
             partition: self.group(),
             commits,
             others: others.collect(),
             bytes: bytes + work_bytes,
             positions,
-            work,
+            permit,
             caller,
         });
         Ok(PendingCommit {
@@ -274,86 +263,40 @@ impl Partition {
     /// Checks the space for commits to this partition.
     fn check_part(&self, commits: &mut [CommitRecord], space: Space) -> Result<(), Problem> {
         match space {
-            Space::Needed => self.fit_into_space(commits),
+            Space::Needed => self.admit(commits),
             Space::Granted => Ok(()),
         }
     }
 
-    /// Waits for the shares of a commit, and for room in the outboxes if it ends a hold. Returns the result of
-    /// [`CommitWork::admit`].
-    async fn admit_work(
+    /// Waits until a class may have these further bytes in flight. Their entry must keep the result until it has an outcome.
+    ///
+    /// # Errors
+    /// Those of [`Self::serving_term`]: without a majority, the entries before this one may never end.
+    pub(super) async fn wait_for_bytes(
         &self,
-        commits: &[CommitRecord],
-        others: &[OtherPart],
-        team: Option<Team>,
-    ) -> Result<(usize, QueuedWork), Problem> {
-        let mut ends = HoldEnds::default();
-        ends.add(self, commits);
-        let mut parts = Vec::with_capacity(others.len());
-        for other in others {
-            ends.add(&other.partition, &other.commits);
-            parts.push((other.partition.work(), &other.commits[..]));
+        class: u64,
+        bytes: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+        if bytes <= SMALL_COMMIT_BYTES_MAX {
+            return Ok(None);
         }
-        loop {
-            let admitted = self.work().admit(commits, &parts, team).await?;
-            // After the share, which limits how many admitted messages are not in the outbox yet.
-            if ends.admit().await? {
-                return Ok(admitted);
+        let limit_kib = self.log.catalog.limits_of(class).in_flight_kib;
+        // Boxed, because it would make the future of each small commit larger.
+        Box::pin(async {
+            let mut acquired = pin!(self.log.in_flight.acquire(class, bytes, limit_kib));
+            loop {
+                if let Ok(permit) = timeout(CHECK_INTERVAL, &mut acquired).await {
+                    return Ok(permit);
+                }
+                self.serving_term()?;
             }
-            // The other commits of the team must not wait.
-            drop(admitted);
-            ends.wait_for_room().await?;
-        }
-    }
-
-    /// Counts the messages of all parts of a commit for the [`SendLimits`] of their partitions, or those of none.
-    async fn admit_messages(
-        &self,
-        commits: &[CommitRecord],
-        others: &[OtherPart],
-    ) -> Result<(), Problem> {
-        let parts = self.sending_parts(commits, others);
-        if !parts.is_empty() {
-            let teams = self.log.catalog.teams();
-            // Boxed, because it would make the future of the usual case larger.
-            Box::pin(SendLimits::admit(parts, &teams)).await?;
-        }
-        Ok(())
-    }
-
-    /// The parts of a commit that [`SendLimits`] apply to.
-    fn sending_parts<'a>(
-        &'a self,
-        commits: &'a [CommitRecord],
-        others: &'a [OtherPart],
-    ) -> Vec<SendingPart<'a>> {
-        let others = others
-            .iter()
-            .map(|other| (&*other.partition, &other.commits[..]));
-        std::iter::once((self, commits))
-            .chain(others)
-            .filter(|(_, commits)| SendLimits::apply_to(commits, |class| self.sender_of(class)))
-            .map(|(partition, commits)| SendingPart {
-                limits: &partition.send_limits,
-                state: partition.state(),
-                commits,
-            })
-            .collect()
-    }
-
-    /// The team whose share a commit uses. A message that is settled without a turn has no class in its commit.
-    fn team_of_commit(&self, commit: &CommitRecord) -> Option<Team> {
-        let Some(settle) = commit.settle.as_ref().filter(|_| commit.class == 0) else {
-            return self.sender_of(commit.class);
-        };
-        let ready = self.state().ready_entries(settle.key, 1).ok()?.pop()?;
-        self.log.catalog.teams().of_name(ready.class.as_str())
+        })
+        .await
     }
 
     fn work(&self) -> CommitWork<'_> {
         CommitWork {
             state: self.state(),
-            shares: &self.log.shares,
         }
     }
 
@@ -362,6 +305,19 @@ impl Partition {
     /// # Errors
     /// The database cannot be read.
     pub fn index_bytes(&self, write: ObjectWrite<'_>) -> Result<usize, OdgmError> {
-        self.work().index_bytes(write, &mut Vec::new())
+        self.work().index_bytes(write)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversized_commit_is_rejected() {
+        let check =
+            |bytes| check_bytes(&CommitRecord::default(), bytes).map_err(|problem| problem.kind());
+        assert_eq!(check(COMMIT_BYTES_MAX), Ok(()));
+        assert_eq!(check(COMMIT_BYTES_MAX + 1), Err(Code::WriteLimit));
     }
 }

@@ -19,7 +19,6 @@ use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, read_failed};
 use crate::raft::{ChecksumState, Command, Group, RaftRpc};
-use crate::storage::Store;
 use crate::storage::cluster_identity::ClusterIdentity;
 
 /// The parts of the host that handle requests.
@@ -29,7 +28,6 @@ pub(crate) struct PeerRequests {
     pub(crate) catalog_group: Arc<Group>,
     pub(crate) partitions: Arc<LocalPartitions>,
     pub(crate) rpc: Arc<RaftRpc>,
-    pub(crate) store: Arc<Store>,
     /// The last host of another cluster that was rejected, so that the log has one line about it.
     pub(crate) last_foreign_host: AtomicU64,
 }
@@ -77,11 +75,6 @@ impl PeerRequests {
             PeerOperation::ReadChecksum(read) => PeerResult::Checksum(self.read_checksum(read)?),
             PeerOperation::SendState(send) => {
                 PeerResult::Sending(self.send_state(NodeId(request.from), send).await?)
-            }
-            PeerOperation::ReportUsage(report) => {
-                let quotas = &self.store.state.teams;
-                quotas.record_report(NodeId(request.from), report, Instant::now());
-                PeerResult::UsageRecorded(())
             }
         };
         Ok(PeerResponse {

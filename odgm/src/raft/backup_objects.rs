@@ -225,6 +225,7 @@ mod tests {
                 version: 1,
             },
             field_generation,
+            bytes: 0,
         };
         record(&SPACE.head(class, object), head.encode_to_vec())
     }

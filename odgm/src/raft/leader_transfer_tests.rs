@@ -3,7 +3,6 @@
 use openraft::async_runtime::watch::WatchReceiver as _;
 use oprc_mesh::PeerNetwork;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::TEAM_WRITE_KIB_DEFAULT;
 use oprc_types::wire::Consistency;
 use tokio_util::sync::CancellationToken;
 
@@ -15,19 +14,11 @@ use crate::leadership_drain::{LedGroup, drain};
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_log::LocalLog;
-use crate::partition::write_rates::WriteRates;
 
 /// Starts a partition, with its proposer, on a host's group.
 fn partition(host: &Host) -> Arc<Partition> {
     let catalog = Arc::new(SharedCatalog::new());
-    let rates = Arc::new(WriteRates::new(TEAM_WRITE_KIB_DEFAULT));
-    let (log, proposer) = LocalLog::new(
-        host.group.clone(),
-        2,
-        catalog,
-        rates,
-        CancellationToken::new(),
-    );
+    let (log, proposer) = LocalLog::new(host.group.clone(), 2, catalog, CancellationToken::new());
     let partition = Partition::new(PARTITION, host.state.clone(), Arc::new(log));
     partition.start_serving();
     tokio::spawn(partition.follow(Arc::new(HostLeaderships::new(NodeId(host.node)))));

@@ -1,14 +1,12 @@
 //! Logs that must not be purged, because a replica is receiving a snapshot of the group.
 //!
 //! When the snapshot is installed, the replica needs the entries after it. If they were purged meanwhile, it
-//! would need another snapshot, and so on for as long as writes continue. Checkpoints ignore the pin of a large log, so
-//! the pin also counts what teams write, for their write rates.
+//! would need another snapshot, and so on for as long as writes continue. Checkpoints ignore the pin of a large log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oprc_types::access::Team;
 use parking_lot::Mutex;
 
 /// How long a log remains pinned after a transfer, so that the replica can catch up.
@@ -24,8 +22,6 @@ struct PinCount {
     transfers: usize,
     /// When the log may be purged after the last transfer.
     until: Option<Instant>,
-    /// What each team has written during these transfers.
-    written_bytes: HashMap<Team, u64>,
 }
 
 /// Pins the log of a group until it is dropped, and for [`CATCH_UP`] after that.
@@ -51,36 +47,12 @@ impl LogPins {
         });
         pins.contains_key(&group)
     }
-
-    /// Counts a write of a team, if a snapshot of the group is being sent.
-    pub(crate) fn count_write(&self, group: u64, team: Team, bytes: u64) {
-        if let Some(pin) = self
-            .0
-            .lock()
-            .get_mut(&group)
-            .filter(|pin| pin.transfers > 0)
-        {
-            *pin.written_bytes.entry(team).or_default() += bytes;
-        }
-    }
-
-    /// What a team has written while the current snapshots of the group were being sent.
-    pub(crate) fn written_bytes(&self, group: u64, team: Team) -> u64 {
-        let pins = self.0.lock();
-        let written = pins
-            .get(&group)
-            .and_then(|pin| pin.written_bytes.get(&team));
-        written.copied().unwrap_or(0)
-    }
 }
 
 impl Drop for LogPin {
     fn drop(&mut self) {
         if let Some(pin) = self.pins.0.lock().get_mut(&self.group) {
             pin.transfers -= 1;
-            if pin.transfers == 0 {
-                pin.written_bytes.clear();
-            }
             pin.until = Some(Instant::now() + CATCH_UP);
         }
     }
@@ -89,25 +61,8 @@ impl Drop for LogPin {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::catalog::ClassSettings;
 
     use super::*;
-
-    #[test]
-    fn writes_count_for_their_team_only_during_a_transfer() {
-        let pins = LogPins::default();
-        let [red, blue] =
-            ["Red*", "Blue*"].map(|team| ClassSettings::of_team(team).team().unwrap());
-        let write = |team| {
-            pins.count_write(1, team, 5);
-            pins.written_bytes(1, team)
-        };
-        assert_eq!(write(red), 0);
-        let pin = pins.pin(1);
-        assert_eq!([red, red, blue].map(write), [5, 10, 5]);
-        drop(pin);
-        assert_eq!(write(red), 0);
-    }
 
     #[test]
     fn log_is_pinned_during_all_transfers_and_for_a_while_after() {

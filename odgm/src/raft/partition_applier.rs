@@ -1,7 +1,6 @@
 //! Applies log entries to the state of one partition.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use rocksdb::WriteBatch;
 use tokio::sync::Notify;
@@ -12,8 +11,8 @@ use crate::error::OdgmError;
 use crate::state_machine::events::BoundsRecord;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
-    MessageCommand, MessageOperation, MessageReply, MessageTransaction, Wakeups, apply_command,
-    purge_schedules, purge_timers, send_parked_timers, settle_purged,
+    MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,
+    purge_timers, send_parked_timers, settle_purged,
 };
 use crate::state_machine::{BatchApplier, EntryNumbers, PartitionBatch, StateWrite};
 use crate::storage::GroupState;
@@ -103,13 +102,6 @@ impl PartitionApplier {
     ) -> Result<MessageReply, OdgmError> {
         self.is_changed = true;
         let state = self.state.clone();
-        if let Some(MessageOperation::Enqueue(enqueue)) = &command.operation
-            && let Some(call) = &enqueue.message.async_invocation
-            && call.team.is_some()
-        {
-            let quotas = &state.db().teams;
-            quotas.has_team_calls.store(true, Ordering::Relaxed);
-        }
         let mut messages = begin_messages(&state, at, command.now_ms);
         let reply = apply_command(&mut messages, command, at.leader_id.term)?;
         self.wakeups = state.put_messages(batch, messages);

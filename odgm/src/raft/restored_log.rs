@@ -23,7 +23,7 @@ use crate::error::OdgmError;
 use crate::state_machine::holds::HeldTurn;
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
-use crate::storage::records::{LogIdRecord, ResultRecord};
+use crate::storage::records::LogIdRecord;
 use crate::storage::state_key::StateKey;
 
 /// A replica that gets its state from a backup.
@@ -119,12 +119,6 @@ fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
             held.begun_ms = held.begun_ms.saturating_add(by_ms);
             record.value = held.encode_to_vec().into();
         }
-        Some(StateKey::OutcomeResult { .. }) => {
-            let mut result = ResultRecord::decode(record.value)
-                .map_err(|error| OdgmError::corrupt("a stored result of the backup", error))?;
-            result.stored_ms = result.stored_ms.saturating_add(by_ms);
-            record.value = result.encode_to_vec().into();
-        }
         _ => {}
     }
     Ok(record)
@@ -150,13 +144,6 @@ mod tests {
             }
             .encode_to_vec()
         };
-        let result = |stored_ms| {
-            ResultRecord {
-                stored_ms,
-                ..ResultRecord::default()
-            }
-            .encode_to_vec()
-        };
         // The keys of a shared log begin with a mark and the number of the partition.
         for partition in [Vec::new(), [[u8::MAX; 8], [7; 8]].concat()] {
             let record = |key: Vec<u8>, value: Vec<u8>| Pair {
@@ -171,10 +158,6 @@ mod tests {
                 (
                     record(space.held_turn(1, "a"), held(1_000)),
                     record(space.held_turn(1, "a"), held(1_600)),
-                ),
-                (
-                    record(space.outcome_result(1, 5, 7), result(1_000)),
-                    record(space.outcome_result(1, 5, 7), result(1_600)),
                 ),
                 (
                     record(space.head(1, "a"), held(1_000)),

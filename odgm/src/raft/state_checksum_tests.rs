@@ -89,12 +89,7 @@ impl Replica {
         let stop = CancellationToken::new();
         let group = self.group.clone();
         let groups = move || vec![group.clone()];
-        let collector = tokio::spawn(garbage_collector::run(
-            Arc::default(),
-            groups,
-            Arc::default,
-            stop.clone(),
-        ));
+        let collector = tokio::spawn(garbage_collector::run(Arc::default(), groups, stop.clone()));
         while !self
             .group
             .keys(&self.group.space().orphans_prefix(), 1)

@@ -14,8 +14,6 @@
 //!    turn that holds its object is finished by the code that began it.
 //! 6. **Base.** The object has the version that the turn has read, and the timers that it cancels still
 //!    exist.
-//! 7. **Room.** The partition has room for the outcome of another call (see [`super::outcome_retention`]). For a
-//!    turn that holds its object, this fence applies when the hold begins.
 //!
 //! The order is part of the log's meaning: all versions of this program must reach the same reply.
 //!
@@ -23,6 +21,7 @@
 
 use oprc_types::wire::Tag;
 
+use super::class_usage::{ClassUsage, object_bytes_after};
 use super::committed_state::CommittedState;
 use super::events::{AppliedCommit, commit_event};
 use super::holds::{HeldTurn, HeldTurns, HoldChange, check_hold};
@@ -33,24 +32,8 @@ use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
-/// Checks the fences of a commit. `has_outcome_room` says whether its outcome can be stored.
-pub(super) fn check_commit(
-    state: &(impl CommittedState + HeldTurns),
-    messages: &MessageTransaction<'_>,
-    commit: &CommitRecord,
-    has_outcome_room: bool,
-    term: u64,
-) -> Result<Fences, OdgmError> {
-    Ok(match check_fences(state, messages, commit, term)? {
-        Fences::Passed(_) if !has_outcome_room => {
-            Fences::Stopped(CommitReply::Rejected(Rejection::TooManyOutcomes))
-        }
-        fences => fences,
-    })
-}
-
 /// Applies a commit that has passed the fences. Returns the object's head after it. `old_values_bytes` is the size of the old
-/// values that its event may still read. `new_number` was never used before in this partition; a new object takes it as its
+/// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
 /// incarnation.
 pub(super) fn apply_to<'a>(
     state: &(impl CommittedState + HeldTurns),
@@ -77,7 +60,10 @@ pub(super) fn apply_to<'a>(
     }
     apply_messages(messages, commit)?;
     apply_hold(state, messages, commit, writes)?;
-    let after = next_head(change, before, new_number);
+    // The size and the event read the same old values, so these count once.
+    let mut left_for_size = *old_values_bytes;
+    let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
+    let after = next_head(change, before, new_number).map(|head| Head { bytes, ..head });
     if change != Change::Keep {
         write_object(commit, before, after, writes);
         write_index_rows(state, commit, before, after, writes)?;
@@ -95,6 +81,7 @@ pub(super) fn apply_to<'a>(
             state.read_field(commit.class, &commit.object, field_generation, key, bytes)
         },
     )?;
+    *old_values_bytes = left_for_size.min(*old_values_bytes);
     writes.extend(event.map(|event| StateWrite::AppendEvent(Box::new(event))));
     Ok(after)
 }
@@ -117,7 +104,8 @@ pub(super) struct Target {
     is_new_revision: bool,
 }
 
-fn check_fences(
+/// Checks the fences of a commit.
+pub(super) fn check_commit(
     state: &(impl CommittedState + HeldTurns),
     messages: &MessageTransaction<'_>,
     commit: &CommitRecord,
@@ -252,7 +240,7 @@ fn apply_hold<'a>(
     let before = state.held_turn(class, object)?;
     match (change, before) {
         (HoldChange::Begin(begin), before) => {
-            let held = HeldTurn::new(begin, &commit.invocation, commit.team, messages.now_ms()?);
+            let held = HeldTurn::new(begin, &commit.invocation, messages.now_ms()?);
             writes.push(StateWrite::AddTurnInputs {
                 class,
                 object,
@@ -315,6 +303,7 @@ fn next_head(change: Change, before: Option<Head>, new_number: u64) -> Option<He
             version: 1,
         },
         field_generation: new_number,
+        bytes: 0,
     };
     let next_version = |head: Head| Tag {
         version: head.tag.version + 1,
@@ -330,7 +319,7 @@ fn next_head(change: Change, before: Option<Head>, new_number: u64) -> Option<He
         }),
         (Change::Replace, Some(head)) => Some(Head {
             tag: next_version(head),
-            field_generation: new_number,
+            ..created
         }),
     }
 }
@@ -343,6 +332,14 @@ fn write_object<'a>(
 ) {
     let class = commit.class;
     let object = commit.object.as_str();
+    let bytes = |head: Option<Head>| head.map_or(0, |head| head.bytes.cast_signed());
+    let change = ClassUsage {
+        object_bytes: bytes(after) - bytes(before),
+        ..ClassUsage::default()
+    };
+    if !change.is_zero() {
+        writes.push(StateWrite::AddUsage { class, change });
+    }
     if let Some(before) = before
         && after.is_none_or(|after| after.field_generation != before.field_generation)
     {

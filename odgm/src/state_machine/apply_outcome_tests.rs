@@ -133,3 +133,25 @@ fn commit_without_changes_stores_only_the_outcome() {
     let three = model.apply(&[unbound(call("three", ABSENT, Change::Merge))], 9);
     assert!(matches!(three[0], CommitReply::Rejected(_)));
 }
+
+#[test]
+fn outcomes_count_until_they_expire_by_the_clock_of_the_log() {
+    const HOUR_MS: u64 = 3_600_000;
+    let keep = |id, retention_ms| CommitRecord {
+        outcome: Some(outcome("f", retention_ms)),
+        ..call(id, ABSENT, Change::Keep)
+    };
+    let mut model = Model::default();
+    model.apply_at(&[keep("generated", 100)], 4, 1_000);
+    assert!(model.usage.is_empty(), "a small outcome that expires soon");
+    model.apply_at(&[keep("key", HOUR_MS)], 5, 500);
+    assert_eq!(model.calls.retention.now_ms, 1_000, "it never goes back");
+    model.apply_at(&[], 6, HOUR_MS + 999);
+    assert_eq!(
+        (model.calls.outcomes.len(), model.usage[&1].outcomes),
+        (1, 1)
+    );
+    model.apply_at(&[], 7, HOUR_MS + 1_000);
+    assert!(model.calls.outcomes.is_empty() && model.calls.expiries.is_empty());
+    assert!(model.usage.is_empty());
+}

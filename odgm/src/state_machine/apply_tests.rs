@@ -347,7 +347,7 @@ proptest! {
             let mut messages = MessageTransaction::new(&NoMessages, 1, position, 0);
             let mut writes = Vec::new();
             let mut old_values_bytes = usize::MAX;
-            let reply = match check_commit(&before, &messages, commit, true, 1).unwrap() {
+            let reply = match check_commit(&before, &messages, commit, 1).unwrap() {
                 Fences::Passed(target) => {
                     let after = apply_to(&before, &mut messages, commit, target, &mut old_values_bytes, position, &mut writes);
                     CommitReply::Committed(after.unwrap().map(|head| head.tag))
@@ -409,6 +409,7 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
         let head = Head {
             tag,
             field_generation,
+            bytes: 0,
         };
         model.store(vec![
             StateWrite::SetHead {

@@ -6,7 +6,7 @@ use super::entry_state::EntryState;
 use super::events::OLD_VALUES_BYTES_MAX;
 use super::holds::HeldTurns;
 use super::messaging::MessageTransaction;
-use super::outcome_retention::{OutcomeRetention, RetainedOutcomes};
+use super::outcome_retention::{RetainedOutcomes, expire_outcomes, store_outcome};
 use super::state_write::StateWrite;
 use crate::commit::{CommitReply, INCARNATION_POSITION_BITS};
 use crate::error::OdgmError;
@@ -33,7 +33,8 @@ pub(crate) struct BatchApplier<'s, 'a, S> {
     batch: &'a CommitBatch,
     term: u64,
     state: EntryState<'s, 'a, S>,
-    retention: OutcomeRetention<'s, S>,
+    /// The clock by which outcomes expire.
+    now_ms: u64,
     writes: Vec<StateWrite<'a>>,
     /// Number of `writes` that `state` has. It gets them only when a later commit reads it.
     visible_writes: usize,
@@ -51,12 +52,14 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
         term: u64,
         index: u64,
     ) -> Result<Self, OdgmError> {
+        let mut writes = Vec::with_capacity(batch.commits.len() * 5 + 1);
+        let now_ms = expire_outcomes(committed, batch, &mut writes)?;
         Ok(Self {
             batch,
             term,
             state: EntryState::new(committed),
-            retention: OutcomeRetention::new(committed, batch)?,
-            writes: Vec::with_capacity(batch.commits.len() * 5 + 1),
+            now_ms,
+            writes,
             visible_writes: 0,
             replies: Vec::with_capacity(batch.commits.len()),
             new_number: index << INCARNATION_POSITION_BITS,
@@ -70,7 +73,6 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
     ) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
         let commits = self.batch.commits.len();
         self.apply_before(messages, commits)?;
-        self.writes.extend(self.retention.finish());
         Ok((self.writes, self.replies))
     }
 
@@ -101,8 +103,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
     ) -> Result<Fences, OdgmError> {
         let commit = self.commit(nth)?;
         self.show_writes();
-        let has_outcome_room = self.retention.has_room(commit)?;
-        check_commit(&self.state, messages, commit, has_outcome_room, self.term)
+        check_commit(&self.state, messages, commit, self.term)
     }
 
     /// What the next commit applies to.
@@ -131,8 +132,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 
             &mut self.writes,
         )?;
         let tag = after.map(|head| head.tag);
-        self.writes
-            .extend(self.retention.store(commit, tag, new_number)?);
+        store_outcome(commit, tag, new_number, self.now_ms, &mut self.writes);
         self.end_commit(CommitReply::Committed(tag));
         Ok(())
     }

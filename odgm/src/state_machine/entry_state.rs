@@ -7,7 +7,7 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
-use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals, ShareChange};
+use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals};
 use super::messaging::ReadyKey;
 use super::state_write::StateWrite;
 use crate::commit::{CommitOutcome, Head, StoredOutcome};
@@ -36,8 +36,8 @@ struct EntryHolds<'a> {
     messages: HashMap<ReadyKey, bool>,
     /// `None` if the entry has changed none.
     totals: Option<HoldTotals>,
-    /// The totals of the shares whose holds the entry has changed.
-    share_totals: HashMap<u64, HoldTotals>,
+    /// The totals of the classes whose holds the entry has changed.
+    class_totals: HashMap<u64, HoldTotals>,
 }
 
 struct EntryOutcome<'a> {
@@ -119,8 +119,7 @@ impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
                 StateWrite::OrphanFields { .. }
                 | StateWrite::AddTurnInputs { .. }
                 | StateWrite::DeleteOutcome(_)
-                | StateWrite::DropResult { .. }
-                | StateWrite::SetClassUsage { .. }
+                | StateWrite::AddUsage { .. }
                 | StateWrite::SetRetention(_)
                 | StateWrite::AppendEvent(_)
                 | StateWrite::SetIndexRow { .. }
@@ -141,12 +140,10 @@ impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
             .get_or_insert_with(|| self.committed.hold_totals());
         totals.replace(before, after);
         let (class, _) = object;
-        for change in ShareChange::all(class, before, after) {
-            let of_share = self.holds.share_totals.entry(change.share);
-            of_share
-                .or_insert_with(|| self.committed.share_hold_totals(change.share))
-                .replace(change.before, change.after);
-        }
+        let of_class = self.holds.class_totals.entry(class);
+        of_class
+            .or_insert_with(|| self.committed.class_hold_totals(class))
+            .replace(before, after);
         for (turn, is_held) in [(before, false), (after, true)] {
             if let Some(message) = turn.and_then(|turn| turn.message) {
                 self.holds.messages.insert(message, is_held);
@@ -184,9 +181,9 @@ impl<S: HeldTurns> HeldTurns for EntryState<'_, '_, S> {
             .unwrap_or_else(|| self.committed.hold_totals())
     }
 
-    fn share_hold_totals(&self, share: u64) -> HoldTotals {
-        let changed = self.holds.share_totals.get(&share).copied();
-        changed.unwrap_or_else(|| self.committed.share_hold_totals(share))
+    fn class_hold_totals(&self, class: u64) -> HoldTotals {
+        let changed = self.holds.class_totals.get(&class).copied();
+        changed.unwrap_or_else(|| self.committed.class_hold_totals(class))
     }
 }
 

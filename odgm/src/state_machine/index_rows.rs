@@ -27,15 +27,6 @@ pub struct ObjectWrite<'a> {
     pub writes: &'a [FieldWrite],
 }
 
-/// What each replica does for the indexes of a class when it applies an [`ObjectWrite`].
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct IndexWork {
-    /// The bytes that it reads, parses and writes, besides those in the log entry.
-    pub(crate) bytes: usize,
-    /// Size of the largest written value that an index uses.
-    pub(crate) largest_write: usize,
-}
-
 /// Moves an object in the indexes of its class as a commit demands. `state` is the one before the commit.
 ///
 /// An index that is being built gets the rows of all changed objects too. If the object had no row yet, the
@@ -90,30 +81,25 @@ pub(super) fn write_index_rows<'a>(
     Ok(())
 }
 
-/// Returns an upper bound of what [`write_index_rows`] does for a write that is not proposed yet.
-///
-/// The write can build on commits that are not applied. Then each field counts with at least `unapplied_bytes`, which is
-/// the size of the largest indexed value in these commits.
+/// Estimates the bytes that [`write_index_rows`] reads, parses and writes for a write that is not proposed yet, besides those in
+/// the log entry.
 pub(crate) fn index_work(
     state: &impl CommittedState,
     indexes: &ClassIndexes,
     write: ObjectWrite<'_>,
-    unapplied_bytes: usize,
-) -> Result<IndexWork, OdgmError> {
+) -> Result<usize, OdgmError> {
     let exists = write.base != Tag::default();
     let keeps_fields = exists && write.change == Change::Merge;
     let touched = touched_indexes(indexes, keeps_fields, write.writes);
-    let mut work = IndexWork::default();
+    let mut bytes = 0;
     if touched.is_empty() {
-        return Ok(work);
+        return Ok(bytes);
     }
     for index in &touched {
         let paths = index.definition.fields.iter().map(String::len);
-        work.bytes += ROW_OVERHEAD_BYTES + paths.sum::<usize>();
+        bytes += ROW_OVERHEAD_BYTES + paths.sum::<usize>();
     }
     let head = state.head(write.class, write.object)?.filter(|_| exists);
-    let is_applied = head.map_or_else(Tag::default, |head| head.tag) == write.base;
-    let stored_min = if is_applied { 0 } else { unapplied_bytes };
     for field in IndexValues::new(touched.iter().map(|index| &index.definition)).fields() {
         let stored = match head {
             Some(head) => state.field_bytes(write.class, write.object, head, field.key)?,
@@ -121,11 +107,10 @@ pub(crate) fn index_work(
         };
         let value = last_write(write.writes, field.key).and_then(|write| write.value.as_deref());
         let written = value.map_or(0, <[u8]>::len);
-        work.bytes += field.work_bytes(stored.max(stored_min));
-        work.bytes += field.work_bytes(written) - written;
-        work.largest_write = work.largest_write.max(written);
+        bytes += field.work_bytes(stored);
+        bytes += field.work_bytes(written) - written;
     }
-    Ok(work)
+    Ok(bytes)
 }
 
 /// The indexes in which the object may move. `keeps_fields` says whether it keeps the fields that are not written.

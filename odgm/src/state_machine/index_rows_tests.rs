@@ -178,7 +178,7 @@ fn commit_reads_each_field_once_for_all_indexes() {
 #[test]
 fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
     const ROWS: usize = 16 * (ROW_OVERHEAD_BYTES + "d#/a0d#/bd#/ct".len());
-    let work = |model: &Model, commit: CommitRecord, unapplied_bytes| {
+    let work = |model: &Model, commit: CommitRecord| {
         let write = ObjectWrite {
             class: 1,
             object: "a",
@@ -186,35 +186,23 @@ fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
             change: commit.change(),
             writes: &commit.writes,
         };
-        index_work(model, &model.indexes, write, unapplied_bytes).unwrap()
+        index_work(model, &model.indexes, write).unwrap()
     };
     let model = with_document(1_000);
     let base = model.tag("a");
     let set = |base, key| commit("a", base, Change::Merge, &[(key, Some("12"))]);
-    assert_eq!(work(&model, set(base, "other"), 0).bytes, 0);
-    assert_eq!(work(&model, set(base, "t"), 5_000).bytes, ROWS + 18 * 1_000);
-    let written = work(&model, set(base, "d"), 0);
-    assert_eq!(
-        (written.bytes, written.largest_write),
-        (ROWS + 18 * 1_000 + 17 * 2, 2)
-    );
+    assert_eq!(work(&model, set(base, "other")), 0);
+    assert_eq!(work(&model, set(base, "t")), ROWS + 18 * 1_000);
+    assert_eq!(work(&model, set(base, "d")), ROWS + 18 * 1_000 + 17 * 2);
     let delete = || commit("a", base, Change::Delete, &[]);
     assert_eq!(
-        work(&model, delete(), 0).bytes,
+        work(&model, delete()),
         ROWS + 18 * 1_000,
         "as when the object expires"
     );
-    let unapplied = Tag {
-        version: base.version + 1,
-        ..base
-    };
-    assert_eq!(
-        work(&model, set(unapplied, "t"), 5_000).bytes,
-        ROWS + 19 * 5_000
-    );
     let too_large = with_document(20 * INDEXED_VALUE_BYTES_MAX);
     assert_eq!(
-        work(&too_large, delete(), 0).bytes,
+        work(&too_large, delete()),
         ROWS + 20 * INDEXED_VALUE_BYTES_MAX,
         "it is read, and not parsed"
     );

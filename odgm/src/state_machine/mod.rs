@@ -17,6 +17,7 @@ mod apply_tests;
 #[cfg(test)]
 mod atomic_methods_model;
 mod batch_applier;
+mod class_usage;
 mod committed_state;
 mod cross_partition;
 #[cfg(test)]
@@ -40,14 +41,12 @@ mod test_model;
 pub(crate) use self::batch_applier::BatchApplier;
 #[cfg(test)]
 pub(crate) use self::batch_applier::apply_batch;
+pub(crate) use self::class_usage::{ClassUsage, object_bytes_after};
 pub(crate) use self::committed_state::CommittedState;
 pub(crate) use self::cross_partition::{PartitionBatch, apply_cross_partition};
 pub(crate) use self::entry_numbers::{EntryNumbers, term_after_recovery};
 pub use self::index_rows::ObjectWrite;
 pub(crate) use self::index_rows::index_work;
 pub(crate) use self::index_values::IndexValues;
-pub(crate) use self::outcome_retention::{
-    Expiry, RESULT_OVERHEAD_BYTES, ResultPlace, RetainedOutcomes, SeparateResult, has_room,
-    without_result,
-};
-pub(crate) use self::state_write::StateWrite;
+pub(crate) use self::outcome_retention::{RetainedOutcomes, is_under_client_key, outcome_usage};
+pub(crate) use self::state_write::{Expiry, StateWrite};

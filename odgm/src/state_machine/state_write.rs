@@ -2,11 +2,11 @@
 
 use oprc_types::wire::Tag;
 
+use super::class_usage::ClassUsage;
 use super::events::StoredEvent;
 use super::holds::HeldTurn;
-use super::outcome_retention::{Expiry, ResultPlace};
 use crate::commit::{CommitOutcome, Head};
-use crate::storage::records::{ClassShare, ClassUsageRecord, RetentionRecord};
+use crate::storage::records::{ExpiryRecord, RetentionRecord};
 
 /// One write to a partition's state. Changes of messages are separate: see
 /// [`super::messaging::MessageTransaction`].
@@ -63,23 +63,18 @@ pub(crate) enum StateWrite<'a> {
         object: &'a str,
         invocation: &'a str,
         outcome: &'a CommitOutcome,
-        place: ResultPlace,
         /// The object's version after the call.
         tag: Option<Tag>,
         /// The time for listings.
         stored_ms: u64,
         expiry: Expiry,
     },
-    /// Deletes an outcome with its result and its expiry.
+    /// Deletes an outcome with its expiry.
     DeleteOutcome(Expiry),
-    /// Deletes the result of the outcome with this number.
-    DropResult {
-        share: ClassShare,
-        number: u64,
-    },
-    SetClassUsage {
-        share: ClassShare,
-        record: ClassUsageRecord,
+    /// Changes the counters of a class.
+    AddUsage {
+        class: u64,
+        change: ClassUsage,
     },
     SetRetention(RetentionRecord),
     /// Stores a turn that holds its object, in place of `before`.
@@ -104,4 +99,14 @@ pub(crate) enum StateWrite<'a> {
     },
     /// Appends an event to the event log, which assigns its number.
     AppendEvent(Box<StoredEvent>),
+}
+
+/// When a stored outcome expires.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Expiry {
+    pub(crate) at_ms: u64,
+    /// Distinguishes outcomes that expire at the same time. Later outcomes have higher numbers.
+    pub(crate) number: u64,
+    /// Names the outcome.
+    pub(crate) record: ExpiryRecord,
 }

@@ -8,19 +8,19 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 
 use super::batch_applier::{BatchApplier, apply_batch};
+use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
 use super::cross_partition::{PartitionBatch, apply_cross_partition};
 use super::events::StoredEvent;
-use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals, ShareChange};
+use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals};
 use super::messaging::{MessageTransaction, ReadyKey};
-use super::outcome_retention::model::StoredCalls;
-use super::outcome_retention::{Expiry, RetainedOutcomes, SeparateResult};
-use super::state_write::StateWrite;
+use super::outcome_retention::RetainedOutcomes;
+use super::state_write::{Expiry, StateWrite};
 use crate::commit::{CommitReply, Head, StoredOutcome};
 use crate::error::OdgmError;
 use crate::storage::records::{
-    ClassIndexes, ClassShare, ClassUsageRecord, CommitBatch, CommitPart, CommitRecord,
-    CrossPartitionCommit, OutcomeSpaces, RetentionRecord,
+    ClassIndexes, CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, ExpiryRecord,
+    RetentionRecord,
 };
 use crate::testing::NoMessages;
 
@@ -32,6 +32,7 @@ pub(super) struct Model {
     pub(super) revisions: BTreeMap<u64, u64>,
     pub(super) orphans: Vec<u64>,
     pub(super) calls: StoredCalls,
+    pub(super) usage: BTreeMap<u64, ClassUsage>,
     events: Vec<StoredEvent>,
     pub(super) held: BTreeMap<(u64, String), HeldTurn>,
     pub(super) inputs: BTreeMap<(u64, String, u32), Vec<u8>>,
@@ -64,12 +65,11 @@ impl HeldTurns for Model {
         totals
     }
 
-    fn share_hold_totals(&self, share: u64) -> HoldTotals {
+    fn class_hold_totals(&self, class: u64) -> HoldTotals {
         let mut totals = HoldTotals::default();
-        let held = self.held.iter();
-        held.flat_map(|((class, _), held)| ShareChange::all(*class, None, Some(held)))
-            .filter(|change| change.share == share)
-            .for_each(|change| totals.replace(change.before, change.after));
+        for (_, held) in self.held.iter().filter(|((of, _), _)| *of == class) {
+            totals.replace(None, Some(held));
+        }
         totals
     }
 }
@@ -109,33 +109,86 @@ impl CommittedState for Model {
     }
 }
 
-impl RetainedOutcomes for Model {
-    fn retention(&self) -> Result<RetentionRecord, OdgmError> {
-        self.calls.retention()
+/// The stored outcomes of a partition.
+#[derive(Default, Debug, Clone, PartialEq)]
+pub(super) struct StoredCalls {
+    pub(super) outcomes: BTreeMap<(u64, String, String), StoredOutcome>,
+    pub(super) expiries: BTreeMap<(u64, u64), ExpiryRecord>,
+    pub(super) retention: RetentionRecord,
+}
+
+impl StoredCalls {
+    /// The outcome that a retry gets.
+    pub(super) fn outcome(
+        &self,
+        class: u64,
+        object: &str,
+        invocation: &str,
+    ) -> Option<StoredOutcome> {
+        let key = (class, object.to_owned(), invocation.to_owned());
+        self.outcomes.get(&key).cloned()
     }
 
-    fn class_usage(&self, share: ClassShare) -> Result<ClassUsageRecord, OdgmError> {
-        self.calls.class_usage(share)
+    /// Stores a write that concerns outcomes, and ignores others.
+    fn store(&mut self, write: StateWrite<'_>) {
+        match write {
+            StateWrite::StoreOutcome {
+                class,
+                object,
+                invocation,
+                outcome,
+                tag,
+                expiry,
+                ..
+            } => {
+                let key = (class, object.to_owned(), invocation.to_owned());
+                let outcome = outcome.clone();
+                assert!(
+                    self.outcomes
+                        .insert(key, StoredOutcome { outcome, tag })
+                        .is_none()
+                );
+                self.expiries
+                    .insert((expiry.at_ms, expiry.number), expiry.record);
+            }
+            StateWrite::DeleteOutcome(Expiry {
+                at_ms,
+                number,
+                record,
+            }) => {
+                self.outcomes
+                    .remove(&(record.class, record.object, record.invocation))
+                    .unwrap();
+                self.expiries.remove(&(at_ms, number)).unwrap();
+            }
+            StateWrite::SetRetention(retention) => self.retention = retention,
+            _ => {}
+        }
+    }
+}
+
+impl RetainedOutcomes for Model {
+    fn retention(&self) -> Result<RetentionRecord, OdgmError> {
+        Ok(self.calls.retention)
     }
 
     fn earliest_expiry_ms(&self) -> u64 {
-        self.calls.earliest_expiry_ms()
+        self.calls
+            .expiries
+            .keys()
+            .next()
+            .map_or(u64::MAX, |(at_ms, _)| *at_ms)
     }
 
     fn expiring(&self, limit: usize) -> Result<Vec<Expiry>, OdgmError> {
-        self.calls.expiring(limit)
-    }
-
-    fn oldest_result(
-        &self,
-        share: ClassShare,
-        after: u64,
-    ) -> Result<Option<SeparateResult>, OdgmError> {
-        self.calls.oldest_result(share, after)
-    }
-
-    fn bounds(&self) -> OutcomeSpaces {
-        self.calls.bounds
+        let first = self.calls.expiries.iter().take(limit);
+        Ok(first
+            .map(|(&(at_ms, number), record)| Expiry {
+                at_ms,
+                number,
+                record: record.clone(),
+            })
+            .collect())
     }
 }
 
@@ -241,9 +294,16 @@ impl Model {
                 StateWrite::SetClassRevision { class, revision } => {
                     self.revisions.insert(class, revision);
                 }
+                StateWrite::AddUsage { class, change } => self.add_usage(class, change),
                 outcome => self.calls.store(outcome),
             }
         }
+    }
+
+    fn add_usage(&mut self, class: u64, change: ClassUsage) {
+        let usage = self.usage.entry(class).or_default();
+        *usage = usage.plus(change);
+        self.usage.retain(|_, usage| !usage.is_zero());
     }
 
     pub(super) fn apply(&mut self, commits: &[CommitRecord], index: u64) -> Vec<CommitReply> {

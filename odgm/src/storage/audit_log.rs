@@ -7,9 +7,8 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::group_state::{GroupState, decode, get};
-use super::guard_records::StateIterator;
-use super::records::{AuditEntry, AuditLogBounds, StoredAuditRecord};
-use super::state_db::total_order;
+use super::records::{AuditLogBounds, StoredAuditRecord};
+use super::state_db::{StateIterator, total_order};
 use crate::error::OdgmError;
 
 /// Records that one page examines at most, including those that the request excludes.

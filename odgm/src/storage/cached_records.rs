@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::records::{ClassIndexes, ClassShare, ClassUsageRecord, RetentionRecord};
+use super::records::{ClassIndexes, RetentionRecord};
 use crate::state_machine::StateWrite;
 
 /// Copies for each partition. One more replaces all others. Few partitions have so many classes.
@@ -13,7 +13,6 @@ const CACHED_RECORDS_MAX: usize = 1_024;
 #[derive(Default)]
 pub(super) struct CachedRecords {
     pub(super) retention: BTreeMap<(), RetentionRecord>,
-    pub(super) usage: BTreeMap<ClassShare, ClassUsageRecord>,
     /// The highest applied revisions of classes.
     pub(super) revisions: BTreeMap<u64, u64>,
     pub(super) indexes: BTreeMap<u64, Arc<ClassIndexes>>,
@@ -25,15 +24,6 @@ impl CachedRecords {
         match *write {
             StateWrite::SetRetention(retention) => {
                 self.retention.insert((), retention);
-            }
-            StateWrite::SetClassUsage { share, record } => {
-                // The database then has no record.
-                let stored = if record.usage.count == 0 {
-                    ClassUsageRecord::default()
-                } else {
-                    record
-                };
-                self.usage.insert(share, stored);
             }
             StateWrite::SetClassRevision { class, revision } => {
                 self.revisions.insert(class, revision);
@@ -49,7 +39,6 @@ impl CachedRecords {
             return;
         }
         self.retention.append(&mut later.retention);
-        self.usage.append(&mut later.usage);
         self.revisions.append(&mut later.revisions);
         self.indexes.append(&mut later.indexes);
     }
@@ -62,14 +51,13 @@ impl CachedRecords {
     }
 
     fn len(&self) -> usize {
-        self.retention.len() + self.usage.len() + self.revisions.len() + self.indexes.len()
+        self.retention.len() + self.revisions.len() + self.indexes.len()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::records::{OutcomeSpace, SpaceUsage};
 
     fn revisions(classes: std::ops::Range<usize>) -> CachedRecords {
         let mut records = CachedRecords::default();
@@ -91,23 +79,5 @@ mod tests {
         assert_eq!(records.len(), 1);
         records.extend(revisions(0..CACHED_RECORDS_MAX + 1));
         assert_eq!(records.len(), 0, "an entry with too many");
-    }
-
-    #[test]
-    fn usage_of_an_empty_space_is_that_of_a_missing_record() {
-        let share = ClassShare {
-            class: 1,
-            space: OutcomeSpace::ShortIds,
-        };
-        let mut records = CachedRecords::default();
-        for (count, dropped_through) in [(1, 7), (0, 0)] {
-            let record = ClassUsageRecord {
-                usage: SpaceUsage { count, bytes: 0 },
-                dropped_through: 7,
-                kept_until_ms: 0,
-            };
-            records.add(&StateWrite::SetClassUsage { share, record });
-            assert_eq!(records.usage[&share].dropped_through, dropped_through);
-        }
     }
 }

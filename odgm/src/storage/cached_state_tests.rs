@@ -10,11 +10,9 @@ use rocksdb::WriteBatch;
 
 use super::*;
 use crate::commit::{Change, CommitOutcome, Head};
+use crate::state_machine::ClassUsage;
 use crate::state_machine::{CommittedState as _, RetainedOutcomes as _};
-use crate::storage::records::{
-    AppliedRecord, ClassShare, ClassUsageRecord, CommitRecord, OutcomeSpace, PurgeClass,
-    RetentionRecord,
-};
+use crate::storage::records::{AppliedRecord, CommitRecord, PurgeClass, RetentionRecord};
 use crate::storage::{GroupState, Reader};
 use crate::testing::{TestDataDir, applied, apply_at, commit, fields, id, pairs};
 
@@ -70,15 +68,11 @@ fn any_commit(rng: &mut StdRng, object: &str, base: Tag) -> CommitRecord {
     }
 }
 
-/// The small records of a state: the space of outcomes, and the revision of the class.
-fn records(group: &GroupState) -> (RetentionRecord, ClassUsageRecord, u64) {
-    let share = ClassShare {
-        class: 1,
-        space: OutcomeSpace::ShortIds,
-    };
+/// The small records of a state: the clock of outcomes, and the usage and revision of the class.
+fn records(group: &GroupState) -> (RetentionRecord, ClassUsage, u64) {
     (
         group.retention().unwrap(),
-        group.class_usage(share).unwrap(),
+        group.usage().of(1),
         group.class_revision(1).unwrap(),
     )
 }

@@ -15,12 +15,12 @@ use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
 use super::state_db::scan_through;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
-use crate::state_machine::StateWrite;
 use crate::state_machine::holds::HeldTurns as _;
 use crate::state_machine::messaging::{
     DeadLetterKey, DeadLetterRecord, InvocationRecord, MessageStore as _, ReadyKey, TimerTotals,
     message_keys,
 };
+use crate::state_machine::{ClassUsage, StateWrite};
 
 const CLASS_REVISION: &str = "a class's revision";
 
@@ -70,12 +70,16 @@ impl GroupState {
                 space.class_prefix(class),
                 space.class_orphans_prefix(class),
                 space.class_outcomes_prefix(class),
-                space.class_results_prefix(class),
                 space.class_indexes(class),
                 space.class_index_rows_prefix(class),
             ] {
                 self.db.delete_all(batch, prefix);
             }
+            let objects = ClassUsage {
+                object_bytes: self.usage().of(class).object_bytes,
+                ..ClassUsage::default()
+            };
+            self.usage.put(batch, space, [(class, objects.negated())]);
         }
         for object in &purge.held {
             if let Some(held) = self.held_turn(class, object)? {
@@ -143,27 +147,6 @@ impl GroupState {
         let key = self.space().class_revision(class);
         let record: Option<ClassRevisionRecord> = get(&self.db, &key, CLASS_REVISION)?;
         Ok(record.map(|record| record.purge()))
-    }
-
-    /// Whether a class has records that count for a storage quota, or can still get some. Due timers and waiting asynchronous
-    /// calls outlast a complete purge. Blocks.
-    pub(crate) fn has_counted_records(&self, class: u64) -> Result<bool, OdgmError> {
-        // In this order, because commits can add holds, and the end of a hold can add timers.
-        if self.purge_state(class)? == Some(PurgeState::None)
-            || !self.held_objects(class, 1, usize::MAX)?.is_empty()
-        {
-            return Ok(true);
-        }
-        for prefix in [
-            message_keys::class_timer_totals_prefix(class),
-            message_keys::class_invocations_prefix(class),
-            message_keys::class_schedules_prefix(class),
-        ] {
-            if !self.scan(&prefix, &prefix, 1)?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to

@@ -225,7 +225,7 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
     message_entry(&group, 3, 1_000, |messages| {
         send(messages, 2, &OutgoingMessage::expiry("C", "a", 1, 9_000)).unwrap();
     });
-    let counted = || [1, 2, 3].map(|class| group.has_counted_records(class).unwrap());
+    let counted = || [1, 2, 3].map(|class| !group.usage().of(class).is_zero());
     assert_eq!(counted(), [true, true, false]);
     let step = |class, is_last| PurgeClass {
         class,
@@ -259,7 +259,6 @@ fn class_with_only_a_schedule_is_found() {
         group.db.db.put(key, [8, 1]).unwrap();
     }
     assert_eq!(group.classes_with_schedules().unwrap(), [2, 300]);
-    assert!(group.has_counted_records(2).unwrap());
 }
 
 #[test]

@@ -1,7 +1,7 @@
-//! Decides which space a commit needs on the disk and in the quota of its team. Pure.
+//! Decides which space a commit needs on the disk. Pure.
 //!
 //! [`Contents::of`] names every field of a commit, so a new field does not compile until it is classified. A commit needs
-//! space unless it is one of these. Each of them ends something that needed space, so a team cannot repeat it at will.
+//! space unless it is one of these. Each of them ends something that needed space, so it cannot fill the disk.
 //!
 //! | exempt commit | what it may add |
 //! | --- | --- |
@@ -11,8 +11,8 @@
 //! | ends a held turn | [`HOLD_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
 //!
 //! The end of a prepared transaction is not checked at all, because its changes were checked and stored before.
-//! The messages at the end of a held turn need no space in the quotas of other teams: see `quota_overdrafts.rs`.
 
+use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
     KIB, LISTED_EFFECT_TEXT_BYTES_MAX, LISTED_EFFECTS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
@@ -23,12 +23,11 @@ use super::records::CommitRecord;
 use crate::commit::{Change, CommitOutcome, StoredResult};
 use crate::state_machine::holds::HoldChange;
 use crate::state_machine::messaging::{ReleasedCall, SettleAction, SettleMessage};
-use crate::state_machine::without_result;
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.
 const DELETION_BYTES_MAX: usize = 64 * KIB;
 /// Size of the values, messages, events, result and problem that the end of a held turn adds without space.
-pub(crate) const HOLD_END_BYTES_MAX: usize = 4 * KIB;
+const HOLD_END_BYTES_MAX: usize = 4 * KIB;
 /// Size of the call and the effects in the dead letter of a released turn. The hold has stored them before.
 const RELEASE_BYTES_MAX: usize = 136 * KIB;
 /// Size of the failure that a cancellation stores. The host writes it, and not a guest.
@@ -49,13 +48,9 @@ const _: () = assert!(
 /// Why an operation needs space. A host refuses later variants first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Growth {
-    /// A deletion stores its outcome, or the messages of its triggers. Refused beyond twice the quota, and in the last quarter
-    /// of the disk's reserve.
+    /// A deletion stores its outcome, or the messages of its triggers. Refused in the last quarter of the disk's reserve.
     Deletion,
-    /// A team may need it to get rid of data: a new component, a result, or a step of a held turn. Refused beyond twice the
-    /// quota, and in the reserve.
-    Cleanup,
-    /// It stores new data. Refused beyond the quota, and in the reserve.
+    /// It stores new data. Refused in the reserve.
     Data,
 }
 
@@ -96,9 +91,10 @@ pub(crate) fn growth(commit: &CommitRecord) -> Option<Growth> {
     let contents = Contents::of(commit);
     match contents.hold {
         None => contents.growth(commit.bytes()),
-        Some(HoldChange::Begin(_)) => Some(Growth::Data),
-        Some(HoldChange::AddInputs(_) | HoldChange::Replace(_)) => Some(Growth::Cleanup),
-        Some(HoldChange::End(_)) => (!contents.is_small_end()).then_some(Growth::Cleanup),
+        Some(HoldChange::Begin(_) | HoldChange::AddInputs(_) | HoldChange::Replace(_)) => {
+            Some(Growth::Data)
+        }
+        Some(HoldChange::End(_)) => (!contents.is_small_end()).then_some(Growth::Data),
     }
 }
 
@@ -125,7 +121,11 @@ pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
     {
         match &mut outcome.result {
             Some(StoredResult::Failed(problem)) => *problem = without_texts(problem),
-            _ => *outcome = without_result(outcome),
+            Some(StoredResult::Invoked(invoked)) => {
+                let bytes = invoked.payload.as_ref().map_or(0, Bytes::len);
+                outcome.result = Some(StoredResult::Dropped(bytes as u64));
+            }
+            _ => {}
         }
     }
     // Only triggers have sent them. They must not keep the object held.
@@ -163,11 +163,9 @@ impl<'c> Contents<'c> {
             term: _,
             class: _,
             revision: _,
-            team: _,
             object: _,
             invocation: _,
             cancels_invocation: _,
-            // Each of them has its own growth.
             base,
             change: _,
             ignores_version,
@@ -266,16 +264,8 @@ impl<'c> Contents<'c> {
             || self.large_problem_bytes() > 0
             || self.release_bytes.is_some()
             || (sends && self.deleted != Deleted::Object);
-        if adds_data {
+        if adds_data || commit_bytes > DELETION_BYTES_MAX {
             return Some(Growth::Data);
-        }
-        if commit_bytes > DELETION_BYTES_MAX {
-            let is_cleanup = self.ends_record() && !sends;
-            return Some(if is_cleanup {
-                Growth::Cleanup
-            } else {
-                Growth::Data
-            });
         }
         let is_outcome_exempt = self.result_bytes.is_none()
             || self.cancels_call
@@ -284,7 +274,7 @@ impl<'c> Contents<'c> {
             return None;
         }
         Some(match self.deleted {
-            Deleted::Nothing => Growth::Cleanup,
+            Deleted::Nothing => Growth::Data,
             Deleted::FieldsOrTimers | Deleted::Object => Growth::Deletion,
         })
     }
@@ -330,18 +320,6 @@ fn list_bytes<'i, M: Message + 'i>(items: impl IntoIterator<Item = &'i M>) -> us
         1 + prost::length_delimiter_len(bytes) + bytes
     };
     items.into_iter().map(item_bytes).sum()
-}
-
-/// Whether a commit that adds no data deletes an object, fields, timers or a message.
-pub(super) fn deletes_data(commit: &CommitRecord) -> bool {
-    let changes_object = commit.base.version > 0 && commit.change() != Change::Keep;
-    changes_object || commit.settle.is_some() || !commit.cancels.is_empty()
-}
-
-/// Whether a commit removes its message from the queue without a dead letter.
-pub(super) fn consumes_message(commit: &CommitRecord) -> bool {
-    let settle = commit.settle.as_ref();
-    settle.is_some_and(|settle| settle.action() == SettleAction::Consumed)
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ const EXISTING: Tag = Tag {
     version: 1,
 };
 const DATA: Option<Growth> = Some(Growth::Data);
-const CLEANUP: Option<Growth> = Some(Growth::Cleanup);
 const DELETION: Option<Growth> = Some(Growth::Deletion);
 
 /// The value that `make` builds from a text, and for which `size` returns `bytes`.
@@ -127,9 +126,9 @@ fn outcomes_and_messages_need_space_unless_a_record_ends() {
     assert_eq!(growth(&storing(fields, result(10))), DELETION);
     assert_eq!(growth(&sending(deletion(), 10)), DELETION);
     assert_eq!(growth(&sending(deletion(), DELETION_BYTES_MAX)), DATA);
-    assert_eq!(growth(&storing(unchanged(), result(10))), CLEANUP);
+    assert_eq!(growth(&storing(unchanged(), result(10))), DATA);
     let retry = settling(SettleAction::Retry, None);
-    assert_eq!(growth(&storing(retry, result(10))), CLEANUP);
+    assert_eq!(growth(&storing(retry, result(10))), DATA);
 }
 
 #[test]
@@ -154,7 +153,7 @@ fn stored_problem_is_data_until_its_texts_are_omitted() {
 #[test]
 fn large_result_needs_space_until_it_is_omitted() {
     let consumed = settling(SettleAction::Consumed, None);
-    for (ending, expected) in [(consumed, CLEANUP), (deletion(), DELETION)] {
+    for (ending, expected) in [(consumed, DATA), (deletion(), DELETION)] {
         let small = storing(ending.clone(), result(SMALL_RESULT_BYTES_MAX));
         assert_eq!(growth(&small), None);
         let failure = StoredResult::Failed(problem(KIB));
@@ -188,7 +187,7 @@ fn large_cancellation_needs_space() {
         })
     };
     assert_eq!(growth_at(CANCELLATION_BYTES_MAX), None);
-    assert_eq!(growth_at(CANCELLATION_BYTES_MAX + 1), CLEANUP);
+    assert_eq!(growth_at(CANCELLATION_BYTES_MAX + 1), DATA);
 }
 
 #[test]
@@ -204,7 +203,7 @@ fn each_step_of_a_held_turn_needs_space() {
             ..unchanged()
         })
     });
-    assert_eq!(growths, [DATA, CLEANUP, CLEANUP]);
+    assert_eq!(growths, [DATA, DATA, DATA]);
 }
 
 /// Ends of a hold that add this many bytes: as a value, an event, a message, a result and a problem.
@@ -239,12 +238,12 @@ fn ends_adding(bytes: usize) -> [CommitRecord; 5] {
 fn large_end_of_a_hold_needs_space() {
     let growths = |bytes| ends_adding(bytes).map(|end| growth(&end));
     assert_eq!(growths(HOLD_END_BYTES_MAX), [None; 5]);
-    assert_eq!(growths(HOLD_END_BYTES_MAX + 1), [CLEANUP; 5]);
+    assert_eq!(growths(HOLD_END_BYTES_MAX + 1), [DATA; 5]);
     let omitted = ends_adding(HOLD_END_BYTES_MAX + 1).map(|mut end| {
         omit_details(&mut end);
         growth(&end)
     });
-    assert_eq!(omitted, [CLEANUP, CLEANUP, CLEANUP, None, None]);
+    assert_eq!(omitted, [DATA, DATA, DATA, None, None]);
 }
 
 #[test]
@@ -262,7 +261,7 @@ fn dead_letter_of_a_released_call_is_limited() {
         })
     };
     assert_eq!(growth_at(RELEASE_BYTES_MAX), None);
-    assert_eq!(growth_at(RELEASE_BYTES_MAX + 1), CLEANUP);
+    assert_eq!(growth_at(RELEASE_BYTES_MAX + 1), DATA);
 }
 
 #[test]
@@ -291,5 +290,5 @@ fn turn_with_refused_messages_keeps_the_others_without_space() {
     commit.released.get_or_insert_default().problem = Problem::new(Code::Denied, "refused");
     omit_details(&mut commit);
     assert_eq!(commit.sends.len(), 1);
-    assert_eq!(growth(&commit), CLEANUP);
+    assert_eq!(growth(&commit), DATA);
 }

@@ -5,9 +5,9 @@
 //!   fields.
 //! - If the disk has too little space, deletions must free some. The host accepts no new data then, so `RocksDB` would merge
 //!   nothing by itself.
-//! - The same holds for a team that exceeds its storage quota.
+//! - A blob file is deleted only when none of its values is in use. If much of the blob files is garbage, the remaining values
+//!   must move to new ones.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,11 +20,14 @@ use crate::error::OdgmError;
 
 /// The pause after a compaction is this much longer than the compaction.
 const PAUSE_FACTOR: u32 = 4;
+/// Size of the blob files that one compaction rewrites.
+const MOVED_BLOB_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Interval at which the space of deleted data is freed while the disk has too little.
 const SHORTAGE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Compacts the state until `stop` is cancelled.
 pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
+    let mut blob_percent = None;
     loop {
         tokio::select! {
             () = state.dense_deletions.found() => {}
@@ -34,8 +37,16 @@ pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
         let begun = Instant::now();
         let database = state.clone();
         let stopped = stop.clone();
-        match tokio::task::spawn_blocking(move || compact_due(&database, &stopped)).await {
-            Ok(Ok(())) => {}
+        let work = move || -> Result<_, OdgmError> {
+            compact_due(&database, &stopped)?;
+            let percent = blob_percent_to_move(&database);
+            if percent != blob_percent {
+                collect_blobs(&database, percent)?;
+            }
+            Ok(percent)
+        };
+        match tokio::task::spawn_blocking(work).await {
+            Ok(Ok(percent)) => blob_percent = percent,
             Ok(Err(error)) => tracing::warn!(%error, "cannot free the space of deleted data"),
             Err(error) => tracing::warn!(%error, "a compaction of the state has panicked"),
         }
@@ -88,39 +99,38 @@ fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmErr
     Ok(())
 }
 
-/// Frees the space of deleted and overwritten data in these ranges, and returns an estimate of it in bytes. Blocks.
-pub(crate) fn free_ranges(
-    state: &StateDb,
-    ranges: impl Iterator<Item = Range<Vec<u8>>>,
-    stop: &CancellationToken,
-) -> Result<u64, OdgmError> {
-    state.flush_through(state.sequence())?;
-    let files = state
+/// The part of the blob files, from the oldest one on, whose values compactions should move now. `None` if there is little garbage.
+///
+/// This is not always on. The table files are small beside the blob files, so most compactions cover all keys, and each of them
+/// would rewrite this part of all large values.
+fn blob_percent_to_move(state: &StateDb) -> Option<u64> {
+    let property = |name: &str| state.db.property_int_value(name).ok().flatten();
+    let total = property("rocksdb.live-blob-file-size")?;
+    let garbage = property("rocksdb.live-blob-file-garbage-size")?;
+    let tolerated = if state.disk.is_low() {
+        total / 16
+    } else {
+        (total / 2).max(MOVED_BLOB_BYTES_MAX / 4)
+    };
+    // The disk must have space for the copies.
+    let moved = MOVED_BLOB_BYTES_MAX.min(state.disk.free_bytes() / 2);
+    (garbage > tolerated).then(|| (100 * moved / total.max(1)).clamp(1, 100))
+}
+
+/// Switches the garbage collection of blob files on or off. While it is on, `RocksDB` starts the compactions for it. Blocks.
+fn collect_blobs(state: &StateDb, percent: Option<u64>) -> Result<(), OdgmError> {
+    let is_on = percent.is_some().to_string();
+    let cutoff = (f64::from(percent.unwrap_or(0) as u32) / 100.0).to_string();
+    let options = [
+        ("enable_blob_garbage_collection", is_on.as_str()),
+        ("blob_garbage_collection_age_cutoff", cutoff.as_str()),
+        // The oldest files move even without garbage, because the collection reaches no others before them.
+        ("blob_garbage_collection_force_threshold", "0"),
+    ];
+    state
         .db
-        .live_files()
-        .map_err(OdgmError::database("list the files of the state"))?;
-    let ends: BTreeSet<Vec<u8>> = files.into_iter().filter_map(|file| file.end_key).collect();
-    let mut options = CompactOptions::default();
-    options.set_exclusive_manual_compaction(false);
-    // All before the first compaction, which also frees other ranges in the same files.
-    let stored: Vec<_> = ranges
-        .map(|range| (state.estimate_bytes(&range), range))
-        .filter(|(bytes, _)| *bytes > 0)
-        .collect();
-    let mut freed_bytes = 0;
-    for (bytes, range) in stored {
-        let mut start = &range.start;
-        // In steps of about one file, so that a shutdown need not wait for the whole range.
-        for end in ends.range(range.clone()).chain([&range.end]) {
-            if stop.is_cancelled() {
-                return Ok(freed_bytes);
-            }
-            state.db.compact_range_opt(Some(start), Some(end), &options);
-            start = end;
-        }
-        freed_bytes += bytes.saturating_sub(state.estimate_bytes(&range));
-    }
-    Ok(freed_bytes)
+        .set_options(&options)
+        .map_err(OdgmError::database("set the options of blob files"))
 }
 
 /// Removes the deleted keys of a range. Blocks.
@@ -176,6 +186,34 @@ mod tests {
         assert_eq!(first, keys[deleted + 1]);
         compact(&dir.store.state, range.unwrap());
         assert_eq!(first_field(), (first, None));
+    }
+
+    #[test]
+    fn space_of_a_deleted_large_value_is_freed() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        let state = &dir.store.state;
+        let garbage = || {
+            state
+                .db
+                .property_int_value("rocksdb.live-blob-file-garbage-size")
+                .unwrap()
+                .unwrap()
+        };
+        let large = "v".repeat(100_000);
+        let both = ["x", "y"].map(|key| (key, Some(large.as_str())));
+        let tag = applied(&group, 1, commit("a", Tag::default(), Change::Merge, &both));
+        state.flush_through(state.sequence()).unwrap();
+        applied(&group, 2, commit("a", tag, Change::Merge, &[("x", None)]));
+        free_deleted(state, &CancellationToken::new()).unwrap();
+        assert!(garbage() > 0);
+        collect_blobs(state, Some(100)).unwrap();
+        let is_freed = (0..6_000).any(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            garbage() == 0
+        });
+        collect_blobs(state, None).unwrap();
+        assert!(is_freed);
     }
 
     #[test]

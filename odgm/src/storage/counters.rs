@@ -17,10 +17,8 @@ pub(crate) struct StateCounters {
     pub(crate) rejected: Counter,
     /// Cross-partition commits that took effect. Each of their parts also counts as a commit.
     pub(crate) cross_partition: Counter,
-    /// Calls that this host refused because their outcome could not be stored.
-    pub(crate) outcomes_refused: Counter,
-    /// Results that were dropped although their outcomes have not expired.
-    pub(crate) results_dropped: Counter,
+    /// Commits and asynchronous calls that this host refused, because their class had reached a limit.
+    pub(crate) refused: Counter,
     /// Snapshots built by checkpoints.
     pub(crate) snapshots_built: Counter,
     /// Snapshots received from other hosts and installed.

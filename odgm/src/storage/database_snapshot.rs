@@ -5,8 +5,7 @@ use std::sync::Arc;
 use rocksdb::ReadOptions;
 use self_cell::self_cell;
 
-use super::guard_records::StateIterator;
-use super::state_db::StateDb;
+use super::state_db::{StateDb, StateIterator};
 
 type Borrowed<'db> = rocksdb::Snapshot<'db>;
 
@@ -32,7 +31,7 @@ impl DatabaseSnapshot {
 
     /// An iterator over the records of the snapshot.
     pub(crate) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
-        StateIterator::new(&self.db().db, Some(self.view()), options)
+        self.view().raw_iterator_opt(options)
     }
 
     /// The database's own snapshot, for reads.

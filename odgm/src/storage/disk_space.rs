@@ -20,9 +20,6 @@ const LAST_RESERVE_DIVISOR: u64 = 4;
 const WARNING_FACTOR: u64 = 2;
 /// A host accepts writes again when it has this part of the limit more, so that it does not change its mind all the time.
 const MARGIN_DIVISOR: u64 = 10;
-/// By default, the storage quota of a team is this part of the disk. A team that also sends messages to classes without a
-/// team can fill nine quotas (`team_quota.rs`). That is less than a third of the disk.
-const TEAM_QUOTA_DIVISOR: u64 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the space on the disk permits.
@@ -75,8 +72,6 @@ pub(crate) struct DiskSpace {
     dir: PathBuf,
     /// `None` for a part of the disk.
     reserve_bytes: Option<u64>,
-    /// `None` for a part of the disk.
-    team_quota_bytes: Option<u64>,
     /// The last measurement.
     space: Mutex<FreeSpace>,
     level: Mutex<Level>,
@@ -91,7 +86,6 @@ impl DiskSpace {
         let space = Self {
             dir,
             reserve_bytes,
-            team_quota_bytes: None,
             space: Mutex::new(unknown),
             level: Mutex::default(),
         };
@@ -99,19 +93,10 @@ impl DiskSpace {
         space
     }
 
-    /// Sets the storage quota of teams; `None` for a part of the disk.
-    pub(super) fn with_team_quota(mut self, bytes: Option<u64>) -> Self {
-        self.team_quota_bytes = bytes;
-        self
-    }
-
-    /// The space that each team can use. The default follows the size of the disk, which can grow while the host runs.
-    pub(crate) fn team_quota_bytes(&self) -> u64 {
-        self.team_quota_bytes.unwrap_or_else(|| {
-            let total = statvfs(&self.dir).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize));
-            // no limit if the file system does not tell
-            total.ok().filter(|total| *total > 0).unwrap_or(u64::MAX) / TEAM_QUOTA_DIVISOR
-        })
+    /// Free space above the reserve, in bytes.
+    pub(crate) fn available_bytes(&self) -> u64 {
+        let space = self.space.lock();
+        space.free_bytes.saturating_sub(space.reserve_bytes)
     }
 
     /// Measures the space until `stop` is cancelled.
@@ -262,14 +247,6 @@ mod tests {
         assert_eq!(default_reserve(300 * MIB_U64), 128 * MIB_U64);
         assert_eq!(default_reserve(10_000 * MIB_U64), 500 * MIB_U64);
         assert_eq!(default_reserve(u64::MAX), 2_048 * MIB_U64);
-    }
-
-    #[test]
-    fn nine_default_quotas_are_less_than_a_third_of_the_disk() {
-        let dir = tempfile::tempdir().unwrap();
-        let disk = statvfs(dir.path()).unwrap();
-        let space = DiskSpace::new(dir.path().to_owned(), None);
-        assert!(9 * space.team_quota_bytes() < disk.f_blocks * disk.f_frsize / 3);
     }
 
     #[test]

@@ -9,9 +9,8 @@ use tokio::sync::watch;
 
 use super::event_notify::EventWaiter;
 use super::group_state::{GroupState, get};
-use super::guard_records::StateIterator;
 use super::read_meter;
-use super::state_db::scan_through;
+use super::state_db::{StateIterator, scan_through};
 use super::state_key::StateKey;
 use crate::error::OdgmError;
 use crate::state_machine::StateWrite;

@@ -2,11 +2,7 @@
 //!
 //! Neither readers nor log entries ever read these records. So each replica deletes them by itself, and
 //! replicas may differ in them. Everything else is deleted by log entries alone.
-//!
-//! Garbage counts for the storage quota of its team, so no team may keep the collector for itself. In each round, each team gets
-//! one batch in each group. The classes without a team get one together.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,11 +15,9 @@ use tokio_util::sync::CancellationToken;
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::group_state::GroupState;
 use super::key_encoding::prefix_end;
-use super::key_layout::KeySpace;
 use super::read_meter::{self, bytes_read, read_within};
 use super::state_db::{StateDb, scan_through};
 use super::state_key::StateKey;
-use crate::catalog::ClassTeams;
 use crate::error::OdgmError;
 
 /// A batch takes no further orphan once it deletes this many records.
@@ -40,11 +34,9 @@ const DELAY: Duration = Duration::from_millis(100);
 pub(crate) async fn run(
     garbage: Arc<Notify>,
     groups: impl Fn() -> Vec<Arc<GroupState>>,
-    teams: impl Fn() -> Arc<ClassTeams>,
     stop: CancellationToken,
 ) {
     let rounds = async move {
-        let mut round = 0_usize;
         let mut unfinished = Vec::new();
         let mut searched = Instant::now();
         loop {
@@ -52,8 +44,7 @@ pub(crate) async fn run(
             if searches_all {
                 unfinished = groups();
             }
-            round = round.wrapping_add(1);
-            unfinished = run_round(unfinished, teams(), round).await;
+            unfinished = run_round(unfinished).await;
             if searches_all {
                 searched = Instant::now();
             }
@@ -67,16 +58,11 @@ pub(crate) async fn run(
 }
 
 /// Collects in each group once. Returns those that may have more garbage.
-async fn run_round(
-    groups: Vec<Arc<GroupState>>,
-    teams: Arc<ClassTeams>,
-    round: usize,
-) -> Vec<Arc<GroupState>> {
+async fn run_round(groups: Vec<Arc<GroupState>>) -> Vec<Arc<GroupState>> {
     let mut unfinished = Vec::new();
     for group in groups {
         let state = group.clone();
-        let teams = teams.clone();
-        match tokio::task::spawn_blocking(move || collect(&state, &teams, round)).await {
+        match tokio::task::spawn_blocking(move || collect(&state)).await {
             Ok(Ok(true)) => unfinished.push(group),
             Ok(Ok(false)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "could not collect garbage"),
@@ -86,54 +72,28 @@ async fn run_round(
     unfinished
 }
 
-/// Deletes the replaced generations of a group, and one batch of orphans of each team. Returns whether more may be left. Blocks.
-fn collect(group: &GroupState, teams: &ClassTeams, round: usize) -> Result<bool, OdgmError> {
+/// Deletes the replaced generations of a group, and one batch of orphans. Returns whether more may be left. Blocks.
+fn collect(group: &GroupState) -> Result<bool, OdgmError> {
     group.delete_replaced_generations()?;
-    let mut by_team: BTreeMap<_, Vec<Orphan>> = BTreeMap::new();
-    for first in first_orphans(group)? {
-        let team = teams.sender_of(first.class);
-        by_team.entry(team).or_default().push(first);
-    }
-    let mut more = false;
-    for mut firsts in by_team.into_values() {
-        // The classes of a team take turns at the beginning of its batch.
-        let start = round % firsts.len();
-        firsts.rotate_left(start);
-        more |= delete_batch(&group.db, firsts)?;
-    }
-    Ok(more)
-}
-
-/// The first orphan of each class that has any.
-fn first_orphans(group: &GroupState) -> Result<Vec<Orphan>, OdgmError> {
-    let space = group.space();
-    let prefix = space.orphans_prefix();
-    let mut markers = group.db.newest().scan(prefix.clone(), prefix);
-    let mut firsts = Vec::new();
-    while let Some(marker) = markers.key() {
-        let first = Orphan::parse(marker)?;
-        markers.seek(&space.class_orphans_prefix(first.class + 1));
-        firsts.push(first);
-    }
-    markers
-        .status()
-        .map_err(OdgmError::database("read the state"))?;
-    Ok(firsts)
-}
-
-/// Deletes each of `firsts` and the later orphans of its class, until the batch is full. Returns whether it was full.
-fn delete_batch(db: &StateDb, firsts: Vec<Orphan>) -> Result<bool, OdgmError> {
+    let db = &*group.db;
+    let prefix = group.space().orphans_prefix();
+    let mut markers = db.newest().scan(prefix.clone(), prefix);
     let mut batch = OrphanBatch {
         db,
         deletions: WriteBatch::default(),
         bytes_before: bytes_read(),
         range: None,
     };
-    for first in firsts {
-        batch.add_class(first)?;
-        if batch.is_full() {
-            break;
-        }
+    while let Some(marker) = markers.key().filter(|_| !batch.is_full()) {
+        batch.add(Orphan::parse(marker)?)?;
+        markers.advance();
+    }
+    markers
+        .status()
+        .map_err(OdgmError::database("read the state"))?;
+    drop(markers);
+    if batch.deletions.is_empty() {
+        return Ok(false);
     }
     let is_full = batch.is_full();
     db.write(batch.deletions)?;
@@ -146,8 +106,6 @@ fn delete_batch(db: &StateDb, firsts: Vec<Orphan>) -> Result<bool, OdgmError> {
 
 /// A field generation that no object refers to.
 struct Orphan {
-    space: KeySpace,
-    class: u64,
     /// The key that marks it as orphaned.
     marker: Vec<u8>,
     /// Prefix of the keys of its fields.
@@ -165,8 +123,6 @@ impl Orphan {
                     field_generation,
                 },
             )) => Ok(Self {
-                space,
-                class,
                 marker: marker.to_vec(),
                 fields: space.fields_prefix(class, &object, field_generation, ""),
             }),
@@ -190,23 +146,6 @@ impl OrphanBatch<'_> {
         self.range.is_some()
             || self.deletions.len() >= BATCH_RECORDS
             || bytes_read() - self.bytes_before > BATCH_BYTES
-    }
-
-    /// Adds `first`, and the later orphans of its class until the batch is full.
-    fn add_class(&mut self, first: Orphan) -> Result<(), OdgmError> {
-        let db = self.db;
-        let prefix = first.space.class_orphans_prefix(first.class);
-        let mut markers = db.newest().scan(first.marker, prefix);
-        while let Some(marker) = markers.key() {
-            self.add(Orphan::parse(marker)?)?;
-            if self.is_full() {
-                break;
-            }
-            markers.advance();
-        }
-        markers
-            .status()
-            .map_err(OdgmError::database("read the state"))
     }
 
     fn add(&mut self, orphan: Orphan) -> Result<(), OdgmError> {

@@ -1,16 +1,17 @@
-//! Garbage is deleted in batches, teams take turns, and nothing else is deleted.
+//! Garbage is deleted in batches, and nothing else is deleted.
 
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{CLUSTER_VERSION, Class, ClassSettings};
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 
 use super::*;
 use crate::commit::Change;
 use crate::storage::Reader;
+use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter::skipped_keys;
 use crate::storage::records::AppliedRecord;
 use crate::testing::{TestDataDir, applied, commit, fields, pairs};
@@ -23,9 +24,9 @@ fn records(group: &GroupState, class: u64) -> usize {
         .len()
 }
 
-/// Runs one round without teams. Returns whether more may be left.
+/// Runs one round. Returns whether more may be left.
 fn collect_once(group: &GroupState) -> bool {
-    collect(group, &ClassTeams::default(), 0).unwrap()
+    collect(group).unwrap()
 }
 
 /// Stores an orphan whose fields have these sizes.
@@ -38,34 +39,6 @@ fn put_orphan(group: &GroupState, class: u64, object: &str, sizes: &[usize]) {
         batch.put(key, vec![0_u8; *bytes]);
     }
     group.db().write(batch).unwrap();
-}
-
-#[tokio::test]
-async fn each_team_gets_one_batch_of_each_group_in_a_round() {
-    let dir = TestDataDir::new();
-    let busy = dir.group(1);
-    let other = dir.group(2);
-    let classes = [(1, "Red*"), (2, "Red*"), (3, "Blue*")].map(|(id, team)| Class {
-        id,
-        settings: ClassSettings::of_team(team),
-        ..Class::default()
-    });
-    let teams = Arc::new(ClassTeams::new(classes.iter()));
-    for class in [1, 2] {
-        // With its marker, each one fills a batch.
-        put_orphan(&busy, class, "a", &[1; BATCH_RECORDS - 1]);
-        put_orphan(&busy, class, "b", &[1; BATCH_RECORDS - 1]);
-    }
-    put_orphan(&busy, 3, "a", &[1]);
-    put_orphan(&other, 3, "a", &[1]);
-    let left = || [1, 2, 3].map(|class| records(&busy, class).div_ceil(BATCH_RECORDS));
-
-    let unfinished = run_round(vec![busy.clone(), other.clone()], teams.clone(), 0).await;
-    assert_eq!(left(), [1, 2, 0]);
-    assert_eq!(records(&other, 3), 0);
-    assert_eq!(unfinished.len(), 1);
-    run_round(unfinished, teams, 1).await;
-    assert_eq!(left(), [1, 1, 0]);
 }
 
 #[test]
@@ -132,7 +105,12 @@ fn only_orphaned_fields_are_deleted() {
 
     assert!(!collect_once(&group));
     assert_eq!(records(&group, 1), 2);
-    assert!(first_orphans(&group).unwrap().is_empty());
+    assert!(
+        group
+            .keys(&group.space().orphans_prefix(), 1)
+            .unwrap()
+            .is_empty()
+    );
     let reader = Reader::newest(group);
     assert_eq!(fields(&reader, "a"), pairs(&[("f1", "new")]));
     assert_eq!(tag.version, 2);
@@ -160,7 +138,12 @@ fn fields_of_a_large_object_are_deleted_as_one_range() {
     assert!(skipped < 10, "stepped over {skipped} deleted keys");
     assert!(group.db.dense_deletions.take().is_some());
     assert_eq!(records(&group, 1), 2);
-    assert!(first_orphans(&group).unwrap().is_empty());
+    assert!(
+        group
+            .keys(&group.space().orphans_prefix(), 1)
+            .unwrap()
+            .is_empty()
+    );
     assert_eq!(fields(&Reader::newest(group), "a"), pairs(&[("f1", "new")]));
 }
 
@@ -223,7 +206,7 @@ async fn collector_runs_when_notified_and_stops_when_cancelled() {
         let group = group.clone();
         move || vec![group.clone()]
     };
-    let running = tokio::spawn(run(garbage.clone(), states, Arc::default, stop.clone()));
+    let running = tokio::spawn(run(garbage.clone(), states, stop.clone()));
     let tag = applied(
         &group,
         1,

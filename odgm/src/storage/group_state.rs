@@ -26,6 +26,7 @@ use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecor
 use super::state_db::{StateDb, scan_through, total_order};
 use super::state_key::StateKey;
 use super::unpurged_classes::UnpurgedClasses;
+use super::usage_index::{UsageIndex, UsageTable};
 use crate::error::OdgmError;
 use crate::load_statistics::CommitRate;
 
@@ -48,6 +49,7 @@ pub(crate) struct GroupState {
     /// The last result of [`Self::sample_size`].
     pub(super) size_bytes: Mutex<Option<u64>>,
     pub(super) holds: HoldIndex,
+    pub(super) usage: UsageIndex,
     pub(super) cached: CachedState,
     pub(super) unpurged: Mutex<UnpurgedClasses>,
     /// See `verification_state.rs`.
@@ -83,11 +85,13 @@ impl GroupState {
             commit_rate: CommitRate::default(),
             size_bytes: Mutex::new(None),
             holds: HoldIndex::default(),
+            usage: UsageIndex::new(db.usage.clone()),
             cached: CachedState::new(&db.objects),
             unpurged: Mutex::default(),
             quarantine: watch::Sender::new(None),
         };
         state.delete_other_generations()?;
+        state.load_usage()?;
         state.load_holds()?;
         state.load_quarantine()?;
         state.publish_events(state.event_bounds()?.last, &[]);
@@ -106,6 +110,47 @@ impl GroupState {
     /// The commits that have taken effect since this state was opened.
     pub(crate) fn commit_rate(&self) -> &CommitRate {
         &self.commit_rate
+    }
+
+    /// What each class stores in this partition.
+    pub(crate) fn usage(&self) -> &UsageTable {
+        &self.usage.stored
+    }
+
+    fn load_usage(&self) -> Result<(), OdgmError> {
+        const WHAT: &str = "the usage of a class";
+        let prefix = self.space().class_usages_prefix();
+        let mut stored = self.db.records(scan_through(prefix.clone()));
+        stored.seek(&prefix);
+        let mut records = Vec::new();
+        while let Some((key, value)) = stored.item() {
+            let Some((_, StateKey::ClassUsage { class })) = StateKey::parse(key) else {
+                return Err(OdgmError::corrupt(WHAT, "its key"));
+            };
+            records.push((class, decode(value, WHAT)?));
+            stored.next();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        self.usage.reset(records);
+        Ok(())
+    }
+
+    /// Estimates the size of the partition, and keeps the result for [`Self::size_bytes`]. Blocks.
+    ///
+    /// The estimate of the database leaves out blob files, and the counters of classes leave out events and index rows. So this
+    /// is the larger of the two.
+    pub(crate) fn sample_size(&self) -> u64 {
+        let start = self.space().prefix();
+        let end = prefix_end(start.clone()).unwrap_or_default();
+        let in_tables = self
+            .db
+            .db
+            .get_approximate_sizes(&[rocksdb::Range::new(&start, &end)]);
+        let bytes = self.usage().total().bytes().max(in_tables.iter().sum());
+        *self.size_bytes.lock() = Some(bytes);
+        bytes
     }
 
     /// The last result of [`Self::sample_size`]; `None` before the first one.
@@ -173,6 +218,7 @@ impl GroupState {
     /// Shows the changes that an entry has made to what is in memory, once they are stored.
     pub(crate) fn publish_changes(&self) {
         self.cached.publish();
+        self.usage.publish();
         self.holds.publish();
     }
 
@@ -238,6 +284,7 @@ impl GroupState {
         self.cached.reset();
         self.earliest_expiry_ms.store(0, Ordering::Release);
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.
+        self.load_usage()?;
         self.load_holds()
     }
 

@@ -50,8 +50,8 @@ impl HeldTurns for GroupState {
         self.holds.totals()
     }
 
-    fn share_hold_totals(&self, share: u64) -> HoldTotals {
-        self.holds.share_totals(share)
+    fn class_hold_totals(&self, class: u64) -> HoldTotals {
+        self.holds.class_totals(class)
     }
 }
 
@@ -239,10 +239,9 @@ mod tests {
 
     #[test]
     fn totals_and_held_objects_are_the_same_after_a_restart() {
-        const TEAM: u64 = u64::MAX;
         let dir = TestDataDir::new();
         let group = dir.group(1);
-        for (index, class, team) in [(1, 1, 0), (2, 2, TEAM), (3, 3, TEAM)] {
+        for (index, class) in (1..).zip([1, 2, 3]) {
             let hold = HoldChange::Begin(BeginHold {
                 id: index,
                 turn: "turn".into(),
@@ -254,14 +253,13 @@ mod tests {
                 index,
                 CommitRecord {
                     class,
-                    team,
                     hold: Some(hold),
                     ..unchanged
                 },
             );
         }
-        let totals = |group: &GroupState| [1, TEAM, 2].map(|share| group.share_hold_totals(share));
-        assert_eq!(totals(&group).map(|totals| totals.turns), [1, 2, 0]);
+        let totals = |group: &GroupState| [1, 2, 4].map(|class| group.class_hold_totals(class));
+        assert_eq!(totals(&group).map(|totals| totals.turns), [1, 1, 0]);
         let restarted = dir.group(1);
         assert_eq!(totals(&restarted), totals(&group));
         let ids = [1, 2, 3].map(|class| (class, "a".to_owned()));

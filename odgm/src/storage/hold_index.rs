@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::state_machine::holds::{HeldTurn, HoldHeader, HoldTotals, ShareChange};
+use crate::state_machine::holds::{HeldTurn, HoldHeader, HoldTotals};
 use crate::state_machine::messaging::ReadyKey;
 
 /// Number, size, age, objects and messages of a group's held turns.
@@ -34,8 +34,8 @@ struct StagedChange {
 #[derive(Default)]
 struct HeldRecords {
     totals: HoldTotals,
-    /// The same for each team or class that has held turns.
-    by_share: HashMap<u64, HoldTotals>,
+    /// The same for each class that has held turns.
+    by_class: HashMap<u64, HoldTotals>,
     /// The held objects, by class and id, with the headers of their turns. The database reads a turn of up to 16 MiB even to
     /// find its key.
     objects: BTreeMap<(u64, String), HoldHeader>,
@@ -163,11 +163,11 @@ impl HoldIndex {
         self.held.read().totals
     }
 
-    pub(super) fn share_totals(&self, share: u64) -> HoldTotals {
+    pub(super) fn class_totals(&self, class: u64) -> HoldTotals {
         self.held
             .read()
-            .by_share
-            .get(&share)
+            .by_class
+            .get(&class)
             .copied()
             .unwrap_or_default()
     }
@@ -185,12 +185,10 @@ impl HoldIndex {
 impl HeldRecords {
     fn replace(&mut self, class: u64, before: Option<&HeldTurn>, after: Option<&HeldTurn>) {
         self.totals.replace(before, after);
-        for change in ShareChange::all(class, before, after) {
-            let of_share = self.by_share.entry(change.share).or_default();
-            of_share.replace(change.before, change.after);
-            if of_share.turns == 0 {
-                self.by_share.remove(&change.share);
-            }
+        let of_class = self.by_class.entry(class).or_default();
+        of_class.replace(before, after);
+        if of_class.turns == 0 {
+            self.by_class.remove(&class);
         }
         if let Some(message) = before.and_then(|turn| turn.message) {
             self.messages.remove(&message);
@@ -314,12 +312,12 @@ mod tests {
         index.replace(2, "o", None, Some(&held(2, 20)));
         index.replace(2, "o", None, Some(&held(3, 30)));
         index.replace(2, "o", Some(&held(3, 30)), Some(&held(3, 35)));
-        let totals = [1, 2, 3].map(|class| index.share_totals(class));
+        let totals = [1, 2, 3].map(|class| index.class_totals(class));
         assert_eq!(
             totals.map(|totals| (totals.turns, totals.bytes)),
             [(1, 10), (2, 55), (0, 0)]
         );
         index.replace(1, "o", Some(&held(1, 10)), None);
-        assert!(index.held.read().by_share.keys().eq([&2]));
+        assert!(index.held.read().by_class.keys().eq([&2]));
     }
 }

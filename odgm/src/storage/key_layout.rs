@@ -12,12 +12,11 @@
 //! | `group, generation, 0, 0c, number` | an event |
 //! | `group, generation, 0, 0d` | bounds of the event log |
 //! | `group, generation, 0, 0d, number` | a full block of events, which begins after this number |
-//! | `group, generation, 0, 0e` | the space that all stored outcomes use |
+//! | `group, generation, 0, 0e` | the clock by which stored outcomes expire |
 //! | `group, generation, 0, 10, kind, name` | a record of the catalog (group 0 only) |
 //! | `group, generation, 0, 11, class, object` | the turn that holds the object |
 //! | `group, generation, 0, 12, class, object, number` | inputs of that turn |
-//! | `group, generation, 0, 13, class, space` | what the outcomes of a class use of a space (one byte, see `OutcomeSpace`) |
-//! | `group, generation, 0, 14, class, space, number` | a large result, stored apart from its outcome |
+//! | `group, generation, 0, 13, class` | what the class stores in the partition |
 //! | `group, generation, 0, 15` | the last verification of the replicas |
 //! | `group, generation, 0, 16` | this replica is quarantined: its state differed from the others after this entry |
 //! | `group, generation, 0, 17` | the last entry of the snapshot that began this generation |
@@ -30,8 +29,7 @@
 //! | `group, generation, class, object, 02, field generation, field` | a field |
 //!
 //! Single bytes are hexadecimal, other numbers are big-endian `u64`. `object` is escaped text (see
-//! [`super::key_encoding`]); text at the end of a key is stored as it is. Keys that end with 16 bytes `ff` belong to
-//! [guard records](super::guard_records).
+//! [`super::key_encoding`]); text at the end of a key is stored as it is.
 
 use super::key_encoding::{push_text, take_number};
 
@@ -58,7 +56,6 @@ pub(super) const CATALOG: u8 = 0x10;
 pub(super) const HELD_TURN: u8 = 0x11;
 pub(super) const TURN_INPUTS: u8 = 0x12;
 pub(super) const CLASS_USAGE: u8 = 0x13;
-pub(super) const OUTCOME_RESULT: u8 = 0x14;
 pub(super) const VERIFICATION: u8 = 0x15;
 pub(super) const QUARANTINE: u8 = 0x16;
 pub(super) const INSTALLED_SNAPSHOT: u8 = 0x17;
@@ -154,7 +151,7 @@ impl KeySpace {
         key
     }
 
-    /// The space that all stored outcomes use.
+    /// The clock by which stored outcomes expire.
     pub(crate) fn retention(self) -> Vec<u8> {
         self.group_record(RETENTION)
     }
@@ -172,30 +169,14 @@ impl KeySpace {
         key
     }
 
-    /// What the outcomes of a class use of a space.
-    pub(crate) fn class_usage(self, class: u64, space: u8) -> Vec<u8> {
-        let mut key = self.group_record_of_class(CLASS_USAGE, class);
-        key.push(space);
-        key
+    /// The usage of all classes.
+    pub(crate) fn class_usages_prefix(self) -> Vec<u8> {
+        self.group_record(CLASS_USAGE)
     }
 
-    /// The results of a class that are stored apart from their outcomes.
-    pub(crate) fn class_results_prefix(self, class: u64) -> Vec<u8> {
-        self.group_record_of_class(OUTCOME_RESULT, class)
-    }
-
-    /// These results in one space, the oldest first.
-    pub(crate) fn outcome_results_prefix(self, class: u64, space: u8) -> Vec<u8> {
-        let mut key = self.class_results_prefix(class);
-        key.push(space);
-        key
-    }
-
-    /// The result of the outcome with this number.
-    pub(crate) fn outcome_result(self, class: u64, space: u8, number: u64) -> Vec<u8> {
-        let mut key = self.outcome_results_prefix(class, space);
-        key.extend_from_slice(&number.to_be_bytes());
-        key
+    /// What a class stores in the partition.
+    pub(crate) fn class_usage(self, class: u64) -> Vec<u8> {
+        self.group_record_of_class(CLASS_USAGE, class)
     }
 
     /// The expiry times of all stored outcomes, in order of time.

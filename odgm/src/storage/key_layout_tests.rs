@@ -49,12 +49,7 @@ fn any_key() -> impl Strategy<Value = StateKey> {
                 number,
             }
         }),
-        any::<(u64, u8)>().prop_map(|(class, space)| StateKey::ClassUsage { class, space }),
-        any::<(u64, u8, u64)>().prop_map(|(class, space, number)| StateKey::OutcomeResult {
-            class,
-            space,
-            number
-        }),
+        any::<u64>().prop_map(|class| StateKey::ClassUsage { class }),
         Just(StateKey::Verification),
         Just(StateKey::Quarantine),
         Just(StateKey::InstalledSnapshot),
@@ -112,12 +107,7 @@ fn build(space: KeySpace, key: &StateKey) -> Vec<u8> {
             object,
             number,
         } => space.turn_inputs(*class, object, *number),
-        StateKey::ClassUsage { class, space: part } => space.class_usage(*class, *part),
-        StateKey::OutcomeResult {
-            class,
-            space: part,
-            number,
-        } => space.outcome_result(*class, *part, *number),
+        StateKey::ClassUsage { class } => space.class_usage(*class),
         StateKey::Verification => space.verification(),
         StateKey::Quarantine => space.quarantine(),
         StateKey::InstalledSnapshot => space.installed_snapshot(),

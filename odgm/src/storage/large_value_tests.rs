@@ -46,25 +46,10 @@ fn flush(db: &StateDb) {
     db.flush_through(db.sequence()).unwrap();
 }
 
-fn ingest(db: &StateDb) {
-    let records = records();
-    let records = records.iter().map(|(key, value)| (&key[..], &value[..]));
-    db.ingest(SPACE, records).unwrap();
-}
-
 #[test]
-fn small_records_share_no_block_with_large_values_after_the_change_of_options() {
-    for store in [flush, ingest] {
-        let [shared, separated] = [false, true].map(|separates| {
-            let dir = TestDataDir::new();
-            let db = &dir.store.state;
-            if separates {
-                db.separate_large_values().unwrap();
-            }
-            store(db);
-            bytes_for_small_records(db) as usize
-        });
-        assert!(shared > usize::from(PAIRS / 2) * MIB, "{shared}");
-        assert!(separated < 64 * KIB, "{separated}");
-    }
+fn small_records_share_no_block_with_large_values() {
+    let dir = TestDataDir::new();
+    flush(&dir.store.state);
+    let bytes = bytes_for_small_records(&dir.store.state) as usize;
+    assert!(bytes < 64 * KIB, "{bytes}");
 }

@@ -130,8 +130,10 @@ impl GroupState {
     pub(crate) fn put_messages(
         &self,
         batch: &mut WriteBatch,
-        messages: MessageTransaction<'_>,
+        mut messages: MessageTransaction<'_>,
     ) -> Wakeups {
+        self.usage
+            .put(batch, self.space(), std::mem::take(&mut messages.usage));
         let (changes, wakeups) = messages.finish();
         let space = self.space();
         for (key, value) in changes {
@@ -282,7 +284,7 @@ impl GroupState {
     /// Size of the message that each replica reads for a settlement; 0 if they read none.
     pub(crate) fn settled_bytes(&self, settle: &SettleMessage) -> Result<usize, OdgmError> {
         match self.ready_record(settle.key)? {
-            Some(ready) if reads_message(settle, &ready) => {
+            Some(ready) if reads_message(settle) => {
                 let key = message_keys::queued_message(&ready.queue, ready.number);
                 let message = self.db.get(&self.space().message_record(&key))?;
                 Ok(message.map_or(0, |message| message.len()))

@@ -27,7 +27,6 @@ mod field_range;
 pub(crate) mod field_times;
 pub(crate) mod garbage_collector;
 mod group_state;
-pub(crate) mod guard_records;
 mod held_turns;
 mod hold_index;
 pub(crate) mod index_keys;
@@ -52,8 +51,6 @@ mod partition_states;
 mod query;
 mod query_rows;
 mod queue_depths;
-mod quota_overdrafts;
-pub(crate) mod quota_usage;
 mod range_deletion;
 #[cfg(test)]
 mod range_deletion_tests;
@@ -63,7 +60,6 @@ mod rocksdb_options;
 mod scan;
 #[cfg(test)]
 mod scan_tests;
-pub(crate) mod sender_accounts;
 mod state_db;
 #[cfg(test)]
 mod state_db_tests;
@@ -71,11 +67,9 @@ pub(crate) mod state_key;
 mod state_machine_io;
 mod store;
 mod stored_outcomes;
-pub(crate) mod team_quota;
-pub(crate) mod team_usage;
 mod timers;
-pub(crate) mod uncompressed_usage;
 mod unpurged_classes;
+mod usage_index;
 mod verification_state;
 
 pub use self::async_invocations::PendingInvocation;
@@ -96,9 +90,7 @@ pub use self::object_reader::Reader;
 pub(crate) use self::partition_states::{PartitionStates, put_generation};
 pub use self::query::QueryReader;
 pub(crate) use self::queue_depths::QueueDepths;
-pub(crate) use self::read_meter::BlockMeter;
 pub use self::read_meter::{bytes_read, read_within};
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;
 pub use self::timers::NamedTimer;
-pub(crate) use self::timers::{TimerEntry, TimerLoad};

@@ -20,7 +20,6 @@ use super::read_meter::{self, LOOKUP_BYTES};
 use super::records::StoredOutcomeRecord;
 use super::scan::{Scan, ScanSource};
 use super::state_key::StateKey;
-use super::stored_outcomes::complete_outcome;
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
 use crate::state_machine::messaging::{ReadyKey, TimerTotals, message_keys};
@@ -175,12 +174,7 @@ impl Reader {
             return Ok(None);
         };
         let record: StoredOutcomeRecord = decode(&bytes, "the stored outcome of a call")?;
-        let stored = complete_outcome(record, space, class, |key| {
-            self.get(key)?
-                .map(|bytes| decode(&bytes, "a stored result"))
-                .transpose()
-        })?;
-        Ok(Some(stored))
+        Ok(Some(record.into()))
     }
 
     /// A field's value. `None` if the object has no such field. `head` is the object's head from the same
@@ -439,7 +433,7 @@ impl Reader {
     fn scan(&self, start: Vec<u8>, mut prefix: Vec<u8>) -> Result<Scan<'_>, OdgmError> {
         read_meter::check()?;
         read_meter::count(LOOKUP_BYTES);
-        prefix.push(u8::MAX); // behind all text, and before the guard records of the next name
+        prefix.push(u8::MAX); // behind all text
         Ok(self.scan_source().scan_between(start..prefix))
     }
 

@@ -1,17 +1,13 @@
-//! How many messages a group stores, for metrics and limits. Records are counted when asked for, up to a bound; no
+//! How many messages a group stores, for metrics. Records are counted when asked for, up to a bound; no
 //! counter is kept.
 
 use std::ops::ControlFlow;
 
-use oprc_types::access::ClassPatterns;
 use oprc_types::limits::MIB;
 
 use super::group_state::{GroupState, decode};
-use super::team_usage::distinct_patterns;
 use crate::error::OdgmError;
-use crate::state_machine::messaging::{
-    MessageStore as _, OutboxRecord, QueueRecord, ReadyKey, message_keys,
-};
+use crate::state_machine::messaging::{MessageStore as _, OutboxRecord, ReadyKey, message_keys};
 
 /// Size after which a count of one kind ends. The database reads the values too, and one can have 16 MiB.
 const COUNTED_BYTES_MAX: usize = 8 * MIB;
@@ -62,38 +58,6 @@ impl GroupState {
             timers: self.count(&message_keys::timers_prefix(), counted_max)?,
             dead: self.count(&message_keys::dead_letters_prefix(), counted_max)?,
         })
-    }
-
-    /// Counts the messages in delivery queues whose senders and receivers are both of these classes. Reads up to `queues_max`
-    /// queues.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub(crate) fn team_backlog(
-        &self,
-        classes: &ClassPatterns,
-        queues_max: u64,
-    ) -> Result<u64, OdgmError> {
-        let mut queues = 0;
-        let mut messages = 0;
-        for pattern in distinct_patterns(classes) {
-            let prefix = message_keys::pattern_queues_prefix(pattern.as_str());
-            self.visit_message_records(&prefix, |key, value| {
-                if queues == queues_max {
-                    return Ok(ControlFlow::Break(()));
-                }
-                queues += 1;
-                let sender = message_keys::parse_sender_class(key)
-                    .ok_or_else(|| OdgmError::corrupt("a delivery queue", "its key"))?;
-                // Otherwise another team that may send to a class could stop all messages of its team.
-                if classes.contain(&sender) {
-                    let QueueRecord { head, next } = decode(value, "a delivery queue")?;
-                    messages += next.saturating_sub(head);
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-        }
-        Ok(messages)
     }
 
     /// The records of the outboxes tell how many messages there are.

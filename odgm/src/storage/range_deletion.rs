@@ -1,7 +1,7 @@
 //! Deletes all keys with a prefix, with a range tombstone only if they have much data.
 //!
 //! After each new range tombstone, `RocksDB` sorts all those of the write buffer again, and reads of all groups wait for that.
-//! A team must therefore write much data for each one. Both kinds of deletion have the same result, so replicas may choose
+//! So small ranges are deleted key by key. Both kinds of deletion have the same result, so replicas may choose
 //! differently.
 
 use oprc_types::limits::KIB;

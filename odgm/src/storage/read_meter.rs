@@ -5,7 +5,6 @@
 
 use std::cell::Cell;
 
-use oprc_types::limits::KIB;
 use rocksdb::perf::{PerfContext, PerfMetric};
 
 use crate::error::OdgmError;
@@ -14,10 +13,6 @@ use crate::error::OdgmError;
 pub(super) const LOOKUP_BYTES: usize = 256;
 /// Counted for each deleted key that a scan steps over. That takes about as long as reading a record of this size.
 pub(super) const SKIPPED_KEY_BYTES: u64 = 64;
-/// Size of the blocks that an ordinary lookup reads besides its value.
-const ORDINARY_BLOCKS_BYTES: usize = 16 * KIB;
-/// LZ4 shrinks a block by at most this factor.
-const COMPRESSION_RATIO_MAX: u64 = 255;
 
 thread_local! {
     /// The counters of `RocksDB` for this thread, which are on by default. Kept, because a new handle allocates.
@@ -98,51 +93,6 @@ pub(super) fn skipped_keys() -> u64 {
 /// Size of the blocks that this thread has read from files, before decompression.
 pub(super) fn file_bytes() -> u64 {
     COUNTERS.with(|counters| counters.metric(PerfMetric::BlockReadByte))
-}
-
-/// Measures the blocks that a series of lookups reads. A key that is absent or small can cost the block of a large value.
-///
-/// `RocksDB` counts decompressed bytes only for the whole database, behind a mutex. So the meter reads this count only after a
-/// lookup has read from a file, and that first lookup counts with its compressed size.
-pub(crate) struct BlockMeter<F> {
-    /// Returns the bytes that all threads have decompressed.
-    decompressed_bytes: F,
-    /// Its result after the last lookup.
-    last: Option<u64>,
-}
-
-impl<F: Fn() -> u64> BlockMeter<F> {
-    pub(crate) fn new(decompressed_bytes: F) -> Self {
-        Self {
-            decompressed_bytes,
-            last: None,
-        }
-    }
-
-    /// A meter that also counts the first lookup in full.
-    pub(super) fn started(decompressed_bytes: F) -> Self {
-        Self {
-            last: Some(decompressed_bytes()),
-            decompressed_bytes,
-        }
-    }
-
-    /// Runs `lookup`, which returns the size of a value. Returns this size, or that of the blocks if they are much larger.
-    pub(crate) fn measure(
-        &mut self,
-        lookup: impl FnOnce() -> Result<usize, OdgmError>,
-    ) -> Result<usize, OdgmError> {
-        let before = file_bytes();
-        let value_bytes = lookup()?;
-        let compressed = file_bytes() - before;
-        if compressed == 0 && self.last.is_none() {
-            return Ok(value_bytes);
-        }
-        let now = (self.decompressed_bytes)();
-        let by_all_threads = now.saturating_sub(self.last.replace(now).unwrap_or(now));
-        let blocks = by_all_threads.clamp(compressed, compressed * COMPRESSION_RATIO_MAX);
-        Ok(value_bytes.max((blocks as usize).saturating_sub(ORDINARY_BLOCKS_BYTES)))
-    }
 }
 
 #[cfg(test)]

@@ -24,19 +24,10 @@ const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// `range_deletion.rs`.
 const RANGE_TOMBSTONES_MAX: usize = 256;
 
-/// Table options with which no record shares its block with a large value. Otherwise a lookup of a few bytes can
-/// decompress 1 MiB.
-///
-/// `RocksDB` ends a block before a record that does not fit only if the block has more than `100 - block_size_deviation`
-/// percent of `block_size`. That is 41 bytes here, and a block with the smallest record has 44. The same percentage of
-/// `metadata_block_size` is the size of a filter partition, so that is larger here.
-///
-/// With millions of keys, a lookup takes up to 2 µs longer, and files of small records grow by 7 %. So these options
-/// apply only on hosts with teams.
-pub(super) const SEPARATE_LARGE_VALUES: &str =
-    "{block_size=4096;block_size_deviation=99;metadata_block_size=65536}";
-/// The option that takes [`SEPARATE_LARGE_VALUES`].
-pub(super) const TABLE_OPTIONS: &str = "block_based_table_factory";
+/// Values from this size on are stored in blob files. In a table file they would share blocks with small records, and the lookup
+/// of a few bytes could decompress a megabyte. `compaction.rs` frees the space of deleted ones.
+const BLOB_BYTES_MIN: u64 = 16 * 1024;
+const BLOB_FILE_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The block cache and the write buffer budget that both databases share.
 pub(super) struct SharedOptions {
@@ -112,6 +103,11 @@ impl SharedOptions {
         options.set_memtable_prefix_bloom_ratio(0.02);
         options.set_memtable_whole_key_filtering(true);
         options.set_level_compaction_dynamic_level_bytes(true);
+        options.set_enable_blob_files(true);
+        options.set_min_blob_size(BLOB_BYTES_MIN);
+        options.set_blob_file_size(BLOB_FILE_BYTES);
+        options.set_blob_compression_type(DBCompressionType::Lz4);
+        options.set_blob_cache(&self.cache);
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache);
         table.set_block_size(STATE_BLOCK_BYTES);
@@ -126,16 +122,11 @@ impl SharedOptions {
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_pin_top_level_index_and_filter(true);
         options.set_block_based_table_factory(&table);
-        let more = [
-            // A shortened key in the index can lie behind the class of its block. Estimates for storage quotas would then
-            // miss the last value of each class.
-            "block_based_table_factory={index_shortening=kNoShortening}",
-            // Most kinds of records are appended or overwritten. Their search in the write buffer begins at the last one.
-            &format!(
-                "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.{RECORD_KIND_BYTES}"
-            ),
-        ];
-        finish(options, &more)
+        // Most kinds of records are appended or overwritten. Their search in the write buffer begins at the last one.
+        let hint = format!(
+            "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.{RECORD_KIND_BYTES}"
+        );
+        finish(options, &[&hint])
     }
 }
 
@@ -162,11 +153,6 @@ pub(super) fn cache_reads(options: &Options) -> CacheReads {
         hits: options.get_ticker_count(Ticker::BlockCacheHit),
         misses: options.get_ticker_count(Ticker::BlockCacheMiss),
     }
-}
-
-/// Size of the blocks that the database with these options has decompressed.
-pub(super) fn decompressed_bytes(options: &Options) -> u64 {
-    options.get_ticker_count(Ticker::BytesDecompressedTo)
 }
 
 /// Bytes that are not in table files yet; 0 if the database cannot tell.

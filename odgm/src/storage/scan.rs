@@ -1,6 +1,6 @@
 //! An iterator over the state that accounts for the deleted keys that it steps over.
 //!
-//! A team decides how many deleted keys lie between two of its records, so a single move can take 100 ms. Therefore these keys
+//! Any number of deleted keys can lie between two records, so a single move can take 100 ms. Therefore these keys
 //! count in the [`read_meter`], its limit also ends a move, and a range with many of them is compacted.
 
 use std::mem::take;
@@ -9,10 +9,9 @@ use std::ops::{Deref, Range};
 use rocksdb::{ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
-use super::guard_records::StateIterator;
 use super::key_encoding::prefix_end;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
-use super::state_db::{StateDb, scan_through};
+use super::state_db::{StateDb, StateIterator, scan_through};
 
 /// A positioned iterator. It has no `DerefMut`, so each move is counted.
 pub(super) struct Scan<'db> {
@@ -67,7 +66,10 @@ impl<'db> ScanSource<'db> {
             // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
             options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
         }
-        let records = StateIterator::new(&self.db.db, self.snapshot, options);
+        let records = match self.snapshot {
+            Some(snapshot) => snapshot.raw_iterator_opt(options),
+            None => self.db.records(options),
+        };
         let mut scan = Scan {
             db: self.db,
             records,

@@ -5,8 +5,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rocksdb::{
@@ -20,18 +20,15 @@ use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
-use super::guard_records::{self, StateIterator, UNGUARDED_BYTES_MAX, guard_keys};
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
 use super::object_cache::ObjectCache;
-use super::rocksdb_options::{
-    self, CacheReads, SEPARATE_LARGE_VALUES, SharedOptions, TABLE_OPTIONS,
-};
-use super::team_quota::TeamQuotas;
+use super::rocksdb_options::{self, CacheReads, SharedOptions};
+use super::usage_index::UsageTable;
 use crate::error::OdgmError;
 
-/// A file in the database's directory. It exists after [`StateDb::guard_large_values`].
-const GUARD_RECORDS_FILE: &str = "GUARD_RECORDS";
+/// An iterator over the state database.
+pub(crate) type StateIterator<'db> = rocksdb::DBRawIterator<'db>;
 /// Above this size, a copy of a batch costs more than handing the tasks of the thread to another one.
 const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;
 
@@ -46,10 +43,6 @@ pub(crate) struct StateDb {
     flushed: Mutex<u64>,
     /// The options of the database; ingested files are written with the same ones.
     options: Options,
-    /// Replace `options` after [`Self::separate_large_values`].
-    separating_options: OnceLock<Options>,
-    /// Whether large values get [guard records](guard_records).
-    has_guard_records: AtomicBool,
     /// Directory for files that are written before they are ingested.
     incoming: PathBuf,
     /// Number of the next file in `incoming`.
@@ -60,8 +53,8 @@ pub(crate) struct StateDb {
     pub(super) objects: Arc<ObjectCache>,
     /// The disk that also has the log.
     pub(crate) disk: DiskSpace,
-    /// What teams use of this disk.
-    pub(crate) teams: TeamQuotas,
+    /// What each class stores in all partitions on this host.
+    pub(crate) usage: Arc<UsageTable>,
 }
 
 impl StateDb {
@@ -82,64 +75,21 @@ impl StateDb {
         // on the same file system as the database, so that a file is ingested by renaming it
         let incoming = path.with_extension("incoming");
         recreate(&incoming)?;
-        let state = Self {
+        Ok(Self {
             flushed: Mutex::new(db.latest_sequence_number()),
             db,
             without_wal,
             without_stall,
             poison,
             options,
-            separating_options: OnceLock::new(),
-            has_guard_records: AtomicBool::new(false),
             incoming,
             next_file: AtomicU64::new(0),
             counters: StateCounters::default(),
             dense_deletions: DenseDeletions::default(),
             objects: Arc::new(ObjectCache::new()),
             disk,
-            teams: TeamQuotas::default(),
-        };
-        // Before the log is replayed.
-        if path.join(GUARD_RECORDS_FILE).exists() {
-            state.guard_large_values()?;
-        }
-        Ok(state)
-    }
-
-    /// Whether [`Self::separate_large_values`] has succeeded.
-    pub(crate) fn separates_large_values(&self) -> bool {
-        self.separating_options.get().is_some()
-    }
-
-    /// Gives large values blocks of their own in all further table files, until the database is closed. Blocks.
-    pub(crate) fn separate_large_values(&self) -> Result<(), OdgmError> {
-        if self.separates_large_values() {
-            return Ok(());
-        }
-        let change = || {
-            self.db
-                .set_options(&[(TABLE_OPTIONS, SEPARATE_LARGE_VALUES)])?;
-            let text = format!("{TABLE_OPTIONS}={SEPARATE_LARGE_VALUES}");
-            self.options.clone().get_options_from_string(text)
-        };
-        let options = change().map_err(OdgmError::database("change the table options"))?;
-        self.separating_options.get_or_init(|| options);
-        Ok(())
-    }
-
-    /// Whether [`Self::guard_large_values`] has succeeded.
-    pub(crate) fn guards_large_values(&self) -> bool {
-        self.has_guard_records.load(Ordering::Relaxed)
-    }
-
-    /// Gives all further large values blocks of their own and [guard records](guard_records), also after a restart. Blocks.
-    pub(crate) fn guard_large_values(&self) -> Result<(), OdgmError> {
-        self.separate_large_values()?;
-        // Not synced: if a crash loses the file, the host creates it again when it notices its teams.
-        let path = self.db.path().join(GUARD_RECORDS_FILE);
-        fs::write(&path, []).map_err(OdgmError::io("create", &path))?;
-        self.has_guard_records.store(true, Ordering::Relaxed);
-        Ok(())
+            usage: Arc::default(),
+        })
     }
 
     /// Adds records to a new replica generation as one table file. This bypasses the memtable, and the
@@ -154,20 +104,12 @@ impl StateDb {
         let number = self.next_file.fetch_add(1, Ordering::Relaxed);
         let path = self.incoming.join(format!("{number}.sst"));
         let prefix = to.prefix();
-        let options = self.separating_options.get().unwrap_or(&self.options);
-        let mut writer = SstFileWriter::create(options);
+        let mut writer = SstFileWriter::create(&self.options);
         let write = || {
             writer.open(&path)?;
-            let mut previous = Vec::new();
             for (key, value) in records {
                 let key = [&prefix, key].concat();
-                if value.len() > UNGUARDED_BYTES_MAX && self.guards_large_values() {
-                    for guard in guard_keys(&key).iter().filter(|guard| **guard > previous) {
-                        writer.put(guard, [])?;
-                    }
-                }
                 writer.put(&key, value)?;
-                previous = key;
             }
             writer.finish()?;
             let mut options = IngestExternalFileOptions::default();
@@ -182,15 +124,9 @@ impl StateDb {
     }
 
     /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the node.
-    pub(crate) fn write(&self, mut batch: WriteBatch) -> Result<(), OdgmError> {
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), OdgmError> {
         self.poison.check()?;
-        let write = || {
-            if self.guards_large_values() {
-                guard_records::add_to_batch(&self.db, &mut batch)?;
-            }
-            self.write_without_blocking_tasks(batch)
-        };
-        write().map_err(|error| {
+        self.write_without_blocking_tasks(batch).map_err(|error| {
             self.poison
                 .latch(&OdgmError::database("write the state")(error))
         })
@@ -228,17 +164,12 @@ impl StateDb {
 
     /// An iterator over the newest state.
     pub(super) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
-        StateIterator::new(&self.db, None, options)
+        self.db.raw_iterator_opt(options)
     }
 
     /// Reads of blocks since the database was opened.
     pub(super) fn cache_reads(&self) -> CacheReads {
         rocksdb_options::cache_reads(&self.options)
-    }
-
-    /// Size of the blocks that all threads have decompressed since the database was opened.
-    pub(crate) fn decompressed_bytes(&self) -> u64 {
-        rocksdb_options::decompressed_bytes(&self.options)
     }
 
     /// Bytes that are not in table files yet.

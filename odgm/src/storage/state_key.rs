@@ -4,8 +4,8 @@ use super::key_encoding::{take_byte, take_number, take_text};
 use super::key_layout::{
     APPLIED_STATE, AUDIT_LOG, CATALOG, CLASS_REVISION, CLASS_USAGE, CLOCK, EVENT, EVENT_LOG,
     GROUP_RECORDS, HELD_TURN, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace, LOG_PARTITIONS,
-    MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, ORPHAN, OUTCOME_EXPIRY,
-    OUTCOME_RESULT, QUARANTINE, RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
+    MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, ORPHAN, OUTCOME_EXPIRY, QUARANTINE,
+    RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
 };
 
 /// The part of a state key after its [`KeySpace`], parsed.
@@ -54,12 +54,6 @@ pub(crate) enum StateKey {
     },
     ClassUsage {
         class: u64,
-        space: u8,
-    },
-    OutcomeResult {
-        class: u64,
-        space: u8,
-        number: u64,
     },
     Verification,
     Quarantine,
@@ -151,12 +145,6 @@ impl StateKey {
             },
             CLASS_USAGE => Self::ClassUsage {
                 class: take_number(rest)?,
-                space: take_byte(rest)?,
-            },
-            OUTCOME_RESULT => Self::OutcomeResult {
-                class: take_number(rest)?,
-                space: take_byte(rest)?,
-                number: take_number(rest)?,
             },
             VERIFICATION => Self::Verification,
             QUARANTINE => Self::Quarantine,

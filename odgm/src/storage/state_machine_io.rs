@@ -10,7 +10,6 @@ use super::index_keys::row_key;
 use super::indexes::CLASS_INDEXES;
 use super::records::{CatalogRecord, ClassIndexes, NumberRecord, StoredOutcomeRecord};
 use super::state_db::scan_through;
-use super::stored_outcomes::complete_outcome;
 use crate::catalog::{CatalogKey, CatalogWrite};
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
@@ -63,7 +62,7 @@ impl GroupState {
                 } => {
                     batch.delete(space.field(class, object, field_generation, key));
                 }
-                StateWrite::AppendEvent(_) => {}
+                StateWrite::AppendEvent(_) | StateWrite::AddUsage { .. } => {}
                 StateWrite::SetHeldTurn { .. }
                 | StateWrite::AddTurnInputs { .. }
                 | StateWrite::DeleteHeldTurn { .. } => self.put_hold(batch, write),
@@ -106,11 +105,14 @@ impl GroupState {
                 }
                 StateWrite::StoreOutcome { .. }
                 | StateWrite::DeleteOutcome(_)
-                | StateWrite::DropResult { .. }
-                | StateWrite::SetClassUsage { .. }
                 | StateWrite::SetRetention(_) => self.put_outcome(batch, write),
             }
         }
+        let usage = writes.iter().filter_map(|write| match *write {
+            StateWrite::AddUsage { class, change } => Some((class, change)),
+            _ => None,
+        });
+        self.usage.put(batch, space, usage);
         self.cached.stage(writes);
     }
 
@@ -224,9 +226,6 @@ impl CommittedState for GroupState {
         let space = self.space();
         let key = space.stored_outcome(class, object, invocation);
         let stored = get::<StoredOutcomeRecord>(&self.db, &key, "the stored outcome of a call")?;
-        let result = |key: &[u8]| get(&self.db, key, "a stored result");
-        stored
-            .map(|record| complete_outcome(record, space, class, result))
-            .transpose()
+        Ok(stored.map(StoredOutcome::from))
     }
 }

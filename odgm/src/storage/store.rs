@@ -52,8 +52,7 @@ impl Store {
         let shared = SharedOptions::new(config, dir.is_new());
         let [log, state] = DATABASES.map(|name| dir.path().join(name));
         let log = LogDb::open(&log, &shared, dir.lock().clone())?;
-        let disk = DiskSpace::new(config.data_dir.clone(), config.disk_reserve_bytes)
-            .with_team_quota(config.team_quota_bytes);
+        let disk = DiskSpace::new(config.data_dir.clone(), config.disk_reserve_bytes);
         let state = StateDb::open(&state, &shared, poison.clone(), disk)?;
         let empty = dir.is_new() && log.groups()?.is_empty() && state.groups()?.is_empty();
         let node = dir.ensure_node_id(empty)?;

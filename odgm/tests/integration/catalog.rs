@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::common::{class, commit, committed, fields, open, operation, revision, tag, write};
 use oprc_odgm::{Change, Commit, FieldRange, NewRevision, Odgm, Partition};
-use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{ClassSettings, OwnGrid};
 use oprc_types::error::Code;
 use oprc_types::wire::{AuditRecord, AuditedOperation, Initiator, ReadAuditLog, Tag};
@@ -347,50 +346,5 @@ async fn audit_log_keeps_its_size_limit_after_a_restart() {
         read.after = page.position;
     }
     assert_eq!(numbers, (6..=36).collect::<Vec<_>>());
-    odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn classes_of_a_team_have_limited_space_in_the_catalog() {
-    let temp = tempfile::tempdir().unwrap();
-    let odgm = open(temp.path()).await;
-    let large = |name: &str| {
-        let settings = ClassSettings {
-            readonly: vec!["x".repeat(1 << 20)],
-            ..ClassSettings::default()
-        };
-        let deployable = Some(ClassPatterns {
-            patterns: vec!["Shop*".into()],
-        });
-        NewRevision {
-            settings,
-            deployable,
-            ..revision(name, "one")
-        }
-    };
-    for n in 1..=7 {
-        odgm.catalog()
-            .deploy(large(&format!("Shop{n}")), &operation())
-            .await
-            .unwrap();
-    }
-    let refused = odgm
-        .catalog()
-        .deploy(large("Shop8"), &operation())
-        .await
-        .unwrap_err();
-    assert_eq!(refused.kind(), Code::Conflict);
-    assert!(
-        refused.to_string().contains("8388608 are allowed"),
-        "{refused}"
-    );
-    odgm.catalog()
-        .purge(&class("Shop1"), false, None, &operation())
-        .await
-        .unwrap();
-    odgm.catalog()
-        .deploy(large("Shop8"), &operation())
-        .await
-        .unwrap();
     odgm.shutdown().await;
 }

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::common::hosts::TIMEOUT;
-use crate::common::{
-    commit, committed, open, open_with_least_rate, operation, revision, tag, write,
-};
+use crate::common::{commit, committed, open, operation, revision, tag, write};
 use futures::future::join_all;
 use oprc_odgm::{Change, Commit, NewRevision, ObjectWrite, Partition};
 use oprc_types::catalog::{Class, ClassSettings, Index};
@@ -186,44 +184,5 @@ async fn small_commits_to_large_indexed_documents_do_not_share_an_entry() {
     // An incarnation begins with the position of its entry in the log.
     let entries: BTreeSet<u64> = objects.map(|object| base(object).incarnation >> 12).into();
     assert_eq!(entries.len(), objects.len());
-    odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn build_waits_for_the_write_rate_of_its_team_and_delays_no_other() {
-    let temp = tempfile::tempdir().unwrap();
-    let odgm = open_with_least_rate(temp.path()).await;
-    let partition = odgm.partitions().swap_remove(0);
-    let deploy = async |name: &str, settings| {
-        let revision = NewRevision {
-            settings,
-            ..revision(name, "one")
-        };
-        odgm.catalog()
-            .deploy(revision, &operation())
-            .await
-            .unwrap()
-            .class
-    };
-    let indexed = |team| ClassSettings {
-        indexes: vec![index()],
-        ..ClassSettings::of_team(team)
-    };
-    // Without a team, these writes have no rate. The ids of each entry of the build take a minute.
-    let red = deploy("Red", ClassSettings::default()).await;
-    join_all((0..2 * OBJECTS).map(|n| set(&partition, &red, format!("{n:0250}"), Some(n)))).await;
-    deploy("Red", indexed("Red")).await;
-    // Classes take turns, so Red has more turns meanwhile than it needs.
-    for name in ["Blue", "Gray", "Green", "White"] {
-        by_size(&partition, &deploy(name, indexed(name)).await).await;
-    }
-    let query = QueryObjects {
-        index: index(),
-        ..QueryObjects::default()
-    };
-    let found = partition
-        .query_reader(&[], Consistency::Stale)
-        .query(red.id, &query, 1);
-    assert!(found.unwrap().is_none());
     odgm.shutdown().await;
 }

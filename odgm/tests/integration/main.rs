@@ -4,6 +4,7 @@
 
 mod backup;
 mod catalog;
+mod class_limits;
 mod cluster;
 mod common;
 mod damage;
@@ -19,5 +20,4 @@ mod old_copies;
 mod restart;
 mod schedules;
 mod shared_logs;
-mod teams;
 mod throughput;

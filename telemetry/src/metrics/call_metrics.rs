@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 
-use super::cardinality_limit::{OVERFLOW, SeriesBudgets, SeriesLimits};
+use super::cardinality_limit::{OVERFLOW, SeriesBudget, SeriesLimits};
 use super::encoder::Encoder;
 use super::histogram::{Histogram, SIZES};
 use super::method_metrics::MethodMetrics;
@@ -26,7 +26,7 @@ use oprc_types::wire::{ClassStatistics, MethodStatistics};
 pub struct CallMetrics {
     registry: ArcSwap<MethodRegistry>,
     /// Locked while the registry is replaced.
-    budgets: Mutex<SeriesBudgets>,
+    budget: Mutex<Arc<SeriesBudget>>,
     overflow: MethodMetrics,
     overflow_sizes: Histogram,
 }
@@ -49,7 +49,7 @@ impl CallMetrics {
     pub fn new(limits: SeriesLimits) -> Self {
         Self {
             registry: ArcSwap::default(),
-            budgets: Mutex::new(SeriesBudgets::new(limits)),
+            budget: Mutex::new(Arc::new(SeriesBudget::new(limits))),
             overflow: MethodMetrics::overflow(),
             overflow_sizes: Histogram::new(&SIZES),
         }
@@ -173,11 +173,10 @@ impl CallMetrics {
             return current;
         }
         drop(current);
-        let mut budgets = self.budgets.lock();
+        let budget = self.budget.lock();
         let previous = self.registry.load_full();
         if previous.revision < view.revision {
-            budgets.remove_unused();
-            let registry = MethodRegistry::from_catalog(view, &previous, &mut budgets);
+            let registry = MethodRegistry::from_catalog(view, &previous, &budget);
             self.registry.store(Arc::new(registry));
         }
         self.registry.load()

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use super::*;
 use crate::metrics::cardinality_limit::{OUTCOMES, SOURCES_MAX};
 use crate::metrics::{MetricSource, MetricsPage, SERIES_LIMITS};
-use oprc_types::catalog::{Class, ClassSettings, Method};
+use oprc_types::catalog::{Class, Method};
 
 const NAMES: CallMetricNames = CallMetricNames {
     counts: ("calls", "Calls."),
@@ -203,33 +203,6 @@ async fn methods_beyond_the_limit_are_counted_as_overflow() {
     );
     record(&calls, &others, "B", "m0000");
     assert_eq!(samples(&calls, &others, "calls_total").await.len(), 2);
-}
-
-#[test]
-fn team_gets_half_of_the_free_methods_for_all_its_classes() {
-    let calls = CallMetrics::new(SERIES_LIMITS);
-    let of_team = |name: &str, pattern: &str| Class {
-        settings: ClassSettings::of_team(pattern),
-        ..class(name, SERIES_LIMITS.methods, 1)
-    };
-    let methods_with_series = |view: &CatalogView, class: &str| {
-        for method in &view.class(class).unwrap().methods {
-            record(&calls, view, class, &method.name);
-        }
-        let registry = calls.current_registry(view);
-        registry.class(class).unwrap().called_methods().count()
-    };
-    let first = view(1, vec![of_team("A1", "A*")]);
-    assert_eq!(methods_with_series(&first, "A1"), 250);
-    let more = view(
-        2,
-        vec![of_team("A1", "A*"), of_team("A2", "A*"), of_team("B", "B*")],
-    );
-    assert_eq!(methods_with_series(&more, "A2"), 0);
-    assert_eq!(methods_with_series(&more, "B"), 125);
-    // removed classes return the share of their team
-    let fewer = view(3, vec![of_team("A2", "A*")]);
-    assert_eq!(methods_with_series(&fewer, "A2"), 250);
 }
 
 #[tokio::test]

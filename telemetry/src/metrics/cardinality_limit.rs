@@ -1,13 +1,10 @@
 //! Limits the number of metric series by class and method.
 //!
 //! Each method, class and outcome reserves its series from a [`SeriesBudget`]. What gets none is counted in
-//! the overflow series. A team gets a further item only while it holds fewer than are free, so it gets at most half.
+//! the overflow series.
 
-use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use oprc_types::access::Team;
 use oprc_types::error::Code;
 
 /// The label value of the overflow series. No class or method has this name, because names start with a
@@ -55,14 +52,7 @@ const _: () = assert!(
     "the overflow series always exist"
 );
 
-/// The budgets of all classes.
-#[derive(Debug)]
-pub(super) struct SeriesBudgets {
-    without_team: Arc<SeriesBudget>,
-    by_team: HashMap<Team, Arc<SeriesBudget>>,
-}
-
-/// The series that are still available to a team, or to the classes without one.
+/// The series that are still available.
 #[derive(Debug)]
 pub(super) struct SeriesBudget {
     pub(super) series: Budget,
@@ -72,81 +62,30 @@ pub(super) struct SeriesBudget {
 
 /// A number of items that can be reserved.
 #[derive(Debug)]
-pub(super) struct Budget {
-    /// All teams share it.
-    free: Arc<AtomicUsize>,
-    /// The items of the team. `None` for the classes without a team, which can use all items.
-    held: Option<AtomicUsize>,
-}
+pub(super) struct Budget(AtomicUsize);
 
-impl SeriesBudgets {
+impl SeriesBudget {
     pub(super) fn new(limits: SeriesLimits) -> Self {
-        let budget = |count| Budget {
-            free: Arc::new(AtomicUsize::new(count)),
-            held: None,
-        };
+        let budget = |count| Budget(AtomicUsize::new(count));
         Self {
-            without_team: Arc::new(SeriesBudget {
-                series: budget(limits.series.saturating_sub(SOURCES_MAX * OUTCOMES)),
-                methods: budget(limits.methods),
-                classes: budget(limits.classes),
-            }),
-            by_team: HashMap::new(),
+            series: budget(limits.series.saturating_sub(SOURCES_MAX * OUTCOMES)),
+            methods: budget(limits.methods),
+            classes: budget(limits.classes),
         }
-    }
-
-    /// Returns the budget of a class with this team.
-    pub(super) fn of(&mut self, team: Option<Team>) -> Arc<SeriesBudget> {
-        let all = &self.without_team;
-        let Some(team) = team else {
-            return all.clone();
-        };
-        let budget = self.by_team.entry(team).or_insert_with(|| {
-            Arc::new(SeriesBudget {
-                series: all.series.for_team(),
-                methods: all.methods.for_team(),
-                classes: all.classes.for_team(),
-            })
-        });
-        budget.clone()
-    }
-
-    /// Forgets the teams that have no classes and no series.
-    pub(super) fn remove_unused(&mut self) {
-        self.by_team
-            .retain(|_, budget| Arc::strong_count(budget) > 1);
     }
 }
 
 impl Budget {
-    fn for_team(&self) -> Self {
-        Self {
-            free: self.free.clone(),
-            held: Some(AtomicUsize::new(0)),
-        }
-    }
-
-    /// Reserves one item. Returns false if none is left, or the team has its share.
+    /// Reserves one item. Returns false if none is left.
     pub(super) fn reserve(&self) -> bool {
-        let held = self
-            .held
-            .as_ref()
-            .map_or(0, |held| held.load(Ordering::Relaxed));
-        let take = |free: usize| (free > held).then(|| free - 1);
-        let is_reserved = self
-            .free
-            .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
-            .is_ok();
-        if is_reserved && let Some(held) = &self.held {
-            held.fetch_add(1, Ordering::Relaxed);
-        }
-        is_reserved
+        self.0
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
+                free.checked_sub(1)
+            })
+            .is_ok()
     }
 
     pub(super) fn release(&self, count: usize) {
-        self.free.fetch_add(count, Ordering::Relaxed);
-        if let Some(held) = &self.held {
-            held.fetch_sub(count, Ordering::Relaxed);
-        }
+        self.0.fetch_add(count, Ordering::Relaxed);
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use super::cardinality_limit::{OVERFLOW, SeriesBudget, SeriesBudgets};
+use super::cardinality_limit::{OVERFLOW, SeriesBudget};
 use super::histogram::Histogram;
 use super::method_metrics::{MethodMetrics, SizeMetrics};
 use oprc_types::catalog::{CatalogView, Class, ClassList};
@@ -29,7 +29,7 @@ pub(super) struct ClassEntry {
     /// Counts calls of methods that the class does not list.
     unlisted: Arc<MethodEntry>,
     sizes: Arc<OnceLock<SizeMetrics>>,
-    /// For new series. After a change of the team, the older ones still count for the previous team.
+    /// For new series.
     budget: Arc<SeriesBudget>,
 }
 
@@ -45,7 +45,7 @@ impl MethodRegistry {
     pub(super) fn from_catalog(
         view: &CatalogView,
         previous: &Self,
-        budgets: &mut SeriesBudgets,
+        budget: &Arc<SeriesBudget>,
     ) -> Self {
         let changes = view.classes.changes_since(&previous.deployed);
         let mut classes = previous.classes.clone();
@@ -58,8 +58,10 @@ impl MethodRegistry {
                 .classes
                 .get(name)
                 .filter(|entry| entry.id == class.id);
-            let budget = budgets.of(class.settings.team());
-            classes.insert(name.into(), ClassEntry::from_class(class, previous, budget));
+            classes.insert(
+                name.into(),
+                ClassEntry::from_class(class, previous, budget.clone()),
+            );
         }
         Self {
             revision: view.revision,
@@ -107,7 +109,6 @@ impl ClassEntry {
     ) -> Arc<Self> {
         if let Some(previous) = previous
             && previous.revision == class.revision
-            && Arc::ptr_eq(&previous.budget, &budget)
         {
             return previous.clone();
         }

@@ -91,10 +91,10 @@ fn large_log_splits_by_itself() {
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await.deadline_ms(60_000);
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
-        // Data counts once it is in files. These 20 MiB get there with the checkpoint after 24 MiB, when the calls have begun.
-        fill(&class, 0..320).await;
+        // These 15 MiB are below the limit, so the split begins during the calls.
+        fill(&class, 0..240).await;
         let load = ledger.load(&cluster.gateways()[0], 2);
-        fill(&class, 320..400).await;
+        fill(&class, 240..400).await;
         within(
             PATIENCE,
             "two logs have about half of the data each",

@@ -27,5 +27,4 @@ mod new_project;
 mod other_hosts;
 mod overload;
 mod rate_limits;
-mod team_quota;
 mod web_sockets_slow;

@@ -208,16 +208,6 @@ impl Scopes {
         (!self.allow(Action::Deploy, None)).then(|| self.classes(&[Action::Deploy]))
     }
 
-    /// The classes of the first scope `call` that includes `class`.
-    pub fn pattern_for_calls(&self, class: &ClassName) -> Option<&ClassPattern> {
-        self.0.iter().find_map(|scope| match scope {
-            Scope::Classes(Action::Call, classes) if classes.matches(class.as_str()) => {
-                Some(classes)
-            }
-            _ => None,
-        })
-    }
-
     /// Whether the holder has no scope.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

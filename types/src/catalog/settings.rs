@@ -228,7 +228,7 @@ pub struct OwnGrid {
     pub replicas: u32,
 }
 
-/// Limits of one turn, and rate limits of the class at each gateway (0 for none). [`crate::limits`] describes
+/// Limits of one turn and of what the class stores, and rate limits of the class at each gateway (0 for none). [`crate::limits`] describes
 /// each.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 #[allow(missing_docs, reason = "each is documented at its setting in `limits`")]
@@ -259,6 +259,14 @@ pub struct ClassLimits {
     pub concurrency: u64,
     #[prost(uint64, tag = "13")]
     pub upload_mib: u64,
+    #[prost(uint64, tag = "20")]
+    pub storage_mib: u64,
+    #[prost(uint64, tag = "21")]
+    pub in_flight_kib: u64,
+    #[prost(uint64, tag = "22")]
+    pub backlog_max: u64,
+    #[prost(uint64, tag = "23")]
+    pub outcomes_max: u64,
 }
 
 impl ClassSettings {
@@ -341,6 +349,10 @@ impl ClassLimits {
             burst,
             concurrency,
             upload_mib,
+            storage_mib,
+            in_flight_kib,
+            backlog_max,
+            outcomes_max,
         ] = values;
         Self {
             cpu_ms,
@@ -356,6 +368,10 @@ impl ClassLimits {
             burst,
             concurrency,
             upload_mib,
+            storage_mib,
+            in_flight_kib,
+            backlog_max,
+            outcomes_max,
         }
     }
 
@@ -392,6 +408,10 @@ impl ClassLimits {
             self.burst,
             self.concurrency,
             self.upload_mib,
+            self.storage_mib,
+            self.in_flight_kib,
+            self.backlog_max,
+            self.outcomes_max,
         ]
     }
 }

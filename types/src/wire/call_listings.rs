@@ -108,3 +108,22 @@ pub struct ListedCall {
     #[prost(bytes = "bytes", tag = "13")]
     pub fingerprint: Bytes,
 }
+
+/// Deletes the messages and asynchronous calls that wait for a class in one partition.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PurgeInbox {
+    /// The receiving class. It need not be deployed.
+    #[prost(string, tag = "1")]
+    pub class: String,
+    /// The partition.
+    #[prost(uint64, tag = "2")]
+    pub group: u64,
+}
+
+/// The result of [`PurgeInbox`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct InboxPurged {
+    /// The number of deleted messages and calls.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}

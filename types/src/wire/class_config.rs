@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use crate::access::ClassPatterns;
 use crate::catalog::ConfigEntry;
 
 /// Sets and removes values or secrets of a class. Its debug output does not contain them.
@@ -22,9 +21,6 @@ pub struct ChangeConfig {
     /// All these entries are secrets; otherwise none is.
     #[prost(bool, tag = "4")]
     pub secret: bool,
-    /// The classes that the caller can deploy; absent for all. There is a limit for them.
-    #[prost(message, optional, tag = "5")]
-    pub deployable: Option<ClassPatterns>,
     /// As [`super::Rollback::scopes`], for the current version and its canary.
     #[prost(string, repeated, tag = "6")]
     pub scopes: Vec<String>,

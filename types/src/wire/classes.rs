@@ -32,7 +32,7 @@ pub struct PutChunk {
     /// Distinguishes concurrent uploads of the same component.
     #[prost(string, tag = "5")]
     pub upload: String,
-    /// The classes that the uploader can deploy; absent for all. The component counts for the storage quota of this team.
+    /// The classes that the uploader can deploy; absent for all.
     #[prost(message, optional, tag = "6")]
     pub deployable: Option<ClassPatterns>,
 }
@@ -60,9 +60,6 @@ pub struct Deploy {
     /// Deploy even if this breaks callers of the previous version.
     #[prost(bool, tag = "4")]
     pub force: bool,
-    /// The classes that the caller can deploy; absent for all. There is a limit for them.
-    #[prost(message, optional, tag = "5")]
-    pub deployable: Option<ClassPatterns>,
     /// Answer with the state of the deployment instead of waiting for its end.
     #[prost(bool, tag = "6")]
     pub respond_async: bool,

@@ -22,7 +22,7 @@ pub struct PeerRequest {
     #[prost(uint64, optional, tag = "4")]
     pub writes_at_start: Option<u64>,
     /// The operation.
-    #[prost(oneof = "PeerOperation", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(oneof = "PeerOperation", tags = "10, 11, 12, 13, 14, 15, 16")]
     pub operation: Option<PeerOperation>,
 }
 
@@ -54,16 +54,13 @@ pub enum PeerOperation {
     /// answered by [`SendState`] when the transfer has begun.
     #[prost(message, tag = "16")]
     SendState(SendState),
-    /// Replace the last report of the requesting host.
-    #[prost(message, tag = "17")]
-    ReportUsage(UsageReport),
 }
 
 /// The response to a [`PeerRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerResponse {
     /// The result.
-    #[prost(oneof = "PeerResult", tags = "10, 12, 13, 14, 15, 16, 17")]
+    #[prost(oneof = "PeerResult", tags = "10, 12, 13, 14, 15, 16")]
     pub result: Option<PeerResult>,
 }
 
@@ -88,9 +85,6 @@ pub enum PeerResult {
     /// Of [`PeerOperation::SendState`].
     #[prost(message, tag = "16")]
     Sending(SendState),
-    /// Of [`PeerOperation::ReportUsage`].
-    #[prost(message, tag = "17")]
-    UsageRecorded(()),
 }
 
 /// The state of a host while a cluster is founded or joined.
@@ -189,28 +183,6 @@ pub struct Delivered {
     /// The number of the last accepted message. All before it were accepted too.
     #[prost(uint64, tag = "1")]
     pub high_water_mark: u64,
-}
-
-/// The disk space that teams use on a host.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct UsageReport {
-    /// The quota of each team on that host.
-    #[prost(uint64, tag = "1")]
-    pub quota_bytes: u64,
-    /// All teams, because they decide which quota the messages for a name count for. Empty if none exceeds its quota.
-    #[prost(message, repeated, tag = "2")]
-    pub teams: Vec<ReportedTeam>,
-}
-
-/// A team in a [`UsageReport`].
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct ReportedTeam {
-    /// The patterns of the classes that its keys can deploy.
-    #[prost(string, repeated, tag = "1")]
-    pub patterns: Vec<String>,
-    /// The space that it uses.
-    #[prost(uint64, tag = "2")]
-    pub bytes: u64,
 }
 
 /// A host no longer has a replica of a group.

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::{Invoke, Invoked};
-use crate::access::ClassPatterns;
 use crate::error::Problem;
 
 /// Accepts an asynchronous call.
@@ -13,12 +12,6 @@ pub struct Submit {
     /// with a client's key. For a function, the id determines the partition that stores the call.
     #[prost(message, required, tag = "1")]
     pub invoke: Invoke,
-    /// The caller belongs to a team, or has only the scope `call`. The storage quota then also limits calls of a class without a team.
-    #[prost(bool, tag = "2")]
-    pub is_from_team: bool,
-    /// With `is_from_team`: the classes that the caller can deploy, or else its name.
-    #[prost(message, optional, tag = "3")]
-    pub team: Option<ClassPatterns>,
 }
 
 /// Reads the state of an asynchronous call.

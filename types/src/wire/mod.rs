@@ -8,6 +8,7 @@ mod backup;
 mod call_listings;
 mod calls;
 mod class_config;
+mod class_storage;
 mod classes;
 mod consistency;
 mod dead_letters;
@@ -25,7 +26,6 @@ mod objects;
 mod operations;
 mod queries;
 mod statistics;
-mod team_storage;
 mod timers;
 mod trace;
 mod transactions;
@@ -36,12 +36,13 @@ pub use backup::{
     BackupRequest, BackupResult, BackupStep, BackupStepResult, EntriesRead, KeptCatalog, KeptState,
     KeptStates, LogPosition, PinEntries, ReadEntries, ReadPiece, StatePiece,
 };
-pub use call_listings::{CallListing, CallPage, ListCalls, ListedCall};
+pub use call_listings::{CallListing, CallPage, InboxPurged, ListCalls, ListedCall, PurgeInbox};
 pub use calls::{
     AwaitObject, Header, Invoke, Invoked, PayloadForm, TurnAge, WaitingCaller, WithdrawCall,
     WithdrawnCall, WithdrawnState,
 };
 pub use class_config::{ChangeConfig, ConfigRead};
+pub use class_storage::{ClassStorage, Quota, StorageLimit};
 pub use classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassAddress, ClassVersions, Deploy, DeployCanary,
     Deployed, FetchComponent, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
@@ -65,7 +66,7 @@ pub use held_turns::{
 };
 pub use host_to_host::{
     Deliver, Delivered, FounderPledge, Greeting, LeaveGroup, PeerOperation, PeerRequest,
-    PeerResponse, PeerResult, Propose, Proposed, ReportedTeam, UsageReport,
+    PeerResponse, PeerResult, Propose, Proposed,
 };
 pub use http::{
     HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest, UploadState,
@@ -83,7 +84,6 @@ pub use objects::{
 pub use operations::{Answer, AuditedRequest, Op};
 pub use queries::{Condition, ConditionOperator, QueryCount, QueryMatch, QueryObjects, QueryPage};
 pub use statistics::{CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics};
-pub use team_storage::TeamStorage;
 pub use timers::{CancelTimer, ListTimers, Timer, TimerPage};
 pub use trace::Trace;
 pub use transactions::{

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{QuarantinedReplica, TeamStorage, Verification};
+use super::{QuarantinedReplica, Verification};
 use crate::catalog::{CatalogView, ClassList, NodeState};
 
 /// Reads the catalog and the leaders.
@@ -195,9 +195,9 @@ pub struct NodeStatus {
     /// Why it accepts only deletions; empty if its disk has enough space.
     #[prost(string, tag = "27")]
     pub disk_shortage: String,
-    /// The teams that exceed their storage quota on it.
-    #[prost(message, repeated, tag = "28")]
-    pub exceeded_teams: Vec<TeamStorage>,
+    /// A sentence for each limit that a class has reached on it.
+    #[prost(string, repeated, tag = "28")]
+    pub reached_limits: Vec<String>,
     /// Its release of oprc, such as `0.1.0`.
     #[prost(string, tag = "40")]
     pub version: String,

@@ -2,7 +2,7 @@
 
 use super::audit::{AuditPage, AuditedOperation, ReadAuditLog};
 use super::backup::{BackupRequest, BackupResult};
-use super::call_listings::{CallPage, ListCalls};
+use super::call_listings::{CallPage, InboxPurged, ListCalls, PurgeInbox};
 use super::calls::{AwaitObject, Invoke, Invoked, WithdrawCall, WithdrawnCall};
 use super::class_config::{ChangeConfig, ConfigRead};
 use super::classes::{
@@ -98,6 +98,9 @@ pub enum Op {
     /// Retry or delete dead letters.
     #[prost(message, tag = "35")]
     ChangeDeadLetters(ChangeDeadLetters),
+    /// Delete waiting messages.
+    #[prost(message, tag = "36")]
+    PurgeInbox(PurgeInbox),
     /// Accept an asynchronous call.
     #[prost(message, tag = "50")]
     Submit(Submit),
@@ -300,6 +303,9 @@ pub enum Answer {
     /// Of [`Op::ChangeDeadLetters`].
     #[prost(message, tag = "35")]
     DeadLettersChanged(DeadLettersChanged),
+    /// Of [`Op::PurgeInbox`].
+    #[prost(message, tag = "36")]
+    InboxPurged(InboxPurged),
     /// Of [`Op::Submit`]: the call is durable.
     #[prost(message, tag = "50")]
     Submitted(Invocation),

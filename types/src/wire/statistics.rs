@@ -1,6 +1,6 @@
 //! The calls of a class in the last hour, as one host has measured them.
 
-use super::team_storage::TeamStorage;
+use super::class_storage::ClassStorage;
 
 /// The calls of a class's methods on one host.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -8,9 +8,9 @@ pub struct ClassStatistics {
     /// One for each method that was called, ordered by name.
     #[prost(message, repeated, tag = "1")]
     pub methods: Vec<MethodStatistics>,
-    /// The disk space that the team of the class uses on this host; absent if the class has no team.
+    /// What the class stores on this host.
     #[prost(message, optional, tag = "2")]
-    pub storage: Option<TeamStorage>,
+    pub storage: Option<ClassStorage>,
 }
 
 /// The calls of one method.

@@ -93,9 +93,9 @@ pub struct Branch {
     /// Number of objects.
     #[prost(uint32, tag = "4")]
     pub objects: u32,
-    /// Number of fields, timers, messages and events that calls have changed in the classes of teams.
+    /// Number of fields, timers, messages and events that calls have changed.
     #[prost(uint32, tag = "5")]
-    pub team_items: u32,
+    pub items: u32,
 }
 
 /// The result of a call within a transaction.

@@ -6,13 +6,14 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::{Action, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
-use oprc_types::wire::{Answer, CallListing, ListCalls, ListedCall, Op};
+use oprc_types::wire::{Answer, CallListing, ListCalls, ListedCall, Op, PurgeInbox};
 use prost::Message as _;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::pager::Pager;
-use crate::admin::requests::partition_groups;
+use crate::admin::requests::{partition_groups, send};
+use crate::audit::record;
 use crate::auth::{Caller, Permission};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
@@ -207,6 +208,41 @@ async fn list(
         pager.add(read.group, bytes, found.more, items);
     }
     Ok(Json(pager.finish()))
+}
+
+/// The result of a purge of an inbox.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct PurgedCount {
+    /// The number of deleted messages and asynchronous calls.
+    count: u64,
+}
+
+/// Delete the messages and asynchronous calls that wait for a class
+///
+/// They never run. Timers, dead letters and the messages for held objects remain.
+#[utoipa::path(post, path = "/api/v1/classes/{class}/inbox/purge", operation_id = "purgeClassInbox",
+    responses((status = 200, description = "The number of deleted messages and calls.", body = PurgedCount)))]
+pub(crate) async fn purge_inbox(
+    context: Context,
+    Path(class): Path<ClassName>,
+) -> Result<Json<PurgedCount>> {
+    let op = |group| {
+        Op::PurgeInbox(PurgeInbox {
+            class: class.to_string(),
+            group,
+        })
+    };
+    let groups = partition_groups(&context).await?;
+    // the audit log gets one record for all partitions
+    record(&context, &op(0)).await?;
+    let mut count = 0;
+    for group in groups {
+        match send(&context, Target::Group(group), op(group)).await? {
+            Answer::InboxPurged(purged) => count += purged.count,
+            _ => return Err(ApiError::unexpected_answer()),
+        }
+    }
+    Ok(Json(PurgedCount { count }))
 }
 
 #[cfg(test)]

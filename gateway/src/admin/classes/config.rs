@@ -128,7 +128,6 @@ async fn change(
     let mut change = ChangeConfig {
         class: class.to_string(),
         secret,
-        deployable: context.caller.deployable_classes(),
         scopes: context.caller.deployment_scopes(),
         ..ChangeConfig::default()
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::STATISTICS_INTERVAL_MS;
-use oprc_types::wire::{Answer, CallInterval, ClassAddress, ClassStatistics, Op};
+use oprc_types::wire::{Answer, CallInterval, ClassAddress, ClassStatistics, Op, StorageLimit};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -33,16 +33,20 @@ pub(crate) struct StatisticsDocument {
     storage: Option<StorageDocument>,
 }
 
-/// The disk space of the class's team, on the host with the least of the quota left. Absent if the class has no team.
+/// What the class stores, and its limits. Each pair is from the host on which the least is left.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = TeamStorage)]
+#[schema(as = ClassStorage)]
 struct StorageDocument {
-    /// The classes that the team's key can deploy, separated by commas.
-    team: String,
-    /// An estimate for all classes and components of the team.
+    /// Objects, messages, timers, dead letters and outcomes, before compression.
     used_bytes: u64,
-    /// With more than this, the host accepts only reads and deletions for these classes.
+    /// From this size on, the class cannot store more.
     quota_bytes: u64,
+    /// Waiting messages from the class, and waiting asynchronous calls of it.
+    backlog: u64,
+    backlog_max: u64,
+    /// Outcomes under the keys of clients.
+    outcomes: u64,
+    outcomes_max: u64,
 }
 
 /// The calls of one method.
@@ -176,13 +180,22 @@ pub(crate) async fn read(
 }
 
 fn fullest_storage(hosts: &[ClassStatistics]) -> Option<StorageDocument> {
-    let measured = hosts.iter().filter_map(|host| host.storage.as_ref());
-    let fullest =
-        measured.max_by_key(|host| i128::from(host.used_bytes) - i128::from(host.quota_bytes))?;
+    let fullest = |limit| {
+        let quotas = hosts
+            .iter()
+            .filter_map(|host| Some(host.storage?.of(limit)));
+        quotas.max_by_key(|quota| i128::from(quota.used) - i128::from(quota.limit))
+    };
+    let bytes = fullest(StorageLimit::Bytes)?;
+    let backlog = fullest(StorageLimit::Backlog)?;
+    let outcomes = fullest(StorageLimit::Outcomes)?;
     Some(StorageDocument {
-        team: fullest.team.clone(),
-        used_bytes: fullest.used_bytes,
-        quota_bytes: fullest.quota_bytes,
+        used_bytes: bytes.used,
+        quota_bytes: bytes.limit,
+        backlog: backlog.used,
+        backlog_max: backlog.limit,
+        outcomes: outcomes.used,
+        outcomes_max: outcomes.limit,
     })
 }
 

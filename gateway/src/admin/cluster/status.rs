@@ -41,7 +41,7 @@ pub(crate) struct ClusterDocument {
     warnings: Vec<String>,
     /// Read-only classes and quarantined methods, each with the command that ends this.
     suspended: Vec<String>,
-    /// Teams that exceed their storage quota, for each host on which they do.
+    /// Classes that have reached their storage quota, or their limit of waiting messages or of outcomes, for each host.
     exceeded_quotas: Vec<String>,
 }
 
@@ -278,11 +278,8 @@ fn partition_documents(
 fn exceeded_quotas(reported: &Reports) -> Vec<String> {
     let mut warnings = Vec::new();
     for (node, status) in reported {
-        for team in &status.exceeded_teams {
-            let consequence = team.consequence();
-            warnings.push(format!(
-                "{team} on host {node}, so {consequence}, or raise --team-quota-mib"
-            ));
+        for reached in &status.reached_limits {
+            warnings.push(format!("on host {node}, {reached}"));
         }
     }
     warnings.sort();

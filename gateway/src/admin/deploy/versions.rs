@@ -90,7 +90,6 @@ pub(crate) async fn deploy(
         digest: component.digest.clone(),
         settings: manifest.settings,
         force: options.force,
-        deployable: caller.deployable_classes(),
         respond_async,
     };
     let op = audited(&context, operation(deploy, options))?;

@@ -39,11 +39,8 @@ pub(crate) async fn submit(
     request.id.add_caller(context.caller.name());
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
-    let team = context.caller.storage_account(class);
     let operation = |revision| {
         Op::Submit(Submit {
-            is_from_team: team.is_some(),
-            team: team.clone(),
             invoke: request.invoke(None, Consistency::Lease, revision),
         })
     };

@@ -16,8 +16,8 @@ use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
     Consistency, DeadLetterPage, DeadLettersChanged, Deploy, Emitted, Empty, Event, EventPage,
-    HandleHttp, HeldTurnPage, HttpResponse, Invocation, Invoke, Invoked, NodeStatus, Op,
-    PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs,
+    HandleHttp, HeldTurnPage, HttpResponse, InboxPurged, Invocation, Invoke, Invoked, NodeStatus,
+    Op, PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs,
     ReplicaStatus, Revision, Tag, TimerPage,
 };
 use tokio::sync::{Semaphore, watch};
@@ -352,6 +352,7 @@ impl FakeHost {
             Op::ListTimers(_) => Answer::Timers(TimerPage::default()),
             Op::CancelTimer(_) => Answer::TimerCancelled(Empty {}),
             Op::ListDeadLetters(_) => Answer::DeadLetters(DeadLetterPage::default()),
+            Op::PurgeInbox(_) => Answer::InboxPurged(InboxPurged { count: 0 }),
             Op::ChangeDeadLetters(_) => Answer::DeadLettersChanged(DeadLettersChanged { count: 2 }),
             Op::ListHeldTurns(_) => Answer::HeldTurns(HeldTurnPage::default()),
             Op::ChangeHeldTurn(_) => Answer::HeldTurnChanged(Box::default()),

@@ -224,7 +224,7 @@ impl LocalBranch {
             id: self.id,
             node: node.0,
             objects,
-            team_items: self.sum(LockedObject::team_items) as u32,
+            items: self.sum(LockedObject::items) as u32,
         }
     }
 

@@ -2,14 +2,11 @@
 
 use oprc_odgm::{ObjectWrite, TimerTotals};
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{
-    ATOMIC_WRITE_BYTES_MAX, KIB, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX,
-    TEAM_ATOMIC_WRITE_BYTES_MAX,
-};
+use oprc_types::limits::{ATOMIC_WRITE_BYTES_MAX, KIB, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::Invoke;
 use prost::Message as _;
 
-use super::problems::check_team_items;
+use super::problems::check_items;
 use crate::components::class_registry::LoadedClass;
 use crate::fairness::ReadPool;
 use crate::turn::commit::LinkedTurn;
@@ -30,7 +27,6 @@ pub(crate) struct LockedObject {
     pub(super) ticket: MailboxTicket,
     /// The code that all calls of the transaction run.
     pub(super) class: LoadedClass,
-    pub(super) has_team: bool,
     pub(super) snapshot: TurnSnapshot,
     pub(super) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
@@ -52,13 +48,9 @@ impl LockedObject {
                 .sum::<usize>()
     }
 
-    /// Number of the changes and events if the class has a team, otherwise 0.
-    pub(super) fn team_items(&self) -> usize {
-        if self.has_team {
-            self.changes.items() + self.events.len()
-        } else {
-            0
-        }
+    /// Number of the changes and events.
+    pub(super) fn items(&self) -> usize {
+        self.changes.items() + self.events.len()
     }
 
     /// The memory of the object without its changes and events. The chain of callers can be larger than all the rest.
@@ -128,10 +120,8 @@ pub(super) struct EntryBudget {
     written: usize,
     /// What replicas read for the indexes of the objects.
     indexed: usize,
-    /// The part of both that belongs to classes of teams.
-    of_teams: usize,
     /// Unlike the count after each call, this includes the method's own object and the messages of triggers.
-    team_items: usize,
+    items: usize,
     old_values: ReadBudget,
 }
 
@@ -157,25 +147,9 @@ impl EntryBudget {
         self.written += bytes;
         self.indexed += index_bytes;
         check_indexed_bytes(self.written, self.indexed)?;
-        if partition.team_of(snapshot.location.class).is_some() {
-            self.of_teams += bytes + index_bytes;
-            self.team_items += write_set.items();
-        }
-        check_team_items(self.team_items)?;
-        check_team_bytes(self.of_teams)
+        self.items += write_set.items();
+        check_items(self.items)
     }
-}
-
-/// Checks the bytes that an atomic method changes in the classes of teams, with their indexed fields.
-fn check_team_bytes(bytes: usize) -> Result<(), Problem> {
-    if bytes <= TEAM_ATOMIC_WRITE_BYTES_MAX {
-        return Ok(());
-    }
-    let detail = format!(
-        "an atomic method changes {bytes} bytes in one partition, with indexed fields; {TEAM_ATOMIC_WRITE_BYTES_MAX} are \
-         allowed for classes of teams"
-    );
-    Err(Problem::new(Code::WriteLimit, detail).hint("write less per call"))
 }
 
 fn check_indexed_bytes(written: usize, indexed: usize) -> Result<(), Problem> {
@@ -259,13 +233,5 @@ mod tests {
         assert_eq!(check(OBJECT_TIMERS_MAX, OBJECT_TIMERS_BYTES_MAX), Ok(()));
         assert_eq!(check(OBJECT_TIMERS_MAX + 1, 0), Err(Code::WriteLimit));
         assert_eq!(check(1, OBJECT_TIMERS_BYTES_MAX + 1), Err(Code::WriteLimit));
-    }
-
-    #[test]
-    fn teams_have_a_lower_limit() {
-        assert!(check_team_bytes(TEAM_ATOMIC_WRITE_BYTES_MAX).is_ok());
-        let problem =
-            check_team_bytes(TEAM_ATOMIC_WRITE_BYTES_MAX + 1).map_err(|problem| problem.kind());
-        assert_eq!(problem, Err(Code::WriteLimit));
     }
 }

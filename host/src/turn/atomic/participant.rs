@@ -246,12 +246,9 @@ async fn lock(
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
-        let location = &snapshot.location;
-        let has_team = location.partition.team_of(location.class).is_some();
         let mut locked = LockedObject {
             ticket,
             class,
-            has_team,
             snapshot,
             changes,
             events: Vec::new(),
@@ -285,7 +282,6 @@ async fn run(
     let LockedObject {
         ticket,
         class,
-        has_team,
         snapshot,
         changes,
         mut events,
@@ -315,7 +311,6 @@ async fn run(
     let locked = LockedObject {
         ticket,
         class,
-        has_team,
         snapshot,
         changes,
         events,

@@ -171,7 +171,6 @@ async fn store(
             memory.reserve_in_transaction(2 * write_set.memory_bytes())?;
         }
         let change = commit_of(&snapshot, write_set, &transaction.id);
-        partition.check_receiver_quotas(&change)?;
         let hold = new_hold_id();
         let record = PreparedChange {
             transaction: transaction.clone(),

@@ -1,7 +1,7 @@
 //! Why a transaction cannot commit.
 
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::{ATOMIC_OBJECTS_MAX, TEAM_ATOMIC_ITEMS_MAX};
+use oprc_types::limits::{ATOMIC_ITEMS_MAX, ATOMIC_OBJECTS_MAX};
 
 /// The error for changes that a host has lost. The method must run again.
 pub(super) fn lost_branch() -> Problem {
@@ -18,18 +18,17 @@ pub(super) fn too_many_objects() -> Problem {
     Problem::new(Code::WriteLimit, detail).hint("call fewer objects, or send them messages")
 }
 
-/// Checks the number of items that an atomic method changes in the classes of teams. Replicas need time for each, however small
+/// Checks the number of items that an atomic method changes. Replicas need time for each, however small
 /// it is.
 ///
 /// # Errors
 /// `write-limit`
-pub(super) fn check_team_items(items: usize) -> Result<(), Problem> {
-    if items <= TEAM_ATOMIC_ITEMS_MAX {
+pub(super) fn check_items(items: usize) -> Result<(), Problem> {
+    if items <= ATOMIC_ITEMS_MAX {
         return Ok(());
     }
     let detail = format!(
-        "an atomic method changes {items} fields, timers, messages and events; {TEAM_ATOMIC_ITEMS_MAX} are allowed for classes \
-         of teams"
+        "an atomic method changes {items} fields, timers, messages and events; {ATOMIC_ITEMS_MAX} are allowed"
     );
     Err(Problem::new(Code::WriteLimit, detail).hint("write less per call"))
 }

@@ -9,7 +9,7 @@ use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
 use parking_lot::Mutex;
 
-use super::problems::{check_team_items, lost_branch, too_many_objects};
+use super::problems::{check_items, lost_branch, too_many_objects};
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
 use crate::turn::mailbox::Mailboxes;
@@ -42,7 +42,7 @@ impl UsedBranches {
                 return Err(lost_branch());
             }
             known.objects = known.objects.max(branch.objects);
-            known.team_items = known.team_items.max(branch.team_items);
+            known.items = known.items.max(branch.items);
         }
         let objects: usize = self
             .by_group
@@ -53,7 +53,7 @@ impl UsedBranches {
             return Err(too_many_objects());
         }
         let all = self.by_group.values();
-        check_team_items(all.map(|branch| branch.team_items as usize).sum())
+        check_items(all.map(|branch| branch.items as usize).sum())
     }
 }
 
@@ -189,7 +189,7 @@ impl Drop for TransactionScope {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use oprc_types::error::Code;
-    use oprc_types::limits::TEAM_ATOMIC_ITEMS_MAX;
+    use oprc_types::limits::ATOMIC_ITEMS_MAX;
 
     use super::*;
 
@@ -222,17 +222,17 @@ mod tests {
     }
 
     #[test]
-    fn items_of_teams_are_limited_over_all_partitions() {
+    fn items_are_limited_over_all_partitions() {
         let mut used = UsedBranches::default();
-        let mut add = |group, team_items| {
+        let mut add = |group, items| {
             let added = used.add(&[Branch {
                 group,
-                team_items,
+                items,
                 ..Branch::default()
             }]);
             added.map_err(|problem| problem.kind())
         };
-        assert_eq!(add(1, TEAM_ATOMIC_ITEMS_MAX as u32 - 1), Ok(()));
+        assert_eq!(add(1, ATOMIC_ITEMS_MAX as u32 - 1), Ok(()));
         assert_eq!(add(2, 1), Ok(()));
         assert_eq!(add(2, 2), Err(Code::WriteLimit));
     }

@@ -397,9 +397,6 @@ impl TurnHold {
             Ok(CommitReply::Rejected(Rejection::TooManyHolds)) => {
                 too_many_holds(self.key.name.as_str())
             }
-            Ok(CommitReply::Rejected(Rejection::TooManyOutcomes)) => {
-                self.partition.refuse_outcome()
-            }
             // The call took effect before: the next attempt finds its outcome.
             Ok(CommitReply::Duplicate(_)) => self.reject(Rejection::Base { current: self.base }),
             Ok(CommitReply::Rejected(rejection)) => self.reject(rejection),

@@ -1,11 +1,11 @@
 //! Decides whether the holds of a partition permit a commit.
 
 use super::held_turns::{HOLD_BYTES_MAX, HOLDS_MAX, HeldTurns};
-use super::records::{HoldChange, share_number};
+use super::records::HoldChange;
 use crate::commit::{Change, Rejection};
 use crate::storage::records::CommitRecord;
 
-/// The room divided by this is reserved for each share: 1,024 turns and 1 MiB.
+/// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
 
 /// Returns why a commit may not take effect because of a hold. `None` if it may.
@@ -31,8 +31,7 @@ pub(in crate::state_machine) fn check_hold(
         return Some(Rejection::Held);
     }
     let begins = matches!(commit.hold, Some(HoldChange::Begin(_)));
-    let share = share_number(commit.class, commit.team);
-    (begins && !has_room(state, share)).then_some(Rejection::TooManyHolds)
+    (begins && !has_room(state, commit.class)).then_some(Rejection::TooManyHolds)
 }
 
 /// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
@@ -41,19 +40,19 @@ fn leaves_object(commit: &CommitRecord) -> bool {
     commit.change == Change::Keep as i32 && commit.ignores_version && commit.cancels.is_empty()
 }
 
-/// Whether a team or class may begin another hold. A hold that began may still grow: its turn must be finished.
-fn has_room(state: &impl HeldTurns, share: u64) -> bool {
+/// Whether a class may begin another hold. A hold that began may still grow: its turn must be finished.
+fn has_room(state: &impl HeldTurns, class: u64) -> bool {
     let all = state.hold_totals();
-    let own = state.share_hold_totals(share);
-    is_in_share(own.turns, all.turns, HOLDS_MAX)
-        && is_in_share(own.bytes, all.bytes, HOLD_BYTES_MAX)
+    let own = state.class_hold_totals(class);
+    is_in_quota(own.turns, all.turns, HOLDS_MAX)
+        && is_in_quota(own.bytes, all.bytes, HOLD_BYTES_MAX)
 }
 
-/// A team counts as one class. A class may use as much room as is still free, so that one class alone can use half and
+/// A class may use as much room as is still free, so that one class alone can use half and
 /// leaves room for the next. Holds that grow can use up the free room. Therefore each class also has a reserve.
 ///
-/// `outcome_retention/bounds.rs` has the same rule with another factor, and its source.
-fn is_in_share(own: u64, all: u64, max: u64) -> bool {
+/// Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.
+fn is_in_quota(own: u64, all: u64, max: u64) -> bool {
     own < max.saturating_sub(all).max(max / RESERVE_DIVISOR)
 }
 
@@ -68,11 +67,11 @@ mod tests {
             for others in [0, max / 2, max / 3 * 2] {
                 let share = (max - others) / 2;
                 assert!(
-                    is_in_share(share - 1, others + share - 1, max),
+                    is_in_quota(share - 1, others + share - 1, max),
                     "{others} of {max}"
                 );
                 assert!(
-                    !is_in_share(share, others + share, max),
+                    !is_in_quota(share, others + share, max),
                     "{others} of {max}"
                 );
             }
@@ -82,8 +81,8 @@ mod tests {
     #[test]
     fn class_has_a_reserve_if_holds_of_others_have_grown() {
         for (max, reserve) in [(HOLDS_MAX, 1_024), (HOLD_BYTES_MAX, 1 << 20)] {
-            assert!(is_in_share(reserve - 1, 2 * max, max));
-            assert!(!is_in_share(reserve, 2 * max, max));
+            assert!(is_in_quota(reserve - 1, 2 * max, max));
+            assert!(!is_in_quota(reserve, 2 * max, max));
         }
     }
 }

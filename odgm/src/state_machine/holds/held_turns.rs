@@ -1,10 +1,10 @@
 //! What `apply` reads of a partition's held turns, and their bounds.
 
-use super::records::{HeldTurn, share_number};
+use super::records::HeldTurn;
 use crate::error::OdgmError;
 use crate::state_machine::messaging::ReadyKey;
 
-/// Turns that a partition has room to hold. The fence says how teams and classes share the room.
+/// Turns that a partition has room to hold. The fence says how classes share the room.
 pub(crate) const HOLDS_MAX: u64 = 1 << 16;
 /// The same for their size with all inputs.
 pub(crate) const HOLD_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -23,8 +23,8 @@ pub(crate) trait HeldTurns {
     /// Number and size of all held turns.
     fn hold_totals(&self) -> HoldTotals;
 
-    /// Number and size of the held turns with one [`share_number`].
-    fn share_hold_totals(&self, share: u64) -> HoldTotals;
+    /// Number and size of the held turns of a class.
+    fn class_hold_totals(&self, class: u64) -> HoldTotals;
 }
 
 /// A [`HeldTurn`] without its call.
@@ -45,35 +45,6 @@ impl HoldHeader {
             message: held.message,
             turn_bytes: held.turn.len(),
         }
-    }
-}
-
-/// What the change of a held turn does to the totals of one share.
-pub(crate) struct ShareChange<'t> {
-    /// See [`share_number`].
-    pub(crate) share: u64,
-    pub(crate) before: Option<&'t HeldTurn>,
-    pub(crate) after: Option<&'t HeldTurn>,
-}
-
-impl<'t> ShareChange<'t> {
-    /// The changes if a held turn of a class is replaced by another one. `None` stands for no turn.
-    pub(crate) fn all(
-        class: u64,
-        before: Option<&'t HeldTurn>,
-        after: Option<&'t HeldTurn>,
-    ) -> impl Iterator<Item = Self> {
-        let removed = before.map(|turn| Self {
-            share: share_number(class, turn.team),
-            before,
-            after: None,
-        });
-        let added = after.map(|turn| Self {
-            share: share_number(class, turn.team),
-            before: None,
-            after,
-        });
-        removed.into_iter().chain(added)
     }
 }
 

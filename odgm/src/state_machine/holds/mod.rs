@@ -23,7 +23,6 @@ mod tests;
 
 pub(super) use self::fence::check_hold;
 pub(crate) use self::held_turns::HeldTurns;
+pub(crate) use self::held_turns::HoldHeader;
 pub use self::held_turns::HoldTotals;
-pub(crate) use self::held_turns::{HoldHeader, ShareChange};
-pub(crate) use self::records::share_number;
 pub use self::records::{BeginHold, HeldTurn, HoldChange, NewInputs, PlannedOutcome, ReplaceTurn};

@@ -39,7 +39,7 @@ pub struct BeginHold {
     /// The inputs that the turn was given so far, in the host's encoding.
     #[prost(bytes = "bytes", tag = "4")]
     pub inputs: Bytes,
-    /// What the turn stores when it ends. The hold begins only if there is room for it.
+    /// What the turn stores when it ends. The hold begins only if its class may store that.
     #[prost(message, optional, tag = "5")]
     pub outcome: Option<PlannedOutcome>,
 }
@@ -101,15 +101,6 @@ pub struct HeldTurn {
     /// Approximate size with all inputs.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
-    /// The number of the team that it counts for; 0 if it counts for its class. The decision of a transaction has the
-    /// share number of its atomic method's class.
-    #[prost(fixed64, tag = "8")]
-    pub team: u64,
-}
-
-/// The number of the share that a hold counts for: that of its team, or that of its class if `team` is 0.
-pub(crate) fn share_number(class: u64, team: u64) -> u64 {
-    if team == 0 { class } else { team }
 }
 
 impl HoldChange {
@@ -126,7 +117,7 @@ impl HoldChange {
 
 impl HeldTurn {
     /// The record of a hold that begins now. The inputs are stored under number 0.
-    pub(crate) fn new(begin: &BeginHold, invocation: &str, team: u64, now_ms: u64) -> Self {
+    pub(crate) fn new(begin: &BeginHold, invocation: &str, now_ms: u64) -> Self {
         let BeginHold {
             id,
             message,
@@ -143,7 +134,6 @@ impl HeldTurn {
             begun_ms: now_ms,
             inputs: 1,
             bytes,
-            team,
         }
     }
 

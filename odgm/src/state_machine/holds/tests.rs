@@ -376,28 +376,6 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
 }
 
 #[test]
-fn classes_of_a_team_have_one_share_together() {
-    const TEAM: u64 = u64::MAX;
-    let of_team = |team, class| CommitRecord {
-        team,
-        ..begin_in(class, "a")
-    };
-    let large = HeldTurn {
-        bytes: HOLD_BYTES_MAX / 2 - 1,
-        team: TEAM,
-        ..HeldTurn::default()
-    };
-    let mut model = Model::default();
-    model.held.insert((1, "large".into()), large);
-    let commits = [of_team(TEAM, 2), of_team(TEAM, 3), of_team(TEAM - 1, 4)];
-    let replies = model.apply(&commits, 1);
-    assert_eq!(
-        replies.chunks(1).map(rejected).collect::<Vec<_>>(),
-        [None, Some(Rejection::TooManyHolds), None]
-    );
-}
-
-#[test]
 fn number_of_held_turns_of_a_class_is_limited() {
     let mut model = Model::default();
     for n in 1..HOLDS_MAX / 2 {

@@ -36,10 +36,9 @@ pub(crate) fn apply_command(
         MessageOperation::FireTimers(fire) => {
             Ok(MessageReply::Done(timers::fire(messages, *fire)?))
         }
-        MessageOperation::FireListedTimers(listed) => Ok(MessageReply::Done(timers::fire_listed(
-            messages,
-            &listed.timers,
-        )?)),
+        MessageOperation::PurgeQueues(purge) => {
+            Ok(MessageReply::Done(delivery_queues::purge(messages, purge)?))
+        }
         MessageOperation::ChangeDeadLetters(change) => {
             Ok(MessageReply::Done(dead_letters::change(messages, change)?))
         }

@@ -46,9 +46,9 @@ pub(crate) enum MessageOperation {
     /// Decide about times of a schedule.
     #[prost(message, tag = "16")]
     RunSchedule(RunSchedule),
-    /// Send the messages of some due timers.
+    /// Delete waiting messages.
     #[prost(message, tag = "17")]
-    FireListedTimers(FireListedTimers),
+    PurgeQueues(PurgeQueues),
 }
 
 /// Messages from another group's outbox.
@@ -99,12 +99,15 @@ pub(crate) struct FireTimers {
     pub(crate) limit: u32,
 }
 
-/// Names due timers. The leader lists those of each sender in order.
+/// Names delivery queues whose messages an operator deletes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct FireListedTimers {
-    /// Keys without a due timer are ignored.
-    #[prost(message, repeated, tag = "1")]
-    pub(crate) timers: Vec<ReadyKey>,
+pub(crate) struct PurgeQueues {
+    /// The number of the receivers' class; 0 if it is not deployed.
+    #[prost(uint64, tag = "1")]
+    pub(crate) class: u64,
+    /// The first message of each queue. Keys without a ready message are ignored.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) queues: Vec<ReadyKey>,
 }
 
 /// Retries or deletes dead letters.

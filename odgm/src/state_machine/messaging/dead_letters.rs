@@ -48,6 +48,7 @@ pub(crate) fn add_released(
 }
 
 fn store(messages: &mut MessageTransaction<'_>, letter: &DeadLetterRecord) -> DeadLetterKey {
+    messages.count_stored(&letter.message, 1);
     let key = messages.new_key(0);
     let key = DeadLetterKey {
         index: key.index,
@@ -80,6 +81,7 @@ pub(super) fn change(
             continue;
         }
         messages.delete(key);
+        messages.count_stored(&message, -1);
         invocation_index::remove_dead(messages, &message, *letter)?;
         if change.action() == DeadLetterAction::Retry {
             message.dead_letter_retries += 1;

@@ -3,11 +3,15 @@
 //! Only the first message of a queue is ready. So messages of a pair run in order, and a message that keeps
 //! failing delays only its own queue.
 
+use super::commands::PurgeQueues;
 use super::message::{Message, ReadyKey};
 use super::records::{QueueRecord, ReadyRecord};
 use super::transaction::MessageTransaction;
 use super::{invocation_index, message_keys};
 use crate::error::OdgmError;
+
+/// One entry purges no further message after this size.
+const PURGED_BYTES_MAX: usize = 256 * 1024;
 
 /// Appends a message to its queue.
 pub(super) fn push(
@@ -19,6 +23,7 @@ pub(super) fn push(
         .get(&message_keys::queue(&queue))?
         .unwrap_or_default();
     messages.put(message_keys::queued_message(&queue, bounds.next), message);
+    messages.count_waiting(message, 1);
     invocation_index::add_queued(messages, message, &queue, bounds.next)?;
     if bounds.head == bounds.next {
         make_ready(messages, queue.clone(), bounds.next)?;
@@ -93,18 +98,65 @@ pub(super) fn pop(
     messages: &mut MessageTransaction<'_>,
     ready: &ReadyRecord,
 ) -> Result<(), OdgmError> {
-    if message_keys::is_invocation_queue(&ready.queue) {
-        let message = first(messages, ready)?;
-        invocation_index::remove_queued(messages, &message, ready)?;
+    let message = first(messages, ready)?;
+    if remove_first(messages, ready, &message)? {
+        make_ready(messages, ready.queue.clone(), ready.number + 1)?;
     }
+    Ok(())
+}
+
+/// Removes `message`, which is the first one of its queue. Returns whether another one follows.
+fn remove_first(
+    messages: &mut MessageTransaction<'_>,
+    ready: &ReadyRecord,
+    message: &Message,
+) -> Result<bool, OdgmError> {
+    invocation_index::remove_queued(messages, message, ready)?;
+    messages.count_waiting(message, -1);
     messages.delete(message_keys::queued_message(&ready.queue, ready.number));
     let key = message_keys::queue(&ready.queue);
     let mut bounds: QueueRecord = messages.get(&key)?.unwrap_or_default();
     bounds.head = ready.number + 1;
     if bounds.head >= bounds.next {
         messages.delete(key);
-        return Ok(());
+        return Ok(false);
     }
     messages.put(key, &bounds);
-    make_ready(messages, ready.queue.clone(), bounds.head)
+    Ok(true)
+}
+
+/// Deletes the messages of queues without running them, up to [`PURGED_BYTES_MAX`]. Returns their number.
+///
+/// The queues of a held object remain, because its turn may have had effects and must settle its message. So do expiries.
+pub(super) fn purge(
+    messages: &mut MessageTransaction<'_>,
+    purge: &PurgeQueues,
+) -> Result<u64, OdgmError> {
+    let mut purged = 0;
+    let mut bytes = 0;
+    for key in &purge.queues {
+        let key = message_keys::ready_message(*key);
+        let Some(mut ready) = messages.get::<ReadyRecord>(&key)? else {
+            continue;
+        };
+        let head = ready.number;
+        let mut has_more = true;
+        while has_more && bytes < PURGED_BYTES_MAX {
+            let message = first(messages, &ready)?;
+            if !message.is_call() || messages.is_object_held(purge.class, &message.object)? {
+                break;
+            }
+            has_more = remove_first(messages, &ready, &message)?;
+            ready.number += 1;
+            bytes += message.bytes();
+            purged += 1;
+        }
+        if ready.number > head {
+            messages.delete(key);
+            if has_more {
+                make_ready(messages, ready.queue, ready.number)?;
+            }
+        }
+    }
+    Ok(purged)
 }

@@ -48,7 +48,8 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
     let fire = (number(), any::<u32>()).prop_map(|(from_ms, limit)| FireTimers { from_ms, limit });
     let timer = (prop_oneof![number(), Just(50)], number(), 0..2_u32)
         .prop_map(|(at_ms, index, nth)| ReadyKey { at_ms, index, nth });
-    let listed = prop::collection::vec(timer, 0..4).prop_map(|timers| FireListedTimers { timers });
+    let listed =
+        prop::collection::vec(timer, 0..4).prop_map(|queues| PurgeQueues { class: 1, queues });
     let letter = (number(), 0..2_u32).prop_map(|(index, nth)| DeadLetterKey { index, nth });
     let change = (prop::collection::vec(letter, 0..4), 0..3).prop_map(|(letters, action)| {
         ChangeDeadLetters {
@@ -79,7 +80,7 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
         trim().prop_map(MessageOperation::TrimOutbox),
         trim().prop_map(MessageOperation::ReturnOutbox),
         fire.prop_map(MessageOperation::FireTimers),
-        listed.prop_map(MessageOperation::FireListedTimers),
+        listed.prop_map(MessageOperation::PurgeQueues),
         change.prop_map(MessageOperation::ChangeDeadLetters),
         enqueue.prop_map(MessageOperation::Enqueue),
         run.prop_map(MessageOperation::RunSchedule),

@@ -4,7 +4,6 @@
 //! These records are stored in logs and databases: fields may be added, and tags never change.
 
 use bytes::Bytes;
-use oprc_types::access::ClassPatterns;
 use oprc_types::error::Problem;
 use oprc_types::text::truncated;
 use oprc_types::wire::{Header, TurnEffects};
@@ -67,6 +66,9 @@ pub struct Message {
     /// version 10 on.
     #[prost(uint64, optional, tag = "17")]
     pub class_number: Option<u64>,
+    /// The number of the sender's class; assigned with the id. Absent for an asynchronous call and for the run of a schedule.
+    #[prost(uint64, optional, tag = "18")]
+    pub sender_number: Option<u64>,
 }
 
 impl Message {
@@ -74,6 +76,17 @@ impl Message {
     pub fn bound_class(&self) -> Option<u64> {
         let of_call = self.async_invocation.as_ref().map(|call| call.class);
         of_call.or(self.class_number)
+    }
+
+    /// The number of the class whose limits the message counts for. That is its sender, so that a class that floods another one
+    /// does not use up the limits of that one. A message without a sender counts for its receiver.
+    pub(crate) fn owner(&self) -> u64 {
+        self.sender_number.or(self.bound_class()).unwrap_or(0)
+    }
+
+    /// Whether it calls a method or function. The other messages delete an object or a field that has expired.
+    pub(crate) fn is_call(&self) -> bool {
+        !self.is_expiry() && self.expired_field().is_none()
     }
 
     /// The approximate size, for limits on batches.
@@ -116,9 +129,6 @@ pub struct AsyncInvocation {
     /// The request headers that the guest may read.
     #[prost(message, repeated, tag = "6")]
     pub headers: Vec<Header>,
-    /// The classes that the caller can deploy, if it belongs to a team.
-    #[prost(message, optional, tag = "7")]
-    pub team: Option<ClassPatterns>,
     /// See [`oprc_types::wire::Invoke::is_from_outside`].
     #[prost(bool, tag = "8")]
     pub is_from_outside: bool,
@@ -127,11 +137,9 @@ pub struct AsyncInvocation {
 impl AsyncInvocation {
     fn bytes(&self) -> usize {
         let header = |header: &Header| header.name.len() + header.value.len() + 4;
-        let patterns = self.team.iter().flat_map(|team| &team.patterns);
         self.invocation.len()
             + self.fingerprint.len()
             + self.caller.len()
-            + patterns.map(String::len).sum::<usize>()
             + self.headers.iter().map(header).sum::<usize>()
     }
 }

@@ -185,32 +185,6 @@ pub(crate) fn receiver_class(queue: &[u8]) -> Option<ClassName> {
     ClassName::parse(&take_text(&mut rest)?).ok()
 }
 
-/// The beginning of the keys of the delivery queues for the classes that a pattern matches.
-pub(crate) fn pattern_queues_prefix(pattern: &str) -> Vec<u8> {
-    let mut key = QUEUE.to_vec();
-    match pattern.strip_suffix('*') {
-        Some(beginning) => key.extend_from_slice(beginning.as_bytes()), // class names need no escapes
-        None => push_text(&mut key, pattern),
-    }
-    key
-}
-
-/// The sender class in the key of a delivery queue's bounds.
-pub(crate) fn parse_sender_class(key: &[u8]) -> Option<String> {
-    let mut rest = key.strip_prefix(&QUEUE)?;
-    let _receiver_class = take_text(&mut rest)?;
-    let _receiver = take_text(&mut rest)?;
-    take_text(&mut rest)
-}
-
-/// Whether a queue contains asynchronous calls: only these have no sender class.
-pub(super) fn is_invocation_queue(queue: &[u8]) -> bool {
-    let mut rest = queue;
-    let _receiver_class = take_text(&mut rest);
-    let _receiver = take_text(&mut rest);
-    take_text(&mut rest).is_some_and(|sender_class| sender_class.is_empty())
-}
-
 /// The beginning of the keys of an object's delivery queues that are not empty.
 pub(crate) fn object_queues_prefix(class: &str, object: &str) -> Vec<u8> {
     let mut key = QUEUE.to_vec();

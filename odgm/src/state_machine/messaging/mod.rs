@@ -44,8 +44,8 @@ mod transaction;
 
 pub(crate) use self::apply_command::apply_command;
 pub(crate) use self::commands::{
-    AcceptMessages, EnqueueInvocation, FireListedTimers, FireTimers, MessageCommand,
-    MessageOperation, MessageReply, RunSchedule, TrimOutbox,
+    AcceptMessages, EnqueueInvocation, FireTimers, MessageCommand, MessageOperation, MessageReply,
+    PurgeQueues, RunSchedule, TrimOutbox,
 };
 pub use self::commands::{ChangeDeadLetters, DeadLetterAction, EnqueueResult};
 pub(crate) use self::dead_letters::add_released;
@@ -59,7 +59,7 @@ pub use self::message::{
 pub use self::object_expiry::EXPIRY_TIMER;
 pub use self::records::{DeadLetterKey, DeadLetterRecord, InvocationFailure, TimerTotals};
 pub(crate) use self::records::{
-    InvocationRecord, OutboxRecord, QueueRecord, ReadyRecord, TimerNameRecord, TimerRecord,
+    InvocationRecord, OutboxRecord, ReadyRecord, TimerNameRecord, TimerRecord,
 };
 pub(crate) use self::schedules::purge as purge_schedules;
 pub(crate) use self::send::send;

@@ -28,6 +28,7 @@ pub(super) fn route(
     let number = outbox.take_number(messages.sequences_after);
     messages.put(message_keys::outbox_message(to_group, number), message);
     messages.put(message_keys::outbox(to_group), &outbox);
+    messages.count_waiting(message, 1);
     messages.wakeups.outbox = true;
     Ok(())
 }
@@ -71,7 +72,11 @@ pub(super) fn trim(
     let mut outbox = outbox(messages, trim.to_group)?;
     let numbers: Vec<u64> = outbox.numbers(trim.through).collect();
     for number in &numbers {
-        messages.delete(message_keys::outbox_message(trim.to_group, *number));
+        let key = message_keys::outbox_message(trim.to_group, *number);
+        if let Some(message) = messages.get(&key)? {
+            messages.count_waiting(&message, -1);
+        }
+        messages.delete(key);
     }
     if let Some(last) = numbers.last() {
         outbox.trim(*last);

@@ -12,6 +12,7 @@ pub(crate) fn send(
     outgoing: &OutgoingMessage,
 ) -> Result<(), OdgmError> {
     let mut outgoing = outgoing.clone();
+    outgoing.message.sender_number = Some(class);
     let key = assign_id(messages, &mut outgoing.message)?;
     let now_ms = key.at_ms;
     if let Some(name) = &outgoing.key {

@@ -69,11 +69,10 @@ pub(crate) fn settle(
 }
 
 /// Whether [`settle`] reads the message itself.
-pub(crate) fn reads_message(settle: &SettleMessage, ready: &ReadyRecord) -> bool {
+pub(crate) fn reads_message(settle: &SettleMessage) -> bool {
     match settle.action() {
-        SettleAction::Consumed => message_keys::is_invocation_queue(&ready.queue),
         SettleAction::Retry | SettleAction::Postpone => settle.problem.is_some(),
-        SettleAction::Forward | SettleAction::Dead => true,
+        SettleAction::Consumed | SettleAction::Forward | SettleAction::Dead => true,
         SettleAction::SetLostRuns => false,
     }
 }

@@ -10,6 +10,7 @@ use prost::Message as _;
 
 use super::*;
 use crate::error::OdgmError;
+use crate::state_machine::ClassUsage;
 
 /// The messages of a partition, and its log position.
 #[derive(Default, Clone)]
@@ -23,6 +24,8 @@ pub(super) struct TestPartition {
     pub(super) is_held: bool,
     /// Number of records that scans have returned.
     pub(super) scanned: Cell<usize>,
+    /// The counters of all classes together.
+    pub(super) usage: ClassUsage,
 }
 
 impl MessageStore for TestPartition {
@@ -72,7 +75,13 @@ impl TestPartition {
         let mut messages = MessageTransaction::new(&*self, self.group, self.index, now_ms);
         messages.sequences_after = self.sequences_after;
         let result = apply(&mut messages);
+        let usage = messages
+            .usage
+            .values()
+            .copied()
+            .fold(self.usage, ClassUsage::plus);
         let (changes, _) = messages.finish();
+        self.usage = usage;
         for (key, value) in changes {
             match value {
                 Some(value) => self.stored.insert(key, value),
@@ -195,7 +204,9 @@ impl TestPartition {
     /// Number of records, except for the clock, outbox bounds and high-water marks, which are never deleted.
     pub(super) fn record_count(&self) -> usize {
         let is_permanent = |key: &Vec<u8>| *key == message_keys::clock() || key[0] == 0x0a;
-        self.stored.keys().filter(|key| !is_permanent(key)).count()
+        let count = self.stored.keys().filter(|key| !is_permanent(key)).count();
+        assert!(count > 0 || self.usage.is_zero(), "{:?}", self.usage);
+        count
     }
 }
 

@@ -288,3 +288,19 @@ fn forwarded_message_is_sent_to_the_other_partition() {
         (vec!["1".to_owned()], 0)
     );
 }
+
+#[test]
+fn purge_empties_queues_in_steps_unless_their_object_is_held() {
+    let mut partition = TestPartition::new(1);
+    for _ in 0..3 {
+        partition.send(1, &outgoing("s", "r", 1, &"x".repeat(200_000)));
+    }
+    for (is_held, purged, backlog) in [(true, 0, 3), (false, 2, 1), (false, 1, 0)] {
+        partition.is_held = is_held;
+        let queues = vec![partition.ready(1)[0].0];
+        let purge = MessageOperation::PurgeQueues(PurgeQueues { class: 1, queues });
+        assert_eq!(partition.command(1, purge), MessageReply::Done(purged));
+        assert_eq!(partition.usage.backlog, backlog);
+    }
+    assert_eq!(partition.record_count(), 0);
+}

@@ -75,6 +75,7 @@ pub(super) fn set(
         },
     );
     messages.put(message_keys::timer(at), &timer);
+    messages.count_stored(&outgoing.message, 1);
     messages.wakeups.timers = true;
     Ok(())
 }
@@ -144,6 +145,7 @@ fn remove(messages: &mut MessageTransaction<'_>, key: Vec<u8>) -> Result<bool, O
         return Ok(false);
     };
     messages.delete(key);
+    messages.count_stored(&outgoing.message, -1);
     if let Some(name) = &outgoing.key {
         messages.delete(message_keys::timer_name(
             class,
@@ -203,23 +205,6 @@ pub(super) fn fire(
         fired += 1;
     }
     Ok(u64::from(fired))
-}
-
-/// Like [`fire`], for those of these timers that exist and are due.
-pub(super) fn fire_listed(
-    messages: &mut MessageTransaction<'_>,
-    timers: &[ReadyKey],
-) -> Result<u64, OdgmError> {
-    let now_ms = messages.now_ms()?;
-    let mut fired = 0;
-    for at in timers.iter().filter(|at| at.at_ms <= now_ms) {
-        let key = message_keys::timer(*at);
-        if let Some(timer) = messages.get(&key)? {
-            fire_one(messages, key, *at, &timer)?;
-            fired += 1;
-        }
-    }
-    Ok(fired)
 }
 
 /// Sends the message of a due timer, or parks it.

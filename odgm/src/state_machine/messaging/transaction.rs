@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::message::ReadyKey;
+use super::message::{Message, ReadyKey};
 use super::message_keys;
 use crate::error::OdgmError;
+use crate::state_machine::class_usage::ClassUsage;
 
 /// A key and its value.
 pub(crate) type Record = (Vec<u8>, Vec<u8>);
@@ -54,6 +55,8 @@ pub(crate) struct MessageTransaction<'s> {
     /// New values by key; `None` for a deleted record.
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     pub(super) wakeups: Wakeups,
+    /// How the entry changes the counters of classes.
+    pub(crate) usage: BTreeMap<u64, ClassUsage>,
 }
 
 impl<'s> MessageTransaction<'s> {
@@ -74,6 +77,7 @@ impl<'s> MessageTransaction<'s> {
             now_ms: None,
             changes: BTreeMap::new(),
             wakeups: Wakeups::default(),
+            usage: BTreeMap::new(),
         }
     }
 
@@ -133,6 +137,20 @@ impl<'s> MessageTransaction<'s> {
 
     pub(super) fn delete(&mut self, key: Vec<u8>) {
         self.changes.insert(key, None);
+    }
+
+    /// Counts a message that enters (1) or leaves (-1) an outbox or a delivery queue.
+    pub(super) fn count_waiting(&mut self, message: &Message, change: i64) {
+        self.count_stored(message, change);
+        if message.is_call() {
+            self.usage.entry(message.owner()).or_default().backlog += change;
+        }
+    }
+
+    /// Counts a timer or a dead letter that is stored (1) or deleted (-1).
+    pub(super) fn count_stored(&mut self, message: &Message, change: i64) {
+        let usage = self.usage.entry(message.owner()).or_default();
+        usage.message_bytes += change * (message.bytes() as u64).cast_signed();
     }
 
     /// Reads a number; 0 if it is not stored.

@@ -1,6 +1,6 @@
 //! The commands in the catalog's log. `crate::catalog` decides what each of them does.
 
-use oprc_types::access::{ChangeKey, ClassPatterns};
+use oprc_types::access::ChangeKey;
 use oprc_types::catalog::{
     ClassSettings, Founding, Method, Node, NodeState, PartitionInfo, StateShape,
 };
@@ -211,9 +211,6 @@ pub(crate) struct DeployRecord {
     /// Reject the deployment if it breaks callers of the previous version.
     #[prost(bool, tag = "7")]
     pub(crate) keep_methods: bool,
-    /// The classes that the caller can deploy; absent for all.
-    #[prost(message, optional, tag = "8")]
-    pub(crate) deployable: Option<ClassPatterns>,
     /// When the deployment began; absent if it may overwrite any change.
     #[prost(message, optional, tag = "9")]
     pub(crate) start: Option<DeploymentStart>,
@@ -259,9 +256,6 @@ pub(crate) struct RollbackRecord {
     /// The clock of the host that received the request, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub(crate) at_ms: u64,
-    /// The classes that the caller can deploy; absent for all.
-    #[prost(message, optional, tag = "4")]
-    pub(crate) deployable: Option<ClassPatterns>,
 }
 
 /// Removes a class. With `purge`, its objects are deleted too, and its number is never used again.

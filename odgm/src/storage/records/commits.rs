@@ -64,9 +64,6 @@ pub(crate) struct CommitRecord {
     /// See [`MessageEffects::released`].
     #[prost(message, optional, boxed, tag = "25")]
     pub(crate) released: Option<Box<ReleasedCall>>,
-    /// The number of the team that `outcome` and a new hold count for; 0 for none.
-    #[prost(fixed64, tag = "26")]
-    pub(crate) team: u64,
     /// The commit cancels the asynchronous call `invocation`.
     #[prost(bool, tag = "27")]
     pub(crate) cancels_invocation: bool,
@@ -109,7 +106,6 @@ impl From<Commit> for CommitRecord {
             settle: commit.messages.settle.map(SettleMessage::shortened),
             hold: commit.hold,
             released: commit.messages.released,
-            team: 0,
             cancels_invocation: false,
         }
     }

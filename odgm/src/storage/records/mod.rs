@@ -29,10 +29,7 @@ pub(crate) use self::commits::{CommitBatch, CommitRecord};
 pub(crate) use self::indexes::{
     BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex,
 };
-pub(crate) use self::outcomes::{
-    ClassShare, ClassUsageRecord, ExpiryRecord, OutcomeSpace, OutcomeSpaces, ResultRecord,
-    RetentionRecord, SpaceUsage, StoredOutcomeRecord,
-};
+pub(crate) use self::outcomes::{ExpiryRecord, RetentionRecord, StoredOutcomeRecord};
 pub(crate) use self::raft::{
     AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, PurgedRecord, TombstoneRecord,
     VoteRecord, VoterSet,

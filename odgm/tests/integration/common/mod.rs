@@ -19,15 +19,6 @@ pub(crate) async fn open(dir: &Path) -> Arc<Odgm> {
     Odgm::open(OdgmConfig::new(dir)).await.unwrap()
 }
 
-/// Opens a host on which teams write 1 KiB per second.
-pub(crate) async fn open_with_least_rate(dir: &Path) -> Arc<Odgm> {
-    let config = OdgmConfig {
-        team_write_kib: std::num::NonZeroU32::MIN,
-        ..OdgmConfig::new(dir)
-    };
-    Odgm::open(config).await.unwrap()
-}
-
 pub(crate) fn class(name: &str) -> ClassName {
     ClassName::parse(name).unwrap()
 }
@@ -48,7 +39,6 @@ pub(crate) fn revision(name: &str, component: &str) -> NewRevision {
         deployed_at_ms: 1,
         force: false,
         canary: None,
-        deployable: None,
         start: None,
     }
 }

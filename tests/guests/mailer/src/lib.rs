@@ -172,6 +172,22 @@ impl Guest for Mailer {
         messages::send(&me, "tick", payload.as_bytes(), &options);
     }
 
+    fn spread() {
+        let me = context::self_().expect("a method has an object");
+        let number: u64 = me.id.parse().expect("the id is a number");
+        for next in [2 * number, 2 * number + 1] {
+            let id = (next % 1_000_003).to_string();
+            messages::send(&to(&me.class, &id), "spread", b"[]", &now());
+        }
+    }
+
+    fn hoard() {
+        let me = context::self_().expect("a method has an object");
+        let count = fields::increment("count", 1);
+        fields::set(&count.to_string(), &vec![b'x'; 256 * 1024]);
+        messages::send(&me, "hoard", b"[]", &now());
+    }
+
     fn shout(text: String) {
         println!("shouted {text} in {}", context::invocation_id());
     }

@@ -1,0 +1,38 @@
+//! What the classes store on this host, for the status, statistics and metrics.
+
+use oprc_types::wire::ClassStorage;
+
+use crate::node::Odgm;
+use crate::partition::admission::class_storage;
+
+impl Odgm {
+    /// What a class stores on this host, with its limits. `None` if there is no such class.
+    pub fn class_storage(&self, name: &str) -> Option<ClassStorage> {
+        let catalog = &self.catalog.shared;
+        let class = catalog.with(|state| state.class_number(name))?;
+        Some(class_storage(&self.context.store.state, catalog, class))
+    }
+
+    /// A sentence for each limit that a class has reached on this host, with the remedy.
+    pub fn reached_limits(&self) -> Vec<String> {
+        let mut reached = Vec::new();
+        for (name, storage) in self.stored_classes() {
+            reached.extend(storage.reached().map(|limit| {
+                format!(
+                    "class {name} {}: {}",
+                    storage.describe(limit),
+                    limit.remedy()
+                )
+            }));
+        }
+        reached
+    }
+
+    /// The classes that store something on this host, by name.
+    pub(crate) fn stored_classes(&self) -> Vec<(String, ClassStorage)> {
+        let db = &self.context.store.state;
+        let catalog = &self.catalog.shared;
+        let named = |class| Some((catalog.name_of(class)?, class_storage(db, catalog, class)));
+        db.usage.all().into_keys().filter_map(named).collect()
+    }
+}

@@ -111,7 +111,7 @@ fn frames_have_a_maximum_size() {
     (0..5).for_each(|_| {
         queues
             .push(&to(1), TrafficClass::Data, half.clone())
-            .unwrap()
+            .unwrap();
     });
     (0..4).for_each(|_| permits.send(()).unwrap());
     let sizes: Vec<_> = (0..4).map(|_| frames.recv().unwrap().1.len()).collect();

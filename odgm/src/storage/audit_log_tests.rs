@@ -7,7 +7,7 @@ use std::sync::Arc;
 use oprc_types::catalog::CLUSTER_VERSION;
 
 use super::*;
-use crate::storage::records::AppliedRecord;
+use crate::storage::records::{AppliedRecord, AuditEntry};
 use crate::testing::TestDataDir;
 
 /// The audit log of a catalog.

@@ -15,7 +15,9 @@ mod raft;
 mod shared_logs;
 mod verification;
 
-pub(crate) use self::audit::{AuditEntry, AuditLogBounds, StoredAuditRecord};
+#[cfg(test)]
+pub(crate) use self::audit::AuditEntry;
+pub(crate) use self::audit::{AuditLogBounds, StoredAuditRecord};
 pub(crate) use self::catalog_commands::{
     CanaryRecord, CatalogChange, CatalogCommand, DeployRecord, KeepHost, MembersReport,
     NodeStateChange, PartitionAssignment, PromoteRecord, RemoveRecord, RollbackRecord,

@@ -42,6 +42,8 @@ pub struct HostConfig {
     pub data_dir: PathBuf,
     /// Where and how long the host compiles components.
     pub compiler: CompilerConfig,
+    /// The memory from which the host derives its limits. `None` for that of the machine or container.
+    pub memory_mib: Option<u32>,
     /// The address of the health port. `None` for no health port.
     pub health: Option<SocketAddr>,
     /// The keys for secrets of classes. All hosts of a cluster need the same ones.
@@ -96,7 +98,7 @@ impl Host {
         }
         let runtime = Runtime::new(&RuntimeConfig {
             allow_team_async: config.allow_team_async,
-            ..RuntimeConfig::new(config.data_dir, config.compiler)
+            ..RuntimeConfig::with_memory(config.data_dir, config.compiler, config.memory_mib)
         })
         .map_err(|error| HostError::Runtime(error.to_string()))?;
         let mut host = Self {
@@ -200,7 +202,6 @@ impl Host {
         let events = EventReader {
             odgm: odgm.clone(),
             classes,
-            reads: turns.guests.objects.reads.clone(),
             drain_token: self.drain_token.clone(),
             metrics: turns.metrics.clone(),
         };

@@ -3,7 +3,7 @@
 //! A call takes this path: [`operation_dispatch`] receives it from the mesh, and [`requests`] decides how it runs. [`turn`] queues it in
 //! its object's mailbox, runs it on a snapshot of the object, and commits its writes. [`wasm`] runs the component,
 //! [`journal`] records its inputs for a later run, and [`value`] converts its arguments and result between JSON and WIT. The host
-//! replies after the commit is durable and applied. [`fairness`] gives each class its share of the host, and [`configuration`]
+//! replies after the commit is durable and applied. [`limits`] keeps a class from using the whole host, and [`configuration`]
 //! has the values and secrets that guests read.
 
 // The futures of a host are nested more deeply than the compiler lays out by default.
@@ -12,11 +12,11 @@
 mod components;
 mod configuration;
 mod events;
-mod fairness;
 mod health_endpoint;
 mod host;
 mod invocations;
 mod journal;
+mod limits;
 mod logs;
 mod messages;
 mod metrics;

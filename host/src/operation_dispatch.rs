@@ -1,6 +1,5 @@
 //! Serves the mesh: each operation goes to the part of the host that does it.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -39,7 +38,6 @@ use crate::requests::response_streams::ResponseStreams;
 use crate::requests::timers;
 use crate::requests::uploads::Uploads;
 use crate::requests::withdraw_call::withdraw_call;
-use crate::requests::work_budget::WorkBudget;
 use crate::requests::write_object::write_object;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::reservation::await_object;
@@ -60,21 +58,6 @@ pub(crate) struct Server {
 
 impl OperationHandler for Server {
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
-        let budget = WorkBudget::of(&op, &self.odgm.catalog().view());
-        let answer = self.dispatch(op, deadline);
-        let Some(budget) = budget else { return answer };
-        let work = self.deployer.runtime.host_work();
-        Box::pin(async move {
-            match budget {
-                WorkBudget::Turn(team) => work.run(Some(team), pin!(answer)).await,
-                WorkBudget::Read(holder) => work.read(holder, pin!(answer)).await,
-            }
-        })
-    }
-}
-
-impl Server {
-    fn dispatch(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if let Op::Invoke(call) = op {
             return invoke(&self.turns, call, deadline)
                 .map_ok(Answer::Invoked)
@@ -85,7 +68,9 @@ impl Server {
             .map_err(move |problem| problem.on(operation, subject))
             .boxed()
     }
+}
 
+impl Server {
     async fn answer(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
         let turns = &self.turns;
         Ok(match op {
@@ -187,9 +172,9 @@ impl Server {
             Op::ListDeadLetters(list) => {
                 Answer::DeadLetters(dead_letters::list(&self.turns, &list, deadline).await?)
             }
-            Op::ChangeDeadLetters(change) => Answer::DeadLettersChanged(
-                dead_letters::change(&self.turns, &change, deadline).await?,
-            ),
+            Op::ChangeDeadLetters(change) => {
+                Answer::DeadLettersChanged(dead_letters::change(&self.turns, &change).await?)
+            }
             Op::PurgeInbox(purge) => Answer::InboxPurged(
                 call_listings::purge_inbox(&self.turns, &purge, deadline).await?,
             ),
@@ -226,7 +211,7 @@ impl Server {
                 Answer::CallWithdrawn(withdraw_call(&self.turns, request, deadline).await?)
             }
             Op::ListHeldTurns(list) => {
-                Answer::HeldTurns(held_turns::list(&self.turns, &list, deadline).await?)
+                Answer::HeldTurns(held_turns::list(&self.turns, &list).await?)
             }
             Op::ChangeHeldTurn(change) => Answer::HeldTurnChanged(Box::new(
                 held_turns::change(&self.turns, &change, deadline).await?,

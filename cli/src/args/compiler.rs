@@ -28,7 +28,7 @@ pub(crate) struct CompilerArgs {
         hide_short_help = true
     )]
     pub(crate) compile_cpu_time: Duration,
-    /// Memory for one compilation, in MiB; all together get at most a third of the host's usable memory
+    /// Memory for one compilation, in MiB; all together get at most a third of the host's memory
     #[arg(
         long,
         env = "OPRC_COMPILE_MEMORY_MIB",
@@ -38,6 +38,15 @@ pub(crate) struct CompilerArgs {
         hide_short_help = true
     )]
     pub(crate) compile_memory_mib: u64,
+    /// Memory from which the host derives its limits for calls and compilers, in MiB; by default that of the machine or container
+    #[arg(
+        long,
+        env = "OPRC_HOST_MEMORY_MIB",
+        value_name = "MIB",
+        value_parser = clap::value_parser!(u32).range(512..),
+        hide_short_help = true
+    )]
+    pub(crate) host_memory_mib: Option<u32>,
     /// Let classes that were deployed with a key for only some classes use async functions and WASI 0.3; set it on all hosts
     #[arg(long, env = "OPRC_ALLOW_TEAM_ASYNC", hide_short_help = true)]
     pub(crate) allow_team_async: bool,

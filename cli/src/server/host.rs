@@ -5,6 +5,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::file_descriptor_limit::OpenFiles;
 use super::node::{self, Node};
+use super::raft_threads::RaftThreads;
 use super::shutdown::serve;
 use super::signals::Signals;
 use super::{mesh_config, panic_hook, secret_keys};
@@ -37,6 +38,7 @@ pub(crate) async fn run(args: HostArgs) -> Result<(), Failure> {
         secret_keys,
         mesh,
         args.health_listen,
+        RaftThreads::start()?,
     )
     .await?;
     let failed = node.failed();

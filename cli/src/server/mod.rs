@@ -8,6 +8,7 @@ mod host;
 mod mesh_config;
 mod node;
 mod panic_hook;
+mod raft_threads;
 mod router;
 mod secret_file;
 mod secret_keys;

@@ -12,6 +12,7 @@ use oprc_odgm::{Odgm, OdgmConfig};
 use oprc_types::access::ClassPatterns;
 use oprc_types::id::NodeId;
 
+use super::raft_threads::RaftThreads;
 use super::{compiler_program, mesh_config};
 use crate::args::{CompilerArgs, StoreArgs};
 use crate::default_data_dir;
@@ -22,6 +23,8 @@ pub(super) struct Node {
     odgm: Arc<Odgm>,
     mesh: Mesh,
     host: Host,
+    /// The last field, so that it outlives the others.
+    threads: RaftThreads,
 }
 
 impl Node {
@@ -33,47 +36,57 @@ impl Node {
         secret_keys: SecretKeys,
         mesh: MeshConfig,
         health: Option<SocketAddr>,
+        threads: RaftThreads,
     ) -> Result<Self, Failure> {
         let data_dir = config.data_dir.clone();
         default_data_dir::check_if_default(&data_dir)?;
         let failed = |error| Failure::operation(format!("opening {}", data_dir.display()), error);
         let has_data = std::fs::read_dir(&data_dir).is_ok_and(|mut files| files.next().is_some());
         let may_be_a_copy = has_data && !mesh.connect.is_empty();
-        let prepared = Odgm::prepare(config).await.map_err(failed)?;
+        let prepared = threads.enter(Odgm::prepare(config)).await.map_err(failed)?;
         let mesh = mesh_config::open(MeshConfig {
             node: Some(prepared.node_id()),
             ..mesh
-        })
-        .await?;
+        });
+        let mesh = threads.enter(mesh).await?;
         if may_be_a_copy && mesh.is_id_in_use().await {
             mesh.close().await;
             return Err(id_in_use(prepared.node_id(), &data_dir));
         }
-        let odgm = prepared
-            .start(Arc::new(mesh.clone()))
+        let odgm = threads
+            .enter(prepared.start(Arc::new(mesh.clone())))
             .await
             .map_err(failed)?;
         let compiler = compiler_args.config(compiler_program::program());
         let config = HostConfig {
             data_dir: data_dir.clone(),
             compiler,
+            memory_mib: compiler_args.host_memory_mib,
             health,
             secret_keys,
             allow_team_async: compiler_args.allow_team_async,
             paused_classes: ClassPatterns::new(compiler_args.pause_classes.clone()),
         };
         // before the host announces itself: its peers send Raft messages as soon as they see it
-        let receiving = mesh.receive_datagrams(odgm.receiver()).await;
+        let receiving = threads
+            .enter(async { mesh.receive_datagrams(odgm.receiver()).await })
+            .await;
         receiving.map_err(|error| Failure::operation("joining the mesh", error))?;
+        // outside `threads`, so that requests and their guests run on the current runtime
         let host = Host::start(config, mesh.clone(), odgm.clone()).await;
         let host = host.map_err(|error| Failure::operation("starting the host", error))?;
-        Ok(Self { odgm, mesh, host })
+        Ok(Self {
+            odgm,
+            mesh,
+            host,
+            threads,
+        })
     }
 
     /// Waits until this host belongs to its cluster.
     pub(super) async fn ready(&self) -> Result<(), Failure> {
-        self.odgm
-            .ready()
+        self.threads
+            .enter(self.odgm.ready())
             .await
             .map_err(|error| Failure::operation("joining the cluster", error))
     }

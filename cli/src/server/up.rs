@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::file_descriptor_limit::OpenFiles;
 use super::node::{self, Node};
+use super::raft_threads::RaftThreads;
 use super::shutdown::serve;
 use super::signals::Signals;
 use super::{authentication, gateway, mesh_config, panic_hook, secret_keys};
@@ -60,7 +61,15 @@ pub(crate) async fn run_until(
     let limits = args.limits.config()?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     check_port(args.listen).await?;
-    let node = Node::start(store, &compiler, secret_keys, mesh, None).await?;
+    let node = Node::start(
+        store,
+        &compiler,
+        secret_keys,
+        mesh,
+        None,
+        RaftThreads::of_requests(),
+    )
+    .await?;
     let started = async {
         node.ready().await?;
         // the data directory exists and is locked by now, so the root key can be created in it

@@ -24,7 +24,6 @@ use crate::components::fetch::ComponentFetcher;
 use crate::components::load::{component_missing, load_component};
 use crate::components::replaced_definitions::{ReplacedDefinitions, definition_bytes};
 use crate::configuration::{ClassConfig, SecretKeys, secret_id};
-use crate::fairness::Shareholder;
 use crate::wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 
 /// How long a call waits until the catalog here is as new as the caller's. After that the caller retries.
@@ -82,10 +81,6 @@ impl ClassDefinition {
             .readonly
             .binary_search_by(|name| name.as_str().cmp(method.as_str()))
             .is_ok()
-    }
-
-    fn holder(&self) -> Shareholder {
-        Shareholder::new(&self.name, self.team)
     }
 
     fn bytes(&self) -> usize {
@@ -164,7 +159,7 @@ impl ClassRegistry {
         target: CallTarget<'_>,
         id: u64,
     ) -> Result<LoadedClass, Problem> {
-        let mut ready: Option<(Digest, Shareholder, Arc<LoadedComponent>)> = None;
+        let mut ready: Option<(Digest, Option<Team>, Arc<LoadedComponent>)> = None;
         loop {
             let view = self.odgm.catalog().view();
             let class = find_class(&view, name)?.serving(target);
@@ -175,17 +170,17 @@ impl ClassRegistry {
                 return Ok(loaded);
             }
             let digest = Digest::from_bytes(&class.digest)?;
-            let holder = Shareholder::new(name, class.settings.team());
-            if let Some((ready_digest, ready_holder, component)) = ready.take()
+            let team = class.settings.team();
+            if let Some((ready_digest, ready_team, component)) = ready.take()
                 && ready_digest == digest
-                && ready_holder == holder
+                && ready_team == team
             {
                 let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
                 return self.store(self.define(name, class, &set_config, component)?);
             }
             drop(view);
-            let component = self.component(name, &digest, &holder).await?;
-            ready = Some((digest, holder, component));
+            let component = self.component(name, &digest, team).await?;
+            ready = Some((digest, team, component));
         }
     }
 
@@ -263,7 +258,7 @@ impl ClassRegistry {
             if view.class(&old.name).is_none() {
                 let removed = classes.remove(&ClassName::parse(&old.name)?);
                 for definition in removed.iter().flatten() {
-                    in_use.add(definition, definition.holder(), definition.bytes());
+                    in_use.add(definition, definition.name.clone(), definition.bytes());
                 }
             }
         }
@@ -281,13 +276,13 @@ impl ClassRegistry {
                 component: loaded.component,
             });
         }
-        in_use.check_room(&loaded.holder())?;
+        in_use.check_room(&loaded.name)?;
         if variants
             .iter()
             .all(|other| other.class.revision <= revision)
         {
             for old in variants.extract_if(.., |other| other.class.revision != revision) {
-                in_use.add(&old, old.holder(), old.bytes());
+                in_use.add(&old, old.name.clone(), old.bytes());
             }
             variants.push(Arc::clone(&loaded.definition));
         }
@@ -301,8 +296,8 @@ impl ClassRegistry {
         set_config: Vec<ConfigEntry>,
     ) -> Result<LoadedClass, Problem> {
         let digest = Digest::from_bytes(&class.digest)?;
-        let holder = Shareholder::new(name, class.settings.team());
-        let component = self.component(name, &digest, &holder).await?;
+        let team = class.settings.team();
+        let component = self.component(name, &digest, team).await?;
         self.define(name, class, &set_config, component)
     }
 
@@ -310,7 +305,7 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         digest: &Digest,
-        holder: &Shareholder,
+        team: Option<Team>,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         if self.paused.contain(name.as_str()) {
             return Err(paused(name));
@@ -321,7 +316,8 @@ impl ClassRegistry {
             &self.runtime,
             &self.fetcher,
             digest,
-            holder,
+            name,
+            team,
             purpose,
         );
         load.await.map_err(component_missing)
@@ -397,8 +393,7 @@ impl ClassRegistry {
                 let digest = Digest::from_bytes(&variant.digest)?;
                 self.fetcher.fetch(digest, None).await?;
                 if compile {
-                    let holder = Shareholder::new(&name, variant.settings.team());
-                    self.runtime.compile(&digest, &holder).await?;
+                    self.runtime.compile(&digest, &name).await?;
                 }
                 Ok(())
             };

@@ -13,6 +13,7 @@ use futures::stream::FuturesUnordered;
 use oprc_mesh::PeerNetwork;
 use oprc_odgm::{NewRevision, Odgm, failpoint};
 use oprc_types::access::Scopes;
+use oprc_types::access::Team;
 use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
@@ -29,7 +30,6 @@ use crate::components::deployments::{Deployments, NewDeployment, Progress};
 use crate::components::fetch::ComponentFetcher;
 use crate::components::load::{component_missing, load_component};
 use crate::configuration::SecretKeys;
-use crate::fairness::Shareholder;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 /// How long the catalog's voters may take to store a component.
@@ -80,7 +80,6 @@ pub(crate) async fn deploy(
     let deployment = NewDeployment {
         class: class.clone(),
         digest: Digest::from_bytes(&deploy.digest)?,
-        holder: Shareholder::new(&class, deploy.settings.team()),
         keeps_result: respond_async,
     };
     let start = host.odgm.catalog().deployment_start(&class, now_ms());
@@ -182,8 +181,17 @@ async fn check_revision(
     if deploy.force {
         runtime.forget_refusal(digest).await;
     }
-    let holder = Shareholder::new(&class, deploy.settings.team());
-    let component = match load(host, &digest, &holder, LoadPurpose::Deployment, deadline).await {
+    let team = deploy.settings.team();
+    let component = match load(
+        host,
+        &digest,
+        &class,
+        team,
+        LoadPurpose::Deployment,
+        deadline,
+    )
+    .await
+    {
         Ok(component) => component,
         Err(problem) => {
             // an invalid component is deleted, unless a class uses it from before a change of the host's checks
@@ -303,18 +311,19 @@ async fn load_and_replicate(
     deadline: Instant,
 ) -> Result<(), Problem> {
     let digest = Digest::from_bytes(&target.digest)?;
-    let holder = Shareholder::new(class, target.settings.team());
-    load(host, &digest, &holder, LoadPurpose::Calls, deadline)
+    let team = target.settings.team();
+    load(host, &digest, class, team, LoadPurpose::Calls, deadline)
         .await
         .map_err(component_missing)?;
     replicate(host, &digest, deadline).await
 }
 
-/// Loads a component for `holder`. At the deadline its compilation goes on, so that the same deployment succeeds later.
+/// Loads a component for `class`. At the deadline its compilation goes on, so that the same deployment succeeds later.
 async fn load(
     host: &DeployContext,
     digest: &Digest,
-    holder: &Shareholder,
+    class: &ClassName,
+    team: Option<Team>,
     purpose: LoadPurpose,
     deadline: Instant,
 ) -> Result<Arc<LoadedComponent>, Problem> {
@@ -323,7 +332,8 @@ async fn load(
         &host.runtime,
         &host.fetcher,
         digest,
-        holder,
+        class,
+        team,
         purpose,
     );
     timeout_at(deadline - RESPONSE_MARGIN, load)

@@ -23,11 +23,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::fairness::{FairPool, Shareholder};
+use crate::limits::ClassPool;
 
-/// Running deployments; half of them can be of one class or team. The host rejects further ones with `overloaded`.
+/// Running deployments; half of them can be of one class. The host rejects further ones with `overloaded`.
 const RUNNING_MAX: usize = 256;
-/// Results of ended deployments. Beyond it, the class or team with the most results loses its oldest one.
+/// Results of ended deployments. Beyond it, the class with the most results loses its oldest one.
 const RESULTS_MAX: usize = 128;
 /// How long the host keeps a result.
 const RESULT_RETENTION: Duration = Duration::from_hours(1);
@@ -38,7 +38,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 #[derive(Clone)]
 pub(crate) struct Deployments {
     table: Arc<Mutex<Table>>,
-    places: FairPool,
+    places: ClassPool,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -59,7 +59,6 @@ struct Entry {
 pub(crate) struct NewDeployment {
     pub(crate) class: ClassName,
     pub(crate) digest: Digest,
-    pub(crate) holder: Shareholder,
     /// A client gets the number of the deployment, and can ask for its result.
     pub(crate) keeps_result: bool,
 }
@@ -97,7 +96,7 @@ impl Deployments {
         };
         Self {
             table: Arc::new(Mutex::new(table)),
-            places: FairPool::new(RUNNING_MAX),
+            places: ClassPool::new(RUNNING_MAX),
             tasks,
             stop,
         }
@@ -106,7 +105,7 @@ impl Deployments {
     /// Starts `work`. If it succeeds, it replaces the earlier deployments of other components for the class.
     ///
     /// # Errors
-    /// `overloaded` if the class has its share of [`RUNNING_MAX`].
+    /// `overloaded` if the class has its quota of [`RUNNING_MAX`].
     pub(crate) fn begin<F>(
         &self,
         deployment: NewDeployment,
@@ -115,7 +114,7 @@ impl Deployments {
     where
         F: Future<Output = Result<Deployed, Problem>> + Send + 'static,
     {
-        let place = self.places.take(&deployment.holder).map_err(|reached| {
+        let place = self.places.take(&deployment.class).map_err(|reached| {
             reached
                 .problem("deployments")
                 .retry_after_ms(RETRY_AFTER_MS)
@@ -251,10 +250,10 @@ impl Table {
         let is_expired = |at: Instant| now - at > RESULT_RETENTION;
         self.entries
             .retain(|_, entry| !entry.ended_at().is_some_and(is_expired));
-        let mut results: HashMap<&Shareholder, Vec<(Instant, u64)>> = HashMap::new();
+        let mut results: HashMap<&ClassName, Vec<(Instant, u64)>> = HashMap::new();
         for (number, entry) in &self.entries {
             if let Some(at) = entry.ended_at() {
-                let of_holder = results.entry(&entry.deployment.holder).or_default();
+                let of_holder = results.entry(&entry.deployment.class).or_default();
                 of_holder.push((at, *number));
             }
         }

@@ -26,7 +26,6 @@ fn begin_with(
     let deployment = NewDeployment {
         class: ClassName::parse(class).unwrap(),
         digest: Digest::of(component),
-        holder: Shareholder::class(class),
         keeps_result: true,
     };
     let (finish, finished) = oneshot::channel();

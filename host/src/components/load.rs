@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use oprc_odgm::Odgm;
+use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::Digest;
+use oprc_types::id::{ClassName, Digest};
 
 use crate::components::fetch::ComponentFetcher;
-use crate::fairness::Shareholder;
 use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
-/// Loads a component for `holder`, and fetches it from another host if this one does not store it.
+/// Loads a component for `class`, and fetches it from another host if this one does not store it.
 ///
 /// # Errors
 /// `not-found` if the cluster has no other host, `unavailable` if no host provides it, `invalid-component` if it cannot run.
@@ -19,16 +19,17 @@ pub(crate) async fn load_component(
     runtime: &Runtime,
     fetcher: &ComponentFetcher,
     digest: &Digest,
-    holder: &Shareholder,
+    class: &ClassName,
+    team: Option<Team>,
     purpose: LoadPurpose,
 ) -> Result<Arc<LoadedComponent>, Problem> {
-    match runtime.load(digest, holder, purpose).await {
+    match runtime.load(digest, class, team, purpose).await {
         // in a cluster of one host the component is lost, and a retry would not help
         Err(problem)
             if problem.kind() == Code::NotFound && odgm.catalog().view().nodes.len() > 1 =>
         {
             fetcher.fetch(*digest, None).await?;
-            runtime.load(digest, holder, purpose).await
+            runtime.load(digest, class, team, purpose).await
         }
         loaded => loaded,
     }

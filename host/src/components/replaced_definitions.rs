@@ -1,17 +1,16 @@
 //! Limits the memory of replaced revisions that calls still use.
 //!
-//! A call keeps the settings and the configuration of its revision. A team could give each of its calls another revision.
+//! A call keeps the settings and the configuration of its revision.
 
 use std::sync::{Arc, Weak};
 
 use oprc_types::catalog::{Class, ConfigEntry};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
 use oprc_types::limits::{DECODED_ITEM_BYTES, KIB, MIB};
 use prost::Message as _;
 
-use crate::fairness::Shareholder;
-
-/// Beyond this, a team or a class without a team gets no further revision loaded.
+/// Beyond this, a class gets no further revision loaded.
 const REPLACED_BYTES_MAX: usize = 16 * MIB;
 /// The memory of a definition with an empty manifest, rounded up.
 const DEFINITION_BYTES_MIN: usize = 4 * KIB;
@@ -23,7 +22,7 @@ pub(super) struct ReplacedDefinitions<T> {
 
 struct Entry<T> {
     definition: Weak<T>,
-    holder: Shareholder,
+    class: ClassName,
     bytes: usize,
 }
 
@@ -35,29 +34,28 @@ impl<T> ReplacedDefinitions<T> {
     }
 
     /// Counts a definition that its owner is about to drop, if calls use it.
-    pub(super) fn add(&mut self, definition: &Arc<T>, holder: Shareholder, bytes: usize) {
+    pub(super) fn add(&mut self, definition: &Arc<T>, class: ClassName, bytes: usize) {
         if Arc::strong_count(definition) > 1 {
             self.entries.push(Entry {
                 definition: Arc::downgrade(definition),
-                holder,
+                class,
                 bytes,
             });
         }
     }
 
-    /// Checks that `holder` may load a further revision.
+    /// Checks that `class` may load a further revision.
     ///
     /// # Errors
     /// `overloaded` above [`REPLACED_BYTES_MAX`].
-    pub(super) fn check_room(&mut self, holder: &Shareholder) -> Result<(), Problem> {
+    pub(super) fn check_room(&mut self, class: &ClassName) -> Result<(), Problem> {
         self.entries
             .retain(|entry| entry.definition.strong_count() > 0);
-        let own = self.entries.iter().filter(|entry| entry.holder == *holder);
+        let own = self.entries.iter().filter(|entry| entry.class == *class);
         if own.map(|entry| entry.bytes).sum::<usize>() <= REPLACED_BYTES_MAX {
             return Ok(());
         }
-        let detail =
-            "too many calls still use replaced revisions of the class or of its team's classes";
+        let detail = "too many calls still use replaced revisions of the class";
         Err(Problem::new(Code::Overloaded, detail)
             .with_execution(Execution::NotRun)
             .hint("deploy or change the configuration less often"))
@@ -77,10 +75,11 @@ pub(super) fn definition_bytes(class: &Class, config: &[ConfigEntry]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::test_class;
 
     #[test]
-    fn definitions_in_use_are_limited_for_each_shareholder() {
-        let own = Shareholder::class("Own");
+    fn definitions_in_use_are_limited_for_each_class() {
+        let own = test_class("Own");
         let mut replaced = ReplacedDefinitions::new();
         let [large, small, idle] = [1_u8, 2, 3].map(Arc::new);
         let mut calls = vec![Arc::clone(&large), Arc::clone(&small)];
@@ -91,7 +90,7 @@ mod tests {
         drop(small);
         let full = replaced.check_room(&own);
         assert!(full.is_err_and(|problem| problem.kind() == Code::Overloaded));
-        assert!(replaced.check_room(&Shareholder::class("Other")).is_ok());
+        assert!(replaced.check_room(&test_class("Other")).is_ok());
         calls.truncate(1);
         assert!(replaced.check_room(&own).is_ok());
     }

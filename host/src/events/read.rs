@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::values::{add_values, read_page_values};
 use crate::components::class_registry::{ClassRegistry, find_class};
-use crate::fairness::ReadPool;
 use crate::metrics::Metrics;
 
 /// When a reader retries after the host closed its request because it drains. By then another host leads the partition.
@@ -23,7 +22,6 @@ const RETRY_AFTER_MS: u64 = 100;
 pub(crate) struct EventReader {
     pub(crate) odgm: Arc<Odgm>,
     pub(crate) classes: Arc<ClassRegistry>,
-    pub(crate) reads: Arc<ReadPool>,
     /// Cancelled when the host drains, which ends the waiting requests.
     pub(crate) drain_token: CancellationToken,
     pub(crate) metrics: Arc<Metrics>,
@@ -34,8 +32,7 @@ impl EventReader {
     /// Without `read.after`, returns the number of the newest event.
     ///
     /// # Errors
-    /// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` while the host drains. `overloaded` if a large
-    /// read gets no thread in time.
+    /// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` while the host drains.
     pub(crate) async fn read(
         &self,
         read: &ReadEvents,
@@ -68,26 +65,10 @@ impl EventReader {
             .next_page(&partition, class, read, after, deadline)
             .await?;
         if read.values || !read.conditions.is_empty() {
-            let values = || read_page_values(&partition, &page.items, &read.conditions);
-            let values = self.read_stored(read, deadline, values).await?;
+            let values = read_page_values(&partition, &page.items, &read.conditions)?;
             add_values(&mut page, values, &read.conditions);
         }
         Ok(page)
-    }
-
-    /// Runs a read of the database for `read`. A request that does not wait belongs to a replay. No commits limit how often a
-    /// client repeats replays, so even their small pages go to the pool, where classes and teams rotate.
-    async fn read_stored<T, E: Into<Problem>>(
-        &self,
-        read: &ReadEvents,
-        deadline: Instant,
-        stored: impl Fn() -> Result<T, E>,
-    ) -> Result<T, Problem> {
-        if read.wait_ms > 0 {
-            return self.reads.read(&read.class, deadline, stored).await;
-        }
-        let stored = move || stored().map_err(Into::into);
-        self.reads.read_large(&read.class, deadline, stored).await
     }
 
     async fn next_page(
@@ -111,8 +92,7 @@ impl EventReader {
             leaderships.borrow_and_update();
             // the reader must wait at the leader, which gets new events first
             partition.leader_term()?;
-            let page = move || partition.read_events(filter, after);
-            let page = self.read_stored(read, deadline, page).await?;
+            let page = partition.read_events(filter, after)?;
             if !page.items.is_empty() || page.gap.is_some() {
                 return Ok(page);
             }

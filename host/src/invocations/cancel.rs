@@ -3,7 +3,6 @@
 use oprc_odgm::{CommitOutcome, StoredResult};
 use oprc_types::error::Problem;
 use oprc_types::wire::Consistency;
-use tokio::time::Instant;
 
 use super::lookup::{InvocationLocation, cancelled};
 use super::running_invocations::{InvocationKey, RunningInvocations};
@@ -22,7 +21,6 @@ pub(super) async fn cancel(
     running: &RunningInvocations,
     location: &InvocationLocation,
     fingerprint: &[u8],
-    deadline: Instant,
 ) -> Result<(), Problem> {
     let InvocationLocation {
         partition,
@@ -35,9 +33,7 @@ pub(super) async fn cancel(
         invocation,
     } = key;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let read = || partition.pending_invocation(*class, object, invocation);
-    let reads = &turns.guests.objects.reads;
-    let pending = reads.read(name.as_str(), deadline, read).await?;
+    let pending = partition.pending_invocation(*class, object, invocation)?;
     let is_same = |stored: &[u8]| !fingerprint.is_empty() && stored.starts_with(fingerprint);
     let Some(pending) =
         pending.filter(|pending| pending.dead.is_none() && is_same(&pending.fingerprint))

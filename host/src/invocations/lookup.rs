@@ -6,7 +6,6 @@ use oprc_odgm::{InvocationFailure, Partition, PendingInvocation, StoredOutcome, 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{FINGERPRINT_BYTES, Invocation, InvocationState};
-use tokio::time::Instant;
 
 use super::running_invocations::{InvocationKey, RunningInvocations};
 use crate::components::class_registry::find_class;
@@ -60,20 +59,8 @@ impl InvocationLocation {
     /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its beginning.
     ///
     /// # Errors
-    /// The database cannot be read; `overloaded` if a large read gets no thread in time.
-    pub(super) async fn read(
-        &self,
-        turns: &TurnExecutor,
-        running: &RunningInvocations,
-        fingerprint: &[u8],
-        deadline: Instant,
-    ) -> Result<StoredInvocation, Problem> {
-        let read = || self.read_stored(running, fingerprint);
-        let reads = &turns.guests.objects.reads;
-        reads.read(self.class.as_str(), deadline, read).await
-    }
-
-    fn read_stored(
+    /// The database cannot be read.
+    pub(super) fn read(
         &self,
         running: &RunningInvocations,
         fingerprint: &[u8],

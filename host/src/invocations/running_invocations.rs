@@ -6,10 +6,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use oprc_types::error::Problem;
+use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::fairness::{FairPool, Share, ShareReached, Shareholder};
+use crate::limits::{ClassPool, LimitReached, Reservation};
 
 /// The `Retry-After` of a request that may not wait.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -31,7 +32,7 @@ pub(crate) struct InvocationKey {
 pub(crate) struct RunningInvocations {
     by_key: Mutex<HashMap<InvocationKey, Entry>>,
     /// One place for each waiting request.
-    places: FairPool,
+    places: ClassPool,
 }
 
 #[derive(Default)]
@@ -55,14 +56,14 @@ pub(crate) struct WaitingGuard<'a> {
     key: InvocationKey,
     /// Notified when the invocation may have been decided.
     pub(crate) changed: Arc<Notify>,
-    _place: Share,
+    _place: Reservation,
 }
 
 impl Default for RunningInvocations {
     fn default() -> Self {
         Self {
             by_key: Mutex::default(),
-            places: FairPool::new(WAITING_MAX),
+            places: ClassPool::new(WAITING_MAX),
         }
     }
 }
@@ -87,18 +88,18 @@ impl RunningInvocations {
             .is_some_and(|entry| entry.running > 0)
     }
 
-    /// A request begins to wait for an invocation of `holder`.
+    /// A request begins to wait for an invocation of `class`.
     ///
     /// # Errors
     /// `overloaded` if too many others wait for invocations of the class.
     pub(crate) fn wait(
         &self,
-        holder: &Shareholder,
+        class: &ClassName,
         key: InvocationKey,
     ) -> Result<WaitingGuard<'_>, Problem> {
         let place = self
             .places
-            .take(holder)
+            .take(class)
             .map_err(|reached| overloaded(&reached))?;
         let mut by_key = self.by_key.lock();
         let entry = by_key.entry(key.clone()).or_default();
@@ -145,7 +146,7 @@ impl Drop for WaitingGuard<'_> {
     }
 }
 
-fn overloaded(reached: &ShareReached) -> Problem {
+fn overloaded(reached: &LimitReached) -> Problem {
     reached
         .problem("requests that wait for invocations")
         .retry_after_ms(RETRY_AFTER_MS)
@@ -156,11 +157,12 @@ fn overloaded(reached: &ShareReached) -> Problem {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::limits::test_class;
     use futures::FutureExt as _;
     use oprc_types::error::Code;
 
-    fn class(name: &str) -> Shareholder {
-        Shareholder::class(name)
+    fn class(name: &str) -> ClassName {
+        test_class(name)
     }
 
     fn key(id: &str) -> InvocationKey {

@@ -11,7 +11,6 @@ use tokio_util::sync::CancellationToken;
 use super::cancel::cancel;
 use super::lookup::{InvocationLocation, StoredInvocation};
 use super::running_invocations::RunningInvocations;
-use crate::fairness::Shareholder;
 use crate::turn::TurnExecutor;
 
 /// A waiting request reads the state this often without a notification: another call, or another host, may decide the
@@ -23,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// `not-found` if the invocation never existed or has expired; `not-leader`, `no-quorum`; `overloaded` if too many requests
-/// wait, or a large read gets no thread in time.
+/// wait.
 pub(crate) async fn read_invocation(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -39,19 +38,18 @@ pub(crate) async fn read_invocation(
         .await?;
     let location = InvocationLocation::find(turns, &class, object.as_ref(), &read.invocation)?;
     if read.cancel {
-        cancel(turns, running, &location, &read.fingerprint, deadline).await?;
+        cancel(turns, running, &location, &read.fingerprint).await?;
     }
     let until = deadline.min(Instant::now() + Duration::from_millis(read.wait_ms));
     if read.wait_ms == 0 {
-        return read_now(turns, &location, running, &read.fingerprint, deadline).await;
+        return read_now(&location, running, &read.fingerprint).await;
     }
-    let holder = Shareholder::find(&turns.locator.catalog(), &location.class);
-    let waiting = running.wait(&holder, location.key.clone())?;
+    let waiting = running.wait(&location.class, location.key.clone())?;
     loop {
         let changed = waiting.changed.notified();
         tokio::pin!(changed);
         changed.as_mut().enable(); // before the read, so that no change is missed
-        let invocation = read_now(turns, &location, running, &read.fingerprint, deadline).await?;
+        let invocation = read_now(&location, running, &read.fingerprint).await?;
         let is_decided = matches!(
             invocation.state(),
             InvocationState::Done | InvocationState::Failed
@@ -68,17 +66,15 @@ pub(crate) async fn read_invocation(
 }
 
 async fn read_now(
-    turns: &TurnExecutor,
     location: &InvocationLocation,
     running: &RunningInvocations,
     fingerprint: &[u8],
-    deadline: Instant,
 ) -> Result<Invocation, Problem> {
     location
         .partition
         .confirm_leadership(Consistency::Lease)
         .await?;
-    match location.read(turns, running, fingerprint, deadline).await? {
+    match location.read(running, fingerprint)? {
         StoredInvocation::Found(invocation) => Ok(*invocation),
         StoredInvocation::OtherCall => Err(not_found("another call has used its key since")),
         StoredInvocation::Absent => Err(not_found("it never existed, or its result has expired")),

@@ -52,7 +52,7 @@ pub(crate) async fn submit(
         .partition
         .confirm_leadership(Consistency::Lease)
         .await?;
-    if let Some(earlier) = earlier(turns, &location, running, &key, deadline).await? {
+    if let Some(earlier) = earlier(&location, running, &key)? {
         return Ok(earlier);
     }
     // It would wait at the head of its queue, and block the calls of other clients and methods.
@@ -67,25 +67,18 @@ pub(crate) async fn submit(
         EnqueueResult::Accepted => Ok(accepted()),
         EnqueueResult::Full => Err(overloaded(&location)),
         // a concurrent request was first, and its invocation may be decided already
-        EnqueueResult::Duplicate => Ok(earlier(turns, &location, running, &key, deadline)
-            .await?
-            .unwrap_or_else(accepted)),
+        EnqueueResult::Duplicate => Ok(earlier(&location, running, &key)?.unwrap_or_else(accepted)),
         EnqueueResult::Conflict => Err(key_mismatch(&invoke.invocation)),
     }
 }
 
 /// The same invocation, if it was accepted before.
-async fn earlier(
-    turns: &TurnExecutor,
+fn earlier(
     location: &InvocationLocation,
     running: &RunningInvocations,
     key: &IdempotencyKey<'_>,
-    deadline: Instant,
 ) -> Result<Option<Invocation>, Problem> {
-    match location
-        .read(turns, running, key.fingerprint(), deadline)
-        .await?
-    {
+    match location.read(running, key.fingerprint())? {
         StoredInvocation::Absent => Ok(None),
         StoredInvocation::Found(invocation) => Ok(Some(Invocation {
             replayed: true,

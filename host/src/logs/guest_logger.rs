@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use oprc_telemetry::trace::{KeyValue, Span};
-use oprc_types::access::Team;
 use oprc_types::wire::LogStream;
 
 use super::guest_logs::{GuestLogs, now_us};
@@ -22,15 +21,10 @@ pub(crate) struct GuestLogContext {
 
 impl GuestLogContext {
     /// Whether the log of the process may get a line with `bytes` of text that the code of a class has caused.
-    pub(crate) fn admit_to_process_log(
-        &self,
-        class: &str,
-        team: Option<Team>,
-        bytes: usize,
-    ) -> bool {
+    pub(crate) fn admit_to_process_log(&self, class: &str, bytes: usize) -> bool {
         self.logs
             .as_ref()
-            .is_none_or(|logs| logs.process_log.admit(class, team, bytes))
+            .is_none_or(|logs| logs.process_log.admit(class, bytes))
     }
 }
 

@@ -3,7 +3,6 @@
 //! Appending a line costs a turn one lock and one copy, and never waits for readers. A reader that has read every line waits
 //! for the next one. A reader that is too slow gets a page with a gap.
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::log_line::{GuestLogLine, LogSource};
+use super::log_line::GuestLogLine;
 use super::process_log_budget::ProcessLogBudget;
 use super::ring_buffer::LogRing;
 
@@ -85,7 +84,7 @@ impl LoggedClasses {
     /// Adds the class of `line`, which is its first one. At [`LOG_CLASSES_MAX`], it replaces another class.
     fn add(&mut self, line: GuestLogLine) {
         if self.by_name.len() >= LOG_CLASSES_MAX
-            && let Some(class) = self.replaced_class(&line.source)
+            && let Some(class) = self.replaced_class()
         {
             self.remove(&class);
         }
@@ -103,23 +102,11 @@ impl LoggedClasses {
         );
     }
 
-    /// Returns the class that `added` replaces. It belongs to the owner with the most classes, so that no owner can remove the
-    /// logs of all others. Among these classes, it has the oldest last line.
-    fn replaced_class(&self, added: &LogSource) -> Option<String> {
-        let last_lines = self.by_name.iter().filter_map(|(class, log)| {
-            let ring = log.ring.lock();
-            let line = ring.last_line()?;
-            Some((class, line.source.team, line.time_us))
-        });
-        let last_lines: Vec<_> = last_lines.collect();
-        let mut class_counts = HashMap::from([(added.team, 1_usize)]);
-        for (_, team, _) in &last_lines {
-            *class_counts.entry(*team).or_default() += 1;
-        }
-        let replaced = last_lines
-            .iter()
-            .max_by_key(|(_, team, time_us)| (class_counts.get(team).copied(), Reverse(*time_us)));
-        replaced.map(|(class, ..)| (*class).clone())
+    /// Returns the class with the oldest last line.
+    fn replaced_class(&self) -> Option<String> {
+        let last_time = |log: &ClassLogs| log.ring.lock().last_line().map(|line| line.time_us);
+        let oldest = self.by_name.iter().min_by_key(|(_, log)| last_time(log));
+        oldest.map(|(class, _)| class.clone())
     }
 }
 
@@ -234,24 +221,13 @@ fn stopping() -> Problem {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::logs::log_line::LogSource;
     use futures::FutureExt as _;
-    use oprc_types::access::Team;
-    use oprc_types::catalog::ClassSettings;
     use oprc_types::wire::LogStream;
 
     fn append(logs: &GuestLogs, class: &str, text: &str) {
-        append_of_team(logs, None, class, text);
-    }
-
-    /// Appends a line to a class that was deployed with a key for the classes of `pattern`.
-    fn append_of_owner(logs: &GuestLogs, pattern: &str, class: &str) {
-        append_of_team(logs, ClassSettings::of_team(pattern).team(), class, "x");
-    }
-
-    fn append_of_team(logs: &GuestLogs, team: Option<Team>, class: &str, text: &str) {
         let source = LogSource {
             class: class.into(),
-            team,
             ..LogSource::default()
         };
         append_from(logs, source, text);
@@ -368,31 +344,6 @@ mod tests {
             assert_eq!(texts(&page().await), ["new"]);
             logs.classes.lock().remove("A");
         }
-    }
-
-    #[test]
-    fn owner_of_many_classes_replaces_its_own() {
-        let logs = GuestLogs::default();
-        let count = |prefix: &str| {
-            let classes = logs.classes.lock();
-            classes
-                .by_name
-                .keys()
-                .filter(|class| class.starts_with(prefix))
-                .count()
-        };
-        append_of_owner(&logs, "Shop*", "Shop");
-        for number in 0..2 * LOG_CLASSES_MAX {
-            append_of_owner(&logs, "Game*", &format!("Game{number}"));
-        }
-        assert_eq!((count("Shop"), count("Game")), (1, LOG_CLASSES_MAX - 1));
-        for number in 0..2 * LOG_CLASSES_MAX {
-            append_of_owner(&logs, "Shop*", &format!("Shop{number}"));
-        }
-        assert_eq!(
-            (count("Shop"), count("Game")),
-            (LOG_CLASSES_MAX / 2, LOG_CLASSES_MAX / 2)
-        );
     }
 
     #[tokio::test]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use oprc_types::access::Team;
 use oprc_types::wire::{LogLine, LogStream};
 
 /// Memory that a line takes besides its text and the names that a caller chooses: its record, and the rest of its [`LogSource`].
@@ -17,8 +16,6 @@ pub(crate) struct LogSource {
     pub(crate) class: String,
     /// Its number. A class that is deployed after a purge has the same name and a higher number.
     pub(crate) class_id: u64,
-    /// The team of the class, if it has one.
-    pub(crate) team: Option<Team>,
     /// The object; empty for a function.
     pub(crate) object: String,
     /// The method or function.

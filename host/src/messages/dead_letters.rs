@@ -22,7 +22,7 @@ const LETTERS_PER_ENTRY: usize = 100;
 /// Lists a page of a class's dead letters in one partition.
 ///
 /// # Errors
-/// `invalid` for a name or page size; `not-leader`, `no-quorum`; `overloaded` if the read gets no thread in time.
+/// `invalid` for a name or page size; `not-leader`, `no-quorum`.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     list: &ListDeadLetters,
@@ -38,7 +38,6 @@ pub(crate) async fn list(
     };
     let (letters, more) = visible_page(
         turns,
-        &list.class,
         deadline,
         |letter: &DeadLetterRecord| &letter.message,
         read_after,
@@ -60,7 +59,6 @@ pub(crate) async fn list(
 pub(crate) async fn change(
     turns: &TurnExecutor,
     change: &ChangeDeadLetters,
-    deadline: Instant,
 ) -> Result<DeadLettersChanged, Problem> {
     let class = ClassName::parse(&change.class)?;
     let partition = turns.locator.partition(change.group)?;
@@ -87,12 +85,9 @@ pub(crate) async fn change(
     // retried messages that fail again become dead letters of a later entry, and are not retried twice
     let last = partition.last_dead_letter_index();
     let mut after = None;
-    let reads = &turns.guests.objects.reads;
     loop {
-        let read = || {
-            Ok(partition.dead_letters(class.as_str(), after, LETTERS_PER_ENTRY, PAGE_BYTES_MAX)?)
-        };
-        let (mut page, more) = reads.read_large(&change.class, deadline, read).await?;
+        let (mut page, more) =
+            partition.dead_letters(class.as_str(), after, LETTERS_PER_ENTRY, PAGE_BYTES_MAX)?;
         page.retain(|(key, _)| key.index <= last);
         after = page.last().map(|(key, _)| *key);
         page.retain(|(_, letter)| !is_for_purged_class(turns, &letter.message));

@@ -26,20 +26,20 @@ use super::delivery::{
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::lost_runs::{self, ISOLATED_FROM, LOST_RUNS_MAX};
-use crate::fairness::{FairPool, PayloadMemory, Share, Shareholder};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
+use crate::limits::{ClassPool, Reservation};
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::unfinished_turns::UnfinishedTurn;
 use crate::turn::problems::still_held;
 use crate::turn::retry_policy::{backoff, settle};
 
-/// Messages of one partition that run at the same time. Half of them can be of one class or team.
+/// Messages of one partition that run at the same time. Half of them can be of one class.
 const PARTITION_RUNNING_MAX: usize = 128;
-/// Messages of all partitions of this host that run at the same time. Half of them can be of one class or team.
+/// Messages of all partitions of this host that run at the same time. Half of them can be of one class.
 const HOST_RUNNING_MAX: usize = 512;
-/// Messages of one partition that wait in memory for unfinished turns. Half of them can be of one class or team.
+/// Messages of one partition that wait in memory for unfinished turns. Half of them can be of one class.
 /// Further ones are postponed, and so wait on the disk.
 const PARTITION_BLOCKED_MAX: usize = 1_024;
 /// Ready messages that one step of a search reads.
@@ -56,8 +56,7 @@ pub(crate) async fn run(
     invocations: Arc<RunningInvocations>,
     stop: CancellationToken,
 ) {
-    let places = FairPool::new(HOST_RUNNING_MAX);
-    let memory = PayloadMemory::new();
+    let places = ClassPool::new(HOST_RUNNING_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::<AsyncMutex<()>>::default();
@@ -69,8 +68,7 @@ pub(crate) async fn run(
             partition,
             term,
             places: places.clone(),
-            blocked: FairPool::new(PARTITION_BLOCKED_MAX),
-            memory: memory.clone(),
+            blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
             views: views.clone(),
             isolation: isolation.clone(),
             failures: Mutex::default(),
@@ -88,12 +86,10 @@ struct DeliveryLoop {
     invocations: Arc<RunningInvocations>,
     partition: Arc<Partition>,
     term: u64,
-    places: FairPool,
+    places: ClassPool,
     /// For the messages that wait for an unfinished turn.
-    blocked: FairPool,
-    /// For the messages that run on this host.
-    memory: PayloadMemory,
-    /// Says which classes are read-only, and their teams.
+    blocked: ClassPool,
+    /// Says which classes are read-only.
     views: watch::Receiver<Arc<CatalogView>>,
     /// The partition's time at the start of the term.
     leading_since_ms: u64,
@@ -113,18 +109,16 @@ enum TaskEnd {
 struct BlockedMessage {
     turn: Arc<UnfinishedTurn>,
     /// `None` for the turn's own message, which cannot be postponed. The backlog of held turns limits their number.
-    place: Option<Share>,
+    place: Option<Reservation>,
 }
 
 impl DeliveryLoop {
     async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<TaskEnd>) {
-        let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX, self.views.borrow().clone());
+        let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX);
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
         loop {
-            let view = views.borrow_and_update().clone();
-            window.hold_back(read_only_classes(&view));
-            window.set_catalog(view);
+            window.hold_back(read_only_classes(&views.borrow_and_update()));
             let next_ms = self.search(&mut window, &mut deliveries).await.unwrap_or_else(|error| {
                 tracing::warn!(group = self.partition.group(), %error, "messages cannot be read");
                 Some(self.partition.now_ms() + 1_000)
@@ -166,7 +160,7 @@ impl DeliveryLoop {
                 return Ok(fill.next_ms);
             };
             search = rest;
-            yield_now().await; // the messages of a class that has its share may fill many pages
+            yield_now().await; // the messages of a class that has its quota may fill many pages
         }
     }
 
@@ -235,26 +229,14 @@ impl DeliveryLoop {
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
     async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<BlockedMessage>, Problem> {
-        let find_holder = || Shareholder::find(&self.views.borrow(), &entry.class);
-        let (holder, _place) = loop {
-            let holder = find_holder();
-            let place = self.places.wait(&holder).await;
-            // a deployment during the wait can give the class another shareholder
-            if holder == find_holder() {
-                break (holder, place);
-            }
-        };
-        let load = || -> Result<_, Problem> {
-            // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
-            self.partition.leader_term()?;
-            Ok(self.partition.ready_message(entry.key)?)
-        };
-        let bytes_of = |ready: &ReadyMessage| ready.message.bytes();
-        let Some((ready, _memory)) = self.memory.load(&holder, load, bytes_of).await? else {
+        let _place = self.places.wait(&entry.class).await;
+        // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
+        self.partition.leader_term()?;
+        let Some(ready) = self.partition.ready_message(entry.key)? else {
             return Ok(None);
         };
         if let Some(turn) = blocking_turn(&self.turns, &ready.message) {
-            return self.block_or_postpone(&ready, &holder, turn).await;
+            return self.block_or_postpone(&ready, &entry.class, turn).await;
         }
         failpoint("before-turn");
         // The code is loaded first, so that a crash during a long compilation does not count for the message.
@@ -316,14 +298,14 @@ impl DeliveryLoop {
     async fn block_or_postpone(
         &self,
         ready: &ReadyMessage,
-        holder: &Shareholder,
+        class: &ClassName,
         turn: BlockingTurn,
     ) -> Result<Option<BlockedMessage>, Problem> {
         let turn = match turn {
             BlockingTurn::Own(turn) => return Ok(Some(BlockedMessage { turn, place: None })),
             BlockingTurn::Other(turn) => turn,
         };
-        if let place @ Some(_) = self.blocked.take(holder).ok() {
+        if let place @ Some(_) = self.blocked.take(class).ok() {
             return Ok(Some(BlockedMessage { turn, place }));
         }
         let postponement = SettleMessage {

@@ -1,6 +1,6 @@
 //! Runs each delivery in its own task.
 //!
-//! A long step of a guest blocks its task, also on a spare thread. So the guests of two teams must never share a task.
+//! A guest blocks its task during its first time slice, so deliveries do not share a task.
 
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;

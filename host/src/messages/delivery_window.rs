@@ -1,16 +1,14 @@
 //! Which of a partition's ready messages are delivered now, and where the search for more begins. Pure.
 //!
-//! A class or team that has its share of the places does not delay the messages of others: the search passes over its messages, and
+//! A class that has its quota of the places does not delay the messages of others: the search passes over its messages, and
 //! remembers the first one. The end of a delivery never moves a search back, because it would read such a backlog again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use oprc_odgm::{ReadyEntry, ReadyKey};
-use oprc_types::catalog::CatalogView;
 use oprc_types::id::ClassName;
 
-use crate::fairness::{FairPool, Share, Shareholder};
+use crate::limits::{ClassPool, Reservation};
 
 /// The greatest key.
 const LAST_KEY: ReadyKey = ReadyKey {
@@ -22,20 +20,17 @@ const LAST_KEY: ReadyKey = ReadyKey {
 /// The messages of one partition that are being delivered.
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
-    places: FairPool,
-    /// Says which teams the classes have.
-    catalog: Arc<CatalogView>,
+    places: ClassPool,
     /// A delivery has no place while it waits for a held turn.
-    delivering: BTreeMap<ReadyKey, Option<Share>>,
+    delivering: BTreeMap<ReadyKey, Option<Reservation>>,
     /// The messages that are still ready after their delivery, with their classes. They get places before the other messages of
-    /// their shareholder, so their number is limited like that of its places and blocked messages.
+    /// their class, so their number is limited like that of its places and blocked messages.
     unsettled: BTreeMap<ReadyKey, ClassName>,
-    /// For some shareholders, a key that none of their waiting messages is before. A class that is held back waits apart from
-    /// its team. Otherwise each search for the team would read its messages again.
-    waiting: BTreeMap<Shareholder, ReadyKey>,
+    /// For some classes, a key that none of their waiting messages is before.
+    waiting: BTreeMap<ClassName, ReadyKey>,
     /// The classes whose messages are not delivered.
     held_back: BTreeSet<ClassName>,
-    /// The ready messages before this key are being delivered or `unsettled`, or their shareholders are in `waiting`.
+    /// The ready messages before this key are being delivered or `unsettled`, or their classes are in `waiting`.
     from: ReadyKey,
 }
 
@@ -71,11 +66,10 @@ pub(super) struct Fill {
 }
 
 impl DeliveryWindow {
-    /// Creates a window for `size` deliveries. One shareholder alone can use half of it.
-    pub(super) fn new(size: usize, catalog: Arc<CatalogView>) -> Self {
+    /// Creates a window for `size` deliveries. One class alone can use half of it.
+    pub(super) fn new(size: usize) -> Self {
         Self {
-            places: FairPool::new(size),
-            catalog,
+            places: ClassPool::new(size),
             delivering: BTreeMap::new(),
             unsettled: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -89,22 +83,15 @@ impl DeliveryWindow {
         self.held_back = classes;
     }
 
-    /// Takes the teams of classes from this catalog from the next search on.
-    pub(super) fn set_catalog(&mut self, catalog: Arc<CatalogView>) {
-        self.catalog = catalog;
-    }
-
-    fn has_room(&self, holder: &Shareholder) -> bool {
-        let is_held_back =
-            matches!(holder, Shareholder::Class(class) if self.held_back.contains(class));
-        !is_held_back && self.places.has_room(holder)
+    fn has_room(&self, class: &ClassName) -> bool {
+        !self.held_back.contains(class) && self.places.has_room(class)
     }
 
     /// Returns the unsettled messages to deliver again now. Call it before each search.
     pub(super) fn take_retries(&mut self) -> Vec<ReadyEntry> {
         let mut ready = Vec::new();
         for (key, class) in std::mem::take(&mut self.unsettled) {
-            if self.take_place(key, &class).is_ok() {
+            if self.take_place(key, &class) {
                 ready.push(ReadyEntry { key, class });
             } else {
                 self.unsettled.insert(key, class);
@@ -113,21 +100,16 @@ impl DeliveryWindow {
         ready
     }
 
-    /// Gives a message a place.
-    ///
-    /// # Errors
-    /// The shareholder that the message waits with.
-    fn take_place(&mut self, key: ReadyKey, class: &ClassName) -> Result<(), Shareholder> {
+    /// Gives a message a slot. Returns `false` if it must wait.
+    fn take_place(&mut self, key: ReadyKey, class: &ClassName) -> bool {
         if self.held_back.contains(class) {
-            return Err(Shareholder::Class(class.clone()));
+            return false;
         }
-        let holder = Shareholder::find(&self.catalog, class);
-        let place = self
-            .places
-            .take(&holder)
-            .map_err(|reached| reached.holder)?;
+        let Ok(place) = self.places.take(class) else {
+            return false;
+        };
         self.delivering.insert(key, Some(place));
-        Ok(())
+        true
     }
 
     /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready later has no earlier time.
@@ -144,7 +126,7 @@ impl DeliveryWindow {
         let waiting = self
             .waiting
             .iter()
-            .filter(|(holder, _)| self.has_room(holder));
+            .filter(|(class, _)| self.has_room(class));
         let from = waiting.map(|(_, key)| *key).fold(read_up_to, ReadyKey::min);
         Search {
             from,
@@ -166,7 +148,7 @@ impl DeliveryWindow {
             .last()
             .filter(|_| !is_last)
             .map_or(LAST_KEY, |last| last.key);
-        let mut passed: BTreeMap<Shareholder, ReadyKey> = BTreeMap::new();
+        let mut passed: BTreeMap<ClassName, ReadyKey> = BTreeMap::new();
         for entry in page {
             if entry.key.at_ms > now_ms {
                 fill.next_ms = Some(entry.key.at_ms);
@@ -176,10 +158,10 @@ impl DeliveryWindow {
             if self.delivering.contains_key(&entry.key) || self.unsettled.contains_key(&entry.key) {
                 continue;
             }
-            if let Err(holder) = self.take_place(entry.key, &entry.class) {
-                passed.entry(holder).or_insert(entry.key);
-            } else {
+            if self.take_place(entry.key, &entry.class) {
                 fill.ready.push(entry);
+            } else {
+                passed.entry(entry.class).or_insert(entry.key);
             }
         }
         // the page has shown what waits from its beginning to `end`
@@ -190,8 +172,8 @@ impl DeliveryWindow {
         {
             *first = end.max(*first);
         }
-        for (holder, key) in passed {
-            self.wait_from(holder, key);
+        for (class, key) in passed {
+            self.wait_from(class, key);
         }
         let read_up_to = search.read_up_to.max(end);
         self.waiting.retain(|_, first| *first < read_up_to);
@@ -203,8 +185,8 @@ impl DeliveryWindow {
         fill
     }
 
-    fn wait_from(&mut self, holder: Shareholder, key: ReadyKey) {
-        let first = self.waiting.entry(holder).or_insert(key);
+    fn wait_from(&mut self, class: ClassName, key: ReadyKey) {
+        let first = self.waiting.entry(class).or_insert(key);
         *first = key.min(*first);
     }
 

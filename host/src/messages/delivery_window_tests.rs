@@ -1,6 +1,5 @@
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::catalog::{Class, ClassSettings};
 use proptest::prelude::*;
 
 use super::*;
@@ -18,24 +17,6 @@ fn entry(class: &str, key: ReadyKey) -> ReadyEntry {
         key,
         class: ClassName::parse(class).unwrap(),
     }
-}
-
-/// A window for the classes `A`, `B` and `C` without a team, and `Red1` to `Red3` of one team.
-fn window(size: usize) -> DeliveryWindow {
-    let class = |name: &str| Class {
-        name: name.to_owned(),
-        settings: if name.starts_with("Red") {
-            ClassSettings::of_team("Red*")
-        } else {
-            ClassSettings::default()
-        },
-        ..Class::default()
-    };
-    let catalog = CatalogView {
-        classes: ["A", "B", "C", "Red1", "Red2", "Red3"].map(class).into(),
-        ..CatalogView::default()
-    };
-    DeliveryWindow::new(size, Arc::new(catalog))
 }
 
 /// The ready messages of a partition, with their classes.
@@ -71,7 +52,7 @@ fn search(
 
 #[test]
 fn class_alone_gets_half_of_the_window() {
-    let mut window = window(4);
+    let mut window = DeliveryWindow::new(4);
     let mut stored: Stored = (1..=3).map(|index| (key(1, index), "A")).collect();
     assert_eq!(
         search(&mut window, &stored, 9, 9, 8),
@@ -92,7 +73,7 @@ fn class_alone_gets_half_of_the_window() {
 
 #[test]
 fn backlog_of_a_class_does_not_delay_another_one() {
-    let mut window = window(4);
+    let mut window = DeliveryWindow::new(4);
     let mut stored: Stored = (1..=1_000).map(|index| (key(1, index), "A")).collect();
     stored.insert(key(1, 1_001), "B");
     assert_eq!(
@@ -111,23 +92,8 @@ fn backlog_of_a_class_does_not_delay_another_one() {
 }
 
 #[test]
-fn classes_of_a_team_have_one_share_and_so_have_undeployed_ones() {
-    for many in [["Red1", "Red2", "Red3"], ["X1", "X2", "X3"]] {
-        let mut window = window(4);
-        let mut stored: Stored = (0..30)
-            .map(|index| (key(1, index), many[index as usize % 3]))
-            .collect();
-        stored.insert(key(1, 30), "B");
-        assert_eq!(
-            search(&mut window, &stored, 1, 9, 8).0,
-            [key(1, 0), key(1, 1), key(1, 30)]
-        );
-    }
-}
-
-#[test]
-fn class_that_is_held_back_does_not_delay_its_team() {
-    let mut window = window(4);
+fn class_that_is_held_back_does_not_delay_others() {
+    let mut window = DeliveryWindow::new(4);
     let stored = Stored::from([(key(1, 1), "Red1"), (key(1, 2), "Red2")]);
     window.hold_back(BTreeSet::from([ClassName::parse("Red1").unwrap()]));
     assert_eq!(search(&mut window, &stored, 9, 9, 8).0, [key(1, 2)]);
@@ -138,7 +104,7 @@ fn class_that_is_held_back_does_not_delay_its_team() {
 
 #[test]
 fn message_is_delivered_when_it_is_due() {
-    let mut window = window(4);
+    let mut window = DeliveryWindow::new(4);
     let mut stored = Stored::from([(key(5, 1), "A"), (key(20, 2), "A")]);
     assert_eq!(
         search(&mut window, &stored, 6, 10, 8),
@@ -154,7 +120,7 @@ fn message_is_delivered_when_it_is_due() {
 
 #[test]
 fn messages_of_a_class_that_is_held_back_wait() {
-    let mut window = window(4);
+    let mut window = DeliveryWindow::new(4);
     let mut stored = Stored::from([(key(1, 1), "A"), (key(1, 2), "B")]);
     window.hold_back(BTreeSet::from([ClassName::parse("A").unwrap()]));
     assert_eq!(
@@ -173,7 +139,7 @@ fn messages_of_a_class_that_is_held_back_wait() {
 
 #[test]
 fn end_of_a_delivery_does_not_read_the_backlog_of_another_class_again() {
-    let mut window = window(8);
+    let mut window = DeliveryWindow::new(8);
     let mut stored: Stored = (2..=1_000).map(|index| (key(1, index), "B")).collect();
     let stuck = key(1, 1);
     stored.insert(stuck, "A");
@@ -187,7 +153,7 @@ fn end_of_a_delivery_does_not_read_the_backlog_of_another_class_again() {
 
 #[test]
 fn unsettled_message_waits_while_its_class_is_held_back() {
-    let mut window = window(4);
+    let mut window = DeliveryWindow::new(4);
     let stored = Stored::from([(key(1, 1), "Red1")]);
     assert_eq!(search(&mut window, &stored, 1, 9, 8).0, [key(1, 1)]);
     window.done(DeliveryEnd::Unsettled(entry("Red1", key(1, 1))));
@@ -204,7 +170,7 @@ proptest! {
         steps in proptest::collection::vec((0..6_u8, any::<usize>(), 0..5_u64), 0..200),
         page in 2..6_usize,
     ) {
-        let mut window = window(6);
+        let mut window = DeliveryWindow::new(6);
         let mut stored = Stored::new();
         let mut delivering = Vec::new();
         let mut clock = 1;
@@ -238,7 +204,7 @@ proptest! {
                     let waits = |(key, class): (&ReadyKey, &&str)| {
                         key.at_ms <= now
                             && !delivering.contains(key)
-                            && window.has_room(&Shareholder::find(&window.catalog, &ClassName::parse(class).unwrap()))
+                            && window.has_room(&ClassName::parse(class).unwrap())
                     };
                     prop_assert!(!stored.iter().any(waits));
                 }

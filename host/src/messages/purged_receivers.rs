@@ -1,7 +1,5 @@
 //! Keeps the messages of a purged class from the next class with its name. Messages and dead letters are stored by name.
 
-use std::ops::ControlFlow;
-
 use oprc_odgm::Message;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -53,43 +51,32 @@ fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
 
 /// Reads a page without the records of purged classes. It is empty only at the end of the listing.
 ///
-/// `read` returns the page after a position, or the first requested page for `None`. Each such page is a large read of its own,
-/// so that other teams can read in between. `finish` converts the result, within the last of these reads.
+/// `read` returns the page after a position, or the first requested page for `None`. `finish` converts the result.
 ///
 /// # Errors
-/// Those of `read` and `finish`; `overloaded` if it finds only such records until the deadline, or gets no thread in time.
+/// Those of `read` and `finish`; `overloaded` if it finds only such records until the deadline.
 pub(crate) async fn visible_page<K, T, R>(
     turns: &TurnExecutor,
-    class: &str,
     deadline: Instant,
     message: fn(&T) -> &Message,
     read: impl Fn(Option<&K>) -> Result<Page<K, T>, Problem>,
     finish: impl Fn(Page<K, T>) -> Result<R, Problem>,
 ) -> Result<R, Problem> {
-    let reads = &turns.guests.objects.reads;
     let mut after: Option<K> = None;
     loop {
-        let read_page = || -> Result<ControlFlow<R, Option<K>>, Problem> {
-            let (items, more) = read(after.as_ref())?;
-            let (mut hidden, visible): (Vec<_>, Vec<_>) = items
-                .into_iter()
-                .partition(|(_, item)| is_for_purged_class(turns, message(item)));
-            if !visible.is_empty() || !more {
-                return finish((visible, more)).map(ControlFlow::Break);
-            }
-            let last = hidden.pop().map(|(position, _)| position);
-            Ok(ControlFlow::Continue(last))
-        };
-        let step = reads.read_large(class, deadline, read_page).await?;
-        after = match step {
-            ControlFlow::Break(page) => return Ok(page),
-            ControlFlow::Continue(last) => last,
-        };
+        let (items, more) = read(after.as_ref())?;
+        let (mut hidden, visible): (Vec<_>, Vec<_>) = items
+            .into_iter()
+            .partition(|(_, item)| is_for_purged_class(turns, message(item)));
+        if !visible.is_empty() || !more {
+            return finish((visible, more));
+        }
+        after = hidden.pop().map(|(position, _)| position);
         if Instant::now() >= deadline {
             let detail = "the messages of a purged class with this name are still being deleted";
             return Err(Problem::new(Code::Overloaded, detail));
         }
-        tokio::task::yield_now().await; // With a free permit, the read does not yield.
+        tokio::task::yield_now().await;
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::error::{RequestBodyError, from_hyper};
-use crate::fairness::Share;
+use crate::limits::Reservation;
 
 /// A request's body. It fails after [`HTTP_BODY_BYTES_MAX`] bytes.
 pub(super) struct OutgoingBody {
@@ -58,7 +58,7 @@ impl Body for OutgoingBody {
 }
 
 /// A response's body. It fails after [`HTTP_BODY_BYTES_MAX`] bytes, after `between_bytes` without a frame, and at the end of
-/// the turn. It holds the request's permit and place until it is dropped.
+/// the turn. It holds the request's permit and slot until it is dropped.
 ///
 /// Its frames are copies. Those of hyper are slices, and a single byte would keep a whole read buffer allocated.
 pub(super) struct IncomingBody {
@@ -68,7 +68,7 @@ pub(super) struct IncomingBody {
     turn_end: Instant,
     timeout: Pin<Box<Sleep>>,
     _permit: OwnedSemaphorePermit,
-    _place: Arc<Share>,
+    _slot: Arc<Reservation>,
 }
 
 impl IncomingBody {
@@ -81,7 +81,7 @@ impl IncomingBody {
         between_bytes: Duration,
         turn_end: Instant,
         permit: OwnedSemaphorePermit,
-        place: Arc<Share>,
+        slot: Arc<Reservation>,
     ) -> Result<Self, Error> {
         if inner.size_hint().lower() > HTTP_BODY_BYTES_MAX {
             return Err(too_large());
@@ -95,7 +95,7 @@ impl IncomingBody {
             turn_end,
             timeout,
             _permit: permit,
-            _place: place,
+            _slot: slot,
         })
     }
 }

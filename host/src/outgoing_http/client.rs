@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hyper::Request;
 use hyper::header::HeaderValue;
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
+use oprc_types::id::ClassName;
 use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
@@ -16,28 +17,26 @@ use super::key_locks::{KeyLock, KeyLocks};
 use super::origin_socket::{DRAINING_SOCKETS_MAX, OriginSocket};
 use super::timeouts::Timeouts;
 use super::tls::TlsClient;
-use crate::fairness::{FairPool, Shareholder, StepPermits};
+use crate::limits::ClassPool;
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
 #[derive(Clone)]
 pub(crate) struct HttpClient(Arc<Shared>);
 
 struct Shared {
-    /// One place for each request of this host.
-    places: FairPool,
-    /// One place for each socket that still sends after its request has ended.
-    draining: FairPool,
+    /// One slot for each request of this host.
+    slots: ClassPool,
+    /// One slot for each socket that still sends after its request has ended.
+    draining: ClassPool,
     resolver: DnsResolver,
     tls: TlsClient,
     keys: KeyLocks,
-    /// The permits of busy turns. A server decides how much processor time its connection takes.
-    steps: Arc<StepPermits>,
 }
 
 /// How [`HttpClient::send`] sends a request.
 pub(crate) struct SendOptions {
-    /// The class or team that the request counts for.
-    pub(crate) holder: Shareholder,
+    /// The class that the request counts for.
+    pub(crate) class: ClassName,
     /// The origin. The manifest of the class allows it.
     pub(crate) destination: Destination,
     /// The egress rules of the class, which decide on the addresses.
@@ -50,28 +49,21 @@ pub(crate) struct SendOptions {
 
 impl HttpClient {
     /// Creates a client without open connections.
-    pub(crate) fn new(steps: Arc<StepPermits>) -> Self {
-        let places = FairPool::new(HTTP_REQUESTS_PER_HOST_MAX);
+    pub(crate) fn new() -> Self {
+        let slots = ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX);
         Self(Arc::new(Shared {
-            places,
-            draining: FairPool::new(DRAINING_SOCKETS_MAX),
+            slots,
+            draining: ClassPool::new(DRAINING_SOCKETS_MAX),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
             keys: KeyLocks::default(),
-            steps,
         }))
     }
 
-    /// Creates a client with step permits of its own.
+    /// Takes all slots that `class` can get.
     #[cfg(test)]
-    pub(crate) fn for_tests() -> Self {
-        Self::new(Arc::new(StepPermits::new(1)))
-    }
-
-    /// Takes all places that `holder` can get.
-    #[cfg(test)]
-    pub(crate) fn take_places(&self, holder: &Shareholder) -> Vec<crate::fairness::Share> {
-        std::iter::from_fn(|| self.0.places.take(holder).ok()).collect()
+    pub(crate) fn take_slots(&self, class: &ClassName) -> Vec<crate::limits::Reservation> {
+        std::iter::from_fn(|| self.0.slots.take(class).ok()).collect()
     }
 
     /// Waits until no request of this host with this idempotency key waits for its response, and locks the key.
@@ -82,38 +74,36 @@ impl HttpClient {
     /// Sends a request, and returns once the head of the response is there.
     ///
     /// # Errors
-    /// The error code of `wasi:http` for the phase that failed. `ConnectionLimitReached` if the class has its share of
-    /// [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight, or gets no place for the DNS lookup in time.
+    /// The error code of `wasi:http` for the phase that failed. `ConnectionLimitReached` if the class has its quota of
+    /// [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight, or gets no slot for the DNS lookup in time.
     pub(crate) async fn send(
         &self,
         request: Request<WasiBody>,
         options: SendOptions,
     ) -> Result<ResponseHead, Error> {
         let SendOptions {
-            holder,
+            class,
             destination,
             egress,
             timeouts,
             permit,
         } = options;
-        let place = self
+        let slot = self
             .0
-            .places
-            .take(&holder)
+            .slots
+            .take(&class)
             .map_err(|_| Error::ConnectionLimitReached)?;
         let deadline = timeouts.deadline(timeouts.connect);
         let stream =
-            connect::connect(&destination, &egress, &self.0.resolver, &holder, deadline).await?;
-        let stream = OriginSocket::new(stream, self.0.draining.clone(), holder.clone());
-        let steps = Arc::clone(&self.0.steps);
+            connect::connect(&destination, &egress, &self.0.resolver, &class, deadline).await?;
+        let stream = OriginSocket::new(stream, self.0.draining.clone(), class.clone());
         match destination.scheme {
-            Scheme::Http => exchange(stream, request, timeouts, permit, place, steps).await,
+            Scheme::Http => exchange(stream, request, timeouts, permit, slot).await,
             Scheme::Https => {
                 let handshake = Box::pin(self.0.tls.connect(&destination.host, stream));
-                let handshake = Arc::clone(&steps).run(holder, handshake);
                 let handshake = timeout_at(deadline, handshake).await;
                 let stream = handshake.map_err(|_| Error::ConnectionTimeout)??;
-                exchange(stream, request, timeouts, permit, place, steps).await
+                exchange(stream, request, timeouts, permit, slot).await
             }
         }
     }
@@ -132,6 +122,7 @@ mod tests {
     use wasmtime_wasi_http::RequestOptions;
 
     use super::*;
+    use crate::limits::test_class;
 
     /// Starts a server on loopback that sends `response` to every client and then keeps the connection open. Returns its
     /// address.
@@ -152,8 +143,8 @@ mod tests {
         address.to_string()
     }
 
-    fn class(name: &str) -> Shareholder {
-        Shareholder::class(name)
+    fn class(name: &str) -> ClassName {
+        test_class(name)
     }
 
     async fn send(
@@ -178,7 +169,7 @@ mod tests {
             .body(Empty::new().map_err(|never| match never {}).boxed_unsync())
             .unwrap();
         let options = SendOptions {
-            holder: class("A"),
+            class: class("A"),
             destination,
             egress: Arc::new(egress),
             timeouts,
@@ -192,7 +183,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_phase_ends_at_its_own_timeout() {
-        let client = HttpClient::for_tests();
+        let client = HttpClient::new();
         let silent = start_server("").await;
         // the connect timeout includes the TLS handshake
         let error = send(&client, Scheme::Https, &silent, [50, LONG_MS, LONG_MS])
@@ -225,8 +216,8 @@ mod tests {
 
     #[tokio::test]
     async fn request_past_the_share_of_its_class_is_rejected() {
-        let client = HttpClient::for_tests();
-        let take = |_| client.0.places.take(&class("A")).unwrap();
+        let client = HttpClient::new();
+        let take = |_| client.0.slots.take(&class("A")).unwrap();
         let _others: Vec<_> = (0..HTTP_REQUESTS_PER_HOST_MAX / 2 - 1).map(take).collect();
         let server = start_server("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc").await;
         let last = send(&client, Scheme::Http, &server, [LONG_MS; 3])
@@ -239,8 +230,8 @@ mod tests {
             matches!(error, Some(Error::ConnectionLimitReached)),
             "{error:?}"
         );
-        assert!(client.0.places.take(&class("B")).is_ok());
-        // dropping the response returns its place
+        assert!(client.0.slots.take(&class("B")).is_ok());
+        // dropping the response returns its slot
         drop(last);
         assert!(
             send(&client, Scheme::Http, &server, [LONG_MS; 3])

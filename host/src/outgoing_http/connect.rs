@@ -2,16 +2,16 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::time::Duration;
 
 use oprc_types::egress::{Destination, EgressPolicy, Host};
+use oprc_types::id::ClassName;
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime_wasi_http::Error;
 
 use super::origin_socket::connect_to;
-use crate::fairness::{FairPool, Share, Shareholder, runtime_threads, thread_nanos};
+use crate::limits::ClassPool;
 
 /// Addresses of one origin that are tried, one after the other.
 const ADDRESSES_MAX: usize = 4;
@@ -19,33 +19,30 @@ const ADDRESSES_MAX: usize = 4;
 /// Concurrent DNS lookups; half of them can be of one class. Each one occupies a thread until the system's resolver returns,
 /// even after its timeout.
 const LOOKUPS_MAX: usize = 64;
-/// On average, the lookups of one class or team use at most one part in this many of the processors.
-const PROCESSOR_DIVISOR: usize = 8;
 
 /// The system's DNS resolver, with a limit on concurrent lookups.
-pub(super) struct DnsResolver(FairPool);
+pub(super) struct DnsResolver(ClassPool);
 
 impl DnsResolver {
     pub(super) fn new() -> Self {
-        Self(FairPool::new(LOOKUPS_MAX))
+        Self(ClassPool::new(LOOKUPS_MAX))
     }
 
-    /// Returns all addresses of a name. The task holds the place, so a caller that times out does not free the thread early.
+    /// Returns all addresses of a name. The task holds the slot, so a caller that times out does not free the thread early.
     async fn resolve(
         &self,
         name: &str,
         port: u16,
-        holder: &Shareholder,
+        class: &ClassName,
         deadline: Instant,
     ) -> Result<Vec<SocketAddr>, Error> {
-        let place = timeout_at(deadline, self.0.wait(holder))
+        let slot = timeout_at(deadline, self.0.wait(class))
             .await
             .map_err(|_| Error::ConnectionLimitReached)?;
         let name = name.to_owned();
         let lookup = spawn_blocking(move || {
-            run_paced(place, || {
-                (name, port).to_socket_addrs().map(Iterator::collect)
-            })
+            let _slot = slot;
+            (name, port).to_socket_addrs().map(Iterator::collect)
         });
         let dns_error = |error: io::Error| Error::DnsError {
             rcode: Some(error.to_string()),
@@ -61,23 +58,7 @@ impl DnsResolver {
     }
 }
 
-/// Runs `lookup` on this thread, and keeps its `place` in proportion to its processor time.
-///
-/// The system's resolver needs tens of milliseconds for a name with thousands of addresses. No limit of a turn counts that time.
-fn run_paced<T>(place: Share, lookup: impl FnOnce() -> T) -> T {
-    let start = Instant::now();
-    let nanos_before = thread_nanos();
-    let result = lookup();
-    let cost = Duration::from_nanos(thread_nanos() - nanos_before);
-    let factor = (LOOKUPS_MAX / 2 * PROCESSOR_DIVISOR).div_ceil(runtime_threads());
-    tokio::spawn(async move {
-        sleep_until(start + cost * factor as u32).await;
-        drop(place);
-    });
-    result
-}
-
-/// Connects to an address of `destination` that `egress` allows. The DNS lookup counts for `holder`.
+/// Connects to an address of `destination` that `egress` allows. The DNS lookup counts for `class`.
 ///
 /// # Errors
 /// `DestinationIpProhibited` if `egress` allows none of the addresses; otherwise the error of the last attempt.
@@ -85,10 +66,10 @@ pub(super) async fn connect(
     destination: &Destination,
     egress: &EgressPolicy,
     resolver: &DnsResolver,
-    holder: &Shareholder,
+    class: &ClassName,
     deadline: Instant,
 ) -> Result<TcpStream, Error> {
-    let addresses = addresses_of(destination, resolver, holder, deadline).await?;
+    let addresses = addresses_of(destination, resolver, class, deadline).await?;
     let addresses = allowed(destination, egress, addresses)?;
     let mut failure = Error::DestinationNotFound;
     for (index, address) in addresses.iter().enumerate() {
@@ -108,14 +89,14 @@ pub(super) async fn connect(
 async fn addresses_of(
     destination: &Destination,
     resolver: &DnsResolver,
-    holder: &Shareholder,
+    class: &ClassName,
     deadline: Instant,
 ) -> Result<Vec<SocketAddr>, Error> {
     match &destination.host {
         Host::Address(address) => Ok(vec![SocketAddr::new(*address, destination.port)]),
         Host::Name(name) => {
             resolver
-                .resolve(name.as_str(), destination.port, holder, deadline)
+                .resolve(name.as_str(), destination.port, class, deadline)
                 .await
         }
     }
@@ -151,11 +132,14 @@ fn connect_error(error: &std::io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::limits::test_class;
     use oprc_types::egress::Scheme;
 
-    fn class(name: &str) -> Shareholder {
-        Shareholder::class(name)
+    fn class(name: &str) -> ClassName {
+        test_class(name)
     }
 
     fn destination(authority: &str) -> Destination {
@@ -200,24 +184,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn costly_lookup_keeps_its_place() {
-        let resolver = DnsResolver::new();
-        let start = Instant::now();
-        run_paced(resolver.0.take(&class("A")).unwrap(), || {
-            let end = thread_nanos() + 5_000_000;
-            while thread_nanos() < end {}
-        });
-        until_idle(&resolver).await;
-        // 32 such lookups use at most an eighth of the processors. A slow machine only adds to the pause.
-        let processors = start.elapsed() * runtime_threads() as u32;
-        assert!(32 * Duration::from_millis(5) <= processors / 8);
-    }
-
-    #[tokio::test]
-    async fn dropped_lookup_holds_its_place_until_the_resolver_returns() {
+    async fn lookup_past_the_quota_of_its_class_waits() {
         let resolver = DnsResolver::new();
         let class = class("A");
-        let lookups = || resolver.0.usage().in_use;
         let deadline = || Instant::now() + Duration::from_secs(30);
         assert!(
             !resolver
@@ -227,13 +196,8 @@ mod tests {
                 .is_empty()
         );
         until_idle(&resolver).await;
-        let mut dropped = Box::pin(resolver.resolve("localhost", 80, &class, deadline()));
-        // It can be complete already. The task that frees its place still has to run on this thread.
-        let _ = futures::poll!(&mut dropped);
-        drop(dropped);
-        assert_eq!(lookups(), 1);
-        until_idle(&resolver).await;
-        // a lookup past the share of its class waits until its deadline
+
+        // a lookup past the quota of its class waits until its deadline
         let all: Vec<_> = (0..LOOKUPS_MAX / 2)
             .map(|_| resolver.0.take(&class).unwrap())
             .collect();

@@ -18,7 +18,7 @@ use super::body::{IncomingBody, OutgoingBody};
 use super::error::from_hyper;
 use super::limited_stream::LimitedStream;
 use super::timeouts::Timeouts;
-use crate::fairness::{Share, StepPermits};
+use crate::limits::Reservation;
 
 /// Headers that a response may have.
 const RESPONSE_HEADERS_MAX: usize = 256;
@@ -30,15 +30,14 @@ pub(crate) type ResponseHead = (
 );
 
 /// Sends `request` on `stream`, and returns once the head of the response is there. The response's body holds the permit of the
-/// turn and the place on the host until it is read or dropped. The connection holds the place too: it stays open while the
-/// request has not ended. It needs one of `steps` for each poll.
+/// turn and the slot on the host until it is read or dropped. The connection holds the slot too: it stays open while the
+/// request has not ended.
 pub(super) async fn exchange<S>(
     stream: S,
     request: Request<WasiBody>,
     timeouts: Timeouts,
     permit: OwnedSemaphorePermit,
-    place: Share,
-    steps: Arc<StepPermits>,
+    slot: Reservation,
 ) -> Result<ResponseHead, Error>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -50,7 +49,6 @@ where
         .handshake(TokioIo::new(LimitedStream::new(stream)))
         .await
         .map_err(|error| from_hyper(&error))?;
-    let connection = steps.run(place.holder().clone(), connection);
     // a separate task, so that the guest can write the request's body while it reads the response
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let response = timeout_at(
@@ -66,18 +64,18 @@ where
     }
     let (mut parts, body) = response.into_parts();
     copy_values(&mut parts.headers);
-    let place = Arc::new(place);
+    let slot = Arc::new(slot);
     let body = IncomingBody::new(
         body,
         timeouts.between_bytes,
         timeouts.turn_end,
         permit,
-        Arc::clone(&place),
+        Arc::clone(&slot),
     )?;
     let driver = async move {
         // the body reports the connection's errors too
         drop(connection.await);
-        drop(place);
+        drop(slot);
         Ok(())
     };
     Ok((

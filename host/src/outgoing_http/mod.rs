@@ -22,5 +22,4 @@ mod tls;
 pub(crate) use client::{HttpClient, SendOptions};
 pub(crate) use exchange::ResponseHead;
 pub(crate) use key_locks::KeyLock;
-pub(crate) use origin_socket::SOCKET_BYTES;
 pub(crate) use timeouts::Timeouts;

@@ -1,7 +1,7 @@
 //! The socket of one request. Its kernel buffers are limited, and it ends with a reset.
 //!
 //! After an orderly close, the kernel would keep the send queue for minutes, and the local port for a minute (`TIME_WAIT`).
-//! No share would count these.
+//! No limit would count these.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -17,12 +18,10 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::fairness::{FairPool, Shareholder};
+use crate::limits::ClassPool;
 
 /// The kernel's buffer for each direction. The throughput is at most this size in each round trip.
 const BUFFER_BYTES: usize = 512 * KIB;
-/// The kernel's buffers of one connection.
-pub(crate) const SOCKET_BYTES: usize = 2 * BUFFER_BYTES;
 /// Dropped sockets of a host that still send; half of them can be of one class. Further ones are reset at once.
 pub(super) const DRAINING_SOCKETS_MAX: usize = 64;
 /// How long a dropped socket can go on sending.
@@ -46,30 +45,30 @@ pub(super) async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
 /// A connection from [`connect_to`] that sends its queued bytes before the reset. A server can answer before it reads the request.
 pub(super) struct OriginSocket {
     stream: TcpStream,
-    /// Has [`DRAINING_SOCKETS_MAX`] places.
-    draining: FairPool,
-    holder: Shareholder,
+    /// Has [`DRAINING_SOCKETS_MAX`] slots.
+    draining: ClassPool,
+    class: ClassName,
 }
 
 impl OriginSocket {
-    pub(super) fn new(stream: TcpStream, draining: FairPool, holder: Shareholder) -> Self {
+    pub(super) fn new(stream: TcpStream, draining: ClassPool, class: ClassName) -> Self {
         Self {
             stream,
             draining,
-            holder,
+            class,
         }
     }
 }
 
 impl Drop for OriginSocket {
     fn drop(&mut self) {
-        if let Ok(place) = self.draining.take(&self.holder)
+        if let Ok(slot) = self.draining.take(&self.class)
             && let Ok(runtime) = Handle::try_current()
             && let Ok(socket) = self.stream.as_fd().try_clone_to_owned()
         {
             runtime.spawn(async move {
                 drop(timeout(DRAIN_TIMEOUT, drain(socket)).await);
-                drop(place);
+                drop(slot);
             });
         }
     }
@@ -119,12 +118,13 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::limits::test_class;
 
     /// Returns both ends of a connection.
-    async fn connection(draining: &FairPool) -> (OriginSocket, TcpStream) {
+    async fn connection(draining: &ClassPool) -> (OriginSocket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = connect_to(listener.local_addr().unwrap()).await.unwrap();
-        let socket = OriginSocket::new(stream, draining.clone(), Shareholder::class("C"));
+        let socket = OriginSocket::new(stream, draining.clone(), test_class("C"));
         (socket, listener.accept().await.unwrap().0)
     }
 
@@ -146,15 +146,15 @@ mod tests {
 
     #[tokio::test]
     async fn server_that_reads_late_gets_all_bytes_and_then_a_reset() {
-        let (socket, server) = connection(&FairPool::new(1)).await;
+        let (socket, server) = connection(&ClassPool::new(1)).await;
         let written = fill_and_close(socket).await;
-        assert!(written < SOCKET_BYTES, "{written}");
+        assert!(written < 2 * BUFFER_BYTES, "{written}");
         assert_eq!(read_until_reset(server).await, written);
     }
 
     #[tokio::test]
     async fn send_queue_is_discarded_if_the_server_does_not_read() {
-        let draining = FairPool::new(1);
+        let draining = ClassPool::new(1);
         let (socket, server) = connection(&draining).await;
         let written = fill_and_close(socket).await;
         assert_eq!(draining.usage().in_use, 1);
@@ -166,8 +166,8 @@ mod tests {
 
     #[tokio::test]
     async fn socket_past_the_share_of_its_class_is_reset_at_once() {
-        let draining = FairPool::new(DRAINING_SOCKETS_MAX);
-        let take = |_| draining.take(&Shareholder::class("C")).unwrap();
+        let draining = ClassPool::new(DRAINING_SOCKETS_MAX);
+        let take = |_| draining.take(&test_class("C")).unwrap();
         let _others: Vec<_> = (0..DRAINING_SOCKETS_MAX / 2 - 1).map(take).collect();
         let (last, last_server) = connection(&draining).await;
         let (past, past_server) = connection(&draining).await;

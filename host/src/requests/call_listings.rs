@@ -21,8 +21,7 @@ use crate::turn::mailbox::Mailboxes;
 /// Lists a page of calls.
 ///
 /// # Errors
-/// `invalid` for a name, page size or position; `not-found` for the class of an object; `not-leader`, `no-quorum`; `overloaded`
-/// if the read gets no thread in time.
+/// `invalid` for a name, page size or position; `not-found` for the class of an object; `not-leader`, `no-quorum`.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -67,9 +66,8 @@ pub(crate) async fn list(
         }
         CallListing::Mailbox => mailbox(&turns.mailboxes, location.class, &object, range),
         CallListing::Outcomes => {
-            let reads = &turns.guests.objects.reads;
-            let read = || Ok(partition.outcome_page(location.class, &object, range)?);
-            let RecordPage { items, more } = reads.read_large(&list.class, deadline, read).await?;
+            let RecordPage { items, more } =
+                partition.outcome_page(location.class, &object, range)?;
             let items = items
                 .into_iter()
                 .map(|(position, listed)| outcome(&object, position, &listed));
@@ -98,7 +96,6 @@ async fn read_inbox(
     };
     visible_page(
         turns,
-        class.as_str(),
         deadline,
         |message: &Message| message,
         read_after,

@@ -155,7 +155,6 @@ fn context(
         limits: class.class.settings.limits,
         deadline,
         keyed: false,
-        is_message: false,
         attempts: 0,
         is_rerun: false,
         chain: Vec::new(),

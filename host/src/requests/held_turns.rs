@@ -19,16 +19,14 @@ use crate::turn::hold::unfinished_turns::HeldObjectKey;
 /// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
 ///
 /// # Errors
-/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`; `overloaded`
-/// if the read gets no thread in time.
+/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     list: &ListHeldTurns,
-    deadline: Instant,
 ) -> Result<HeldTurnPage, Problem> {
     let name = ClassName::parse(&list.class)?;
     if let Some(object) = &list.object {
-        let found = HeldObjectRef::find(turns, name, ObjectId::parse(object)?, deadline).await?;
+        let found = HeldObjectRef::find(turns, name, ObjectId::parse(object)?).await?;
         return Ok(HeldTurnPage {
             items: found.held.map(|(_, status)| status).into_iter().collect(),
             more: false,
@@ -51,16 +49,12 @@ pub(crate) async fn list(
             &held,
         )
     };
-    let read = || {
-        let (found, more) = partition.class_held_turns(class, &list.after, limit)?;
-        let items = found
-            .into_iter()
-            .map(status)
-            .collect::<Result<_, Problem>>()?;
-        Ok(HeldTurnPage { items, more })
-    };
-    let reads = &turns.guests.objects.reads;
-    reads.read_large(&list.class, deadline, read).await
+    let (found, more) = partition.class_held_turns(class, &list.after, limit)?;
+    let items = found
+        .into_iter()
+        .map(status)
+        .collect::<Result<_, Problem>>()?;
+    Ok(HeldTurnPage { items, more })
 }
 
 /// Retries or releases the turn that holds an object. Returns the turn as it was before.
@@ -74,8 +68,7 @@ pub(crate) async fn change(
     deadline: Instant,
 ) -> Result<HeldTurnStatus, Problem> {
     let object = ObjectId::parse(&request.object)?;
-    let found =
-        HeldObjectRef::find(turns, ClassName::parse(&request.class)?, object, deadline).await?;
+    let found = HeldObjectRef::find(turns, ClassName::parse(&request.class)?, object).await?;
     let HeldObjectRef {
         partition,
         key,
@@ -111,7 +104,6 @@ impl HeldObjectRef {
         turns: &TurnExecutor,
         name: ClassName,
         object: ObjectId,
-        deadline: Instant,
     ) -> Result<Self, Problem> {
         let location = turns.locator.locate(&name, &object)?;
         let partition = location.partition;
@@ -122,15 +114,13 @@ impl HeldObjectRef {
             name,
             object,
         };
-        let read = || {
-            let Some(held) = partition.held_turn(key.class, &key.object)? else {
-                return Ok(None);
-            };
-            let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
-            Ok(Some((held, status)))
+        let held = match partition.held_turn(key.class, &key.object)? {
+            Some(held) => {
+                let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
+                Some((held, status))
+            }
+            None => None,
         };
-        let reads = &turns.guests.objects.reads;
-        let held = reads.read_large(key.name.as_str(), deadline, read).await?;
         Ok(Self {
             partition,
             key,

@@ -103,7 +103,6 @@ async fn run(
         deadline,
         ..
     } = call;
-    let _memory = turns.call_memory(invoke)?;
     turns
         .classes
         .wait_for_class(name, invoke.revision, deadline)

@@ -15,5 +15,4 @@ pub(crate) mod response_streams;
 pub(crate) mod timers;
 pub(crate) mod uploads;
 pub(crate) mod withdraw_call;
-pub(crate) mod work_budget;
 pub(crate) mod write_object;

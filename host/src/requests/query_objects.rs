@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use oprc_odgm::{OdgmError, Partition, QueryReader};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
 use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
-use tokio::time::Instant;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout_at};
 
 use super::read_object::{class_number, page_limit};
 use crate::turn::TurnExecutor;
@@ -66,10 +68,10 @@ pub(crate) async fn count_objects(
 }
 
 /// Calls `read` with a snapshot of the query's first partition, and of the others that share its log. `read` also gets the
-/// number of the class. It runs a second time if it turns out large.
+/// number of the class.
 ///
 /// # Errors
-/// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a scan or a large read gets
+/// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a scan gets
 /// no thread in time.
 async fn read_log<T: Send + 'static>(
     turns: &TurnExecutor,
@@ -102,18 +104,37 @@ async fn read_log<T: Send + 'static>(
     let reader = partition.query_reader(&local, query.consistency());
     let mut skipped = others.to_vec();
     skipped.retain(|group| !reader.includes(*group));
-    let reads = &turns.guests.objects.reads;
     let found = if query.is_scan {
-        let name = query.class.clone();
-        let scan = move || read(&reader, class, &query);
-        reads.scan(&name, deadline, scan).await?
+        let name = ClassName::parse(&query.class)?;
+        scan(turns, &name, deadline, move || read(&reader, class, &query)).await?
     } else {
-        let page = || read(&reader, class, &query);
-        reads.read(&query.class, deadline, page).await?
+        read(&reader, class, &query)?
     };
     Ok(LogRead {
         found,
         stale_ms: permission.stale_ms,
         skipped,
     })
+}
+
+/// Runs a query without an index on a blocking thread, because it can take seconds.
+async fn scan<T: Send + 'static>(
+    turns: &TurnExecutor,
+    class: &ClassName,
+    deadline: Instant,
+    read: impl FnOnce() -> Result<T, OdgmError> + Send + 'static,
+) -> Result<T, Problem> {
+    let slot = timeout_at(deadline, turns.guests.objects.scans.wait(class)).await;
+    let slot = slot.map_err(|_| {
+        let detail = format!("too many queries scan {class} without an index");
+        Problem::new(Code::Overloaded, detail)
+            .hint("declare an index for the query in the manifest")
+            .with_execution(Execution::NotRun)
+    })?;
+    let scanned = spawn_blocking(move || {
+        let _slot = slot; // the thread goes on if the caller gives up
+        read()
+    });
+    let failed = |error| Problem::new(Code::Internal, format!("a scan of {class} failed: {error}"));
+    Ok(scanned.await.map_err(failed)??)
 }

@@ -67,11 +67,9 @@ pub(crate) async fn object_snapshot(
     let stored = StoredObject {
         partition: &location.partition,
         class: location.class,
-        class_name: class.as_str(),
         id: &object,
     };
-    let reads = &turns.guests.objects.reads;
-    let permission = confirm_object_read(reads, stored, consistency, deadline).await?;
+    let permission = confirm_object_read(stored, consistency, deadline).await?;
     let reader = location
         .partition
         .object_snapshot(location.class, &object)?;
@@ -116,7 +114,7 @@ pub(crate) async fn class_number(
 /// Reads an object whole.
 ///
 /// # Errors
-/// Those of [`object_snapshot`]; `object-too-large`; `overloaded` if a large read gets no thread in time.
+/// Those of [`object_snapshot`]; `object-too-large`.
 pub(crate) async fn read_object(
     turns: &TurnExecutor,
     read: &ObjectAddress,
@@ -138,9 +136,7 @@ pub(crate) async fn read_object(
         now_ms,
     } = snapshot;
     let range = FieldRange::first(OBJECT_READ_FIELDS_MAX, OBJECT_READ_BYTES_MAX);
-    let page = || reader.live_fields(class, &object, &head, range, now_ms);
-    let reads = &turns.guests.objects.reads;
-    let (fields, more) = reads.read(&read.class, deadline, page).await?;
+    let (fields, more) = reader.live_fields(class, &object, &head, range, now_ms)?;
     if more {
         let detail = format!(
             "the object has more than {OBJECT_READ_FIELDS_MAX} fields or {OBJECT_READ_BYTES_MAX} bytes"
@@ -193,7 +189,7 @@ pub(crate) async fn read_field(
 /// Reads a page of an object's fields.
 ///
 /// # Errors
-/// Those of [`object_snapshot`]; `invalid` for the page size; `overloaded` if a large read gets no thread in time.
+/// Those of [`object_snapshot`]; `invalid` for the page size.
 pub(crate) async fn list_fields(
     turns: &TurnExecutor,
     list: &ListFields,
@@ -221,9 +217,7 @@ pub(crate) async fn list_fields(
         items: limit,
         bytes: PAGE_BYTES_MAX,
     };
-    let page = || reader.live_fields(class, &object, &head, range, now_ms);
-    let reads = &turns.guests.objects.reads;
-    let (items, more) = reads.read(&list.class, deadline, page).await?;
+    let (items, more) = reader.live_fields(class, &object, &head, range, now_ms)?;
     Ok(FieldPage {
         tag: head.tag,
         items,
@@ -235,8 +229,7 @@ pub(crate) async fn list_fields(
 /// Reads a page of a class's objects in one partition.
 ///
 /// # Errors
-/// Those of [`class_number`] and [`confirm_read`]; `invalid` for the page size; `overloaded` if a large read gets no thread in
-/// time.
+/// Those of [`class_number`] and [`confirm_read`]; `invalid` for the page size.
 pub(crate) async fn list_objects(
     turns: &TurnExecutor,
     list: &ListObjects,
@@ -247,9 +240,7 @@ pub(crate) async fn list_objects(
     let partition = turns.locator.partition(list.group)?;
     let permission = confirm_read(&partition, list.consistency()).await?;
     let reader = partition.snapshot();
-    let page = || reader.objects(class, &list.prefix, &list.after, limit);
-    let reads = &turns.guests.objects.reads;
-    let (items, more) = reads.read(&list.class, deadline, page).await?;
+    let (items, more) = reader.objects(class, &list.prefix, &list.after, limit)?;
     Ok(ObjectPage {
         items,
         more,

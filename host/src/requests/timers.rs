@@ -14,8 +14,7 @@ use crate::turn::TurnExecutor;
 /// Lists a page of an object's timers, and of the schedules that call it.
 ///
 /// # Errors
-/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`; `overloaded`
-/// if the read gets no thread in time.
+/// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     list: &ListTimers,
@@ -34,9 +33,7 @@ pub(crate) async fn list(
         .confirm_leadership(Consistency::Lease)
         .await?;
     let partition = &location.partition;
-    let read = || Ok(partition.timers(location.class, &object, &list.after, limit)?);
-    let reads = &turns.guests.objects.reads;
-    let (timers, more) = reads.read_large(&list.class, deadline, read).await?;
+    let (timers, more) = partition.timers(location.class, &object, &list.after, limit)?;
     let catalog = turns.locator.catalog();
     let mut scheduled = catalog
         .class(class.as_str())

@@ -52,7 +52,6 @@ async fn run(
     if let Some(deployed) = turns.locator.catalog().class(class.as_str()) {
         check_before_queue(&write, deployed)?;
     }
-    let _memory = turns.write_memory(&class, &write)?;
     turns
         .execute(&TurnRequest::write(&class, &object, &write, deadline))
         .await?

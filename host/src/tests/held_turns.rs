@@ -9,18 +9,15 @@ use oprc_odgm::{BeginHold, Change, Commit, CommitReply, HoldChange, MessageEffec
 use oprc_types::catalog::{Class, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
-use oprc_types::limits::MIB;
 use oprc_types::wire::{
     ChangeHeldTurn, FieldWrite, HeldTurnAction, HeldTurnState, HeldTurnStatus, Invoke,
-    ListHeldTurns, ObjectAddress, Tag, Transaction, WriteMode, WriteObject, Written,
+    ListHeldTurns, Tag, Transaction, WriteMode, WriteObject, Written,
 };
 use prost::Message as _;
 
-use super::large_reads::large_reads;
 use super::test_host::{COMPONENT, TestHost, deploy, deploy_revision, new_revision, soon};
 use crate::requests::held_turns;
 use crate::requests::invoke::invoke;
-use crate::requests::read_object::read_object;
 use crate::requests::write_object::write_object;
 
 /// The stored form of a held turn. Its tags never change.
@@ -166,7 +163,7 @@ impl HeldObject {
             limit: 10,
             ..ListHeldTurns::default()
         };
-        held_turns::list(&self.host.turns, &list, soon())
+        held_turns::list(&self.host.turns, &list)
             .await
             .unwrap()
             .items
@@ -303,30 +300,4 @@ async fn stuck_turn_is_released_by_default() {
     held.write().await.unwrap();
     held.check_ended(Code::NondeterministicRerun).await;
     held.host.odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn large_held_turn_is_read_on_a_spare_thread() {
-    for (bytes, is_large) in [(1, false), (MIB, true)] {
-        let held = HeldObject::new(&StoredInputs::default(), |mut class| {
-            class.digest = Bytes::copy_from_slice(Digest::of(b"lost").as_bytes());
-            class.settings.readonly = vec!["m".repeat(bytes)];
-            class
-        })
-        .await;
-        let address = ObjectAddress {
-            class: "C".into(),
-            object: "o".into(),
-            revision: held.host.revision,
-            ..ObjectAddress::default()
-        };
-        let read = read_object(&held.host.turns, &address, soon()).await;
-        assert_eq!(read.unwrap_err().kind(), Code::NotFound);
-        assert_eq!(large_reads(&held.host), usize::from(is_large));
-        held.list().await;
-        assert_eq!(large_reads(&held.host), 1);
-        held.change(HeldTurnAction::Release).await.unwrap();
-        assert_eq!(large_reads(&held.host), 1 + usize::from(is_large));
-        held.host.odgm.shutdown().await;
-    }
 }

@@ -15,7 +15,7 @@ use oprc_types::wire::{Invoke, WriteObject};
 use tokio::time::{sleep, timeout_at};
 
 use super::test_host::{COMPONENT, TestHost, deploy_revision, new_revision, soon};
-use crate::fairness::Shareholder;
+use crate::limits::test_class;
 use crate::requests::invoke::invoke;
 use crate::turn::request::TurnRequest;
 use crate::wasm::LoadPurpose;
@@ -25,8 +25,10 @@ use crate::wasm::bench::upload;
 async fn load_other(host: &TestHost) -> Arc<crate::wasm::LoadedComponent> {
     let component = wat::parse_str(COMPONENT.replace("\"other\"", "\"third\"")).unwrap();
     let digest = upload(&host.runtime, &component).await.unwrap();
-    let class = Shareholder::class("Other");
-    let load = host.runtime.load(&digest, &class, LoadPurpose::Deployment);
+    let class = test_class("Other");
+    let load = host
+        .runtime
+        .load(&digest, &class, None, LoadPurpose::Deployment);
     load.await.unwrap()
 }
 

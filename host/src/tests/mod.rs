@@ -17,4 +17,3 @@ mod reads;
 mod refused_calls;
 mod silent_callees;
 pub(crate) mod test_host;
-mod waiting_answers;

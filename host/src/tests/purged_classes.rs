@@ -14,7 +14,6 @@ use oprc_types::wire::{
 };
 
 use super::held_turns::partition_of;
-use super::large_reads::large_reads;
 use super::test_host::{TestHost, deploy, soon};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::requests::call_listings;
@@ -200,7 +199,7 @@ async fn held_turn_of_a_purged_class_is_not_loaded_with_the_next_configuration()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_page_of_hidden_messages_is_a_large_read_of_its_own() {
+async fn listing_skips_pages_of_hidden_messages() {
     let host = TestHost::new().await;
     let partition = partition_of(&host, &object());
     let enqueue = async |invocation: &str| {
@@ -229,10 +228,8 @@ async fn each_page_of_hidden_messages_is_a_large_read_of_its_own() {
         limit: 1,
         ..ListCalls::default()
     };
-    large_reads(&host); // resets the count
     let running = RunningInvocations::default();
     let page = call_listings::list(&host.turns, &running, &list, soon()).await;
     assert_eq!(page.unwrap().items[0].invocation, "new");
-    assert_eq!(large_reads(&host), 3);
     host.odgm.shutdown().await;
 }

@@ -14,12 +14,10 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy, soon};
-use crate::fairness::Shareholder;
 use crate::requests::invoke::invoke;
 use crate::requests::query_objects::query_objects;
 use crate::requests::read_object::{ReadOptions, object_snapshot};
 use crate::requests::write_object::write_object;
-use crate::turn::transaction::answer_memory::AnswerShare;
 
 /// A read's version and staleness.
 type ReadVersion = (u64, Option<u64>);
@@ -221,28 +219,24 @@ async fn other_objects_are_read_from_their_leader() {
     let host = TestHost::new().await;
     host.write(Precondition::default()).await.unwrap();
     let client = &host.turns.guests.objects;
-    let share = AnswerShare {
-        holder: Shareholder::class("C"),
-        depth: 0,
-    };
     let class = ClassName::parse("C").unwrap();
     let key = FieldKey::parse("k").unwrap();
     let read = async |id: &str| {
         client
-            .read_field(&share, &class, &ObjectId::parse(id).unwrap(), &key, soon())
+            .read_field(&class, &ObjectId::parse(id).unwrap(), &key, soon())
             .await
     };
     assert_eq!(read("o").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(read("absent").await.unwrap(), None);
     let (items, more) = client
-        .list_objects(&share, &class, "", "", 10, soon())
+        .list_objects(&class, "", "", 10, soon())
         .await
         .unwrap();
     assert_eq!((items.len(), more), (1, false));
     let unknown = ClassName::parse("Unknown").unwrap();
     assert_eq!(
         client
-            .list_objects(&share, &unknown, "", "", 10, soon())
+            .list_objects(&unknown, "", "", 10, soon())
             .await
             .unwrap_err()
             .kind(),

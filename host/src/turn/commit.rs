@@ -205,11 +205,10 @@ async fn propose(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
     snapshot: &TurnSnapshot,
-    mut write_set: WriteSet,
+    write_set: WriteSet,
     key: Option<&IdempotencyKey<'_>>,
     linked: LinkedTurns,
 ) -> Result<CommitResult, Problem> {
-    let memory = write_set.memory.take();
     let visible = VisibleChange::of(&write_set, snapshot)?;
     let key = key.filter(|_| write_set.outcome.is_some());
     let invocation = key.map_or("", IdempotencyKey::invocation);
@@ -222,15 +221,13 @@ async fn propose(
         partition: snapshot.location.partition.clone(),
         commit,
     }));
-    let mut linked_memory = Vec::with_capacity(linked.turns.len());
     for LinkedTurn {
         ticket,
         snapshot,
-        mut write_set,
+        write_set,
     } in linked.turns
     {
         is_aborted |= snapshot.is_aborted();
-        linked_memory.push(write_set.memory.take());
         let visible = VisibleChange::of(&write_set, &snapshot)?;
         other_commits.push(OtherCommit {
             partition: snapshot.location.partition.clone(),
@@ -259,7 +256,7 @@ async fn propose(
         pipelined,
         foreseen,
         others.collect(),
-        (linked.until_decided, memory, linked_memory),
+        linked.until_decided,
         pending,
     );
     if foreseen.is_some() {

@@ -1,10 +1,7 @@
-//! A body that has run: what its caller gets, and what is to be committed. It waits only for large reads of old values.
-//!
-//! The write set counts for the memory of its class until its commit ends. It can wait long for the log, and has no place then.
+//! A body that has run: what its caller gets, and what is to be committed.
 
 use std::sync::{Arc, Weak};
 
-use bytes::Bytes;
 use oprc_odgm::{Change, SettleAction, StoredResult, field_timer};
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
@@ -27,8 +24,7 @@ use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, replaced};
-use crate::fairness::{ReadPool, Shareholder};
-use crate::wasm::{BufferMemory, CallOutput, InstanceLease, Runtime};
+use crate::wasm::{CallOutput, InstanceLease};
 
 /// A body that has run.
 pub(super) struct CompletedRun {
@@ -48,15 +44,11 @@ pub(super) struct CompletedRun {
     pub(super) scope: Option<Arc<TransactionScope>>,
     /// The lease of the instance, to be released if the turn takes effect.
     pub(super) lease: Option<InstanceLease>,
-    /// The memory for a large `reply` without a write set. It waits until the snapshot is known to be current.
-    #[allow(dead_code, reason = "it is only kept until the attempt ends")]
-    reply_memory: Option<BufferMemory>,
 }
 
 impl CompletedRun {
     /// A method that ended with `result`.
-    pub(super) async fn of_method(
-        reads: &ReadPool,
+    pub(super) fn of_method(
         class: &LoadedClass,
         call: &MethodCall<'_>,
         key: Option<&IdempotencyKey<'_>>,
@@ -66,7 +58,6 @@ impl CompletedRun {
         let EndedTransaction {
             snapshot,
             changes,
-            memory,
             lease,
             effects,
             hold,
@@ -100,11 +91,9 @@ impl CompletedRun {
                 hold,
                 scope,
                 lease,
-                reply_memory: None,
             };
         }
-        let write_set =
-            WriteSet::of_method(reads, &class.class, &snapshot, call, changes, &result).await;
+        let write_set = WriteSet::of_method(&class.class, &snapshot, call, changes, &result);
         let mut write_set = write_set.unwrap_or_else(|problem| {
             // The end of a hold must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
             let failed =
@@ -138,7 +127,7 @@ impl CompletedRun {
                 write_set.outcome = Some(key.outcome(stored(&reply), &snapshot.location.limits));
             }
         }
-        let mut run = Self {
+        Self {
             snapshot,
             reply,
             write_set,
@@ -147,28 +136,18 @@ impl CompletedRun {
             hold,
             scope,
             lease,
-            reply_memory: None,
-        };
-        if let Some(memory) = memory {
-            run.count_in(memory);
         }
-        run
     }
 
     /// A write from outside. It fails with `stale-class` if its class was replaced while it waited.
-    pub(super) async fn of_write(
-        reads: &ReadPool,
-        runtime: &Runtime,
+    pub(super) fn of_write(
         class: &Weak<Class>,
         write: &WriteObject,
         request: &TurnRequest<'_>,
         snapshot: TurnSnapshot,
     ) -> Self {
-        let plan = || {
-            let class = class.upgrade().ok_or_else(replaced)?;
-            write_set_of(&class, write, &snapshot)
-        };
-        let write_set = reads.read_for_turn(&snapshot.class, plan).await;
+        let class = class.upgrade().ok_or_else(replaced);
+        let write_set = class.and_then(|class| write_set_of(&class, write, &snapshot));
         let created = snapshot.head.is_none()
             && matches!(&write_set, Ok(Some(write_set)) if write_set.change.change != Change::Delete);
         let reply = TurnReply::Written(Written {
@@ -185,7 +164,7 @@ impl CompletedRun {
             }
             Err(problem) => (Err(problem), None),
         };
-        Self::without_guest(snapshot, reply, write_set, runtime)
+        Self::without_guest(snapshot, reply, write_set)
     }
 
     /// The deletion of a field whose time is over.
@@ -193,23 +172,20 @@ impl CompletedRun {
         class: &Class,
         expiry: FieldExpiry<'_>,
         snapshot: TurnSnapshot,
-        runtime: &Runtime,
     ) -> Self {
         let (reply, write_set) = match write_set_of_expiry(class, expiry, &snapshot) {
             Ok(write_set) => (Ok(TurnReply::Written(Written::default())), Some(write_set)),
             Err(problem) => (Err(problem), None),
         };
-        Self::without_guest(snapshot, reply, write_set, runtime)
+        Self::without_guest(snapshot, reply, write_set)
     }
 
     fn without_guest(
         snapshot: TurnSnapshot,
         reply: Result<TurnReply, Problem>,
         write_set: Option<WriteSet>,
-        runtime: &Runtime,
     ) -> Self {
-        let bytes = write_set.as_ref().map_or(0, WriteSet::memory_bytes);
-        let mut run = Self {
+        Self {
             snapshot,
             reply,
             write_set,
@@ -218,36 +194,6 @@ impl CompletedRun {
             hold: None,
             scope: None,
             lease: None,
-            reply_memory: None,
-        };
-        if !BufferMemory::is_uncounted(bytes) {
-            let holder = Shareholder::find(&run.snapshot.location.catalog(), &run.snapshot.class);
-            run.count_in(runtime.buffer_memory(holder, 0));
-        }
-        run
-    }
-
-    /// Counts the write set and the reply in `memory`. Beyond the share of the class, the run fails with `overloaded` and commits
-    /// nothing. Its message is then postponed without losing an attempt, and a held turn runs again.
-    fn count_in(&mut self, mut memory: BufferMemory) {
-        let bytes = reply_bytes(&self.reply);
-        let Some(write_set) = &mut self.write_set else {
-            if !BufferMemory::is_uncounted(bytes) {
-                match memory.reserve(bytes) {
-                    Ok(()) => self.reply_memory = Some(memory),
-                    Err(problem) => self.reply = Err(problem),
-                }
-            }
-            return;
-        };
-        match memory.reserve(write_set.memory_bytes() + bytes) {
-            Ok(()) => write_set.memory = Some(memory),
-            Err(problem) => {
-                // A held turn takes effect later, so its caller must not be told that it has not run.
-                self.has_effects |= write_set.hold.is_some();
-                self.write_set = None;
-                self.reply = Err(problem);
-            }
         }
     }
 }
@@ -265,14 +211,6 @@ fn reply_of(
     result: Result<CallOutput, Problem>,
 ) -> Result<TurnReply, Problem> {
     Ok(TurnReply::Invoked(guest_run::reply(class, result?)))
-}
-
-fn reply_bytes(reply: &Result<TurnReply, Problem>) -> usize {
-    match reply {
-        Ok(TurnReply::Invoked(invoked)) => invoked.payload.as_ref().map_or(0, Bytes::len),
-        Ok(TurnReply::Written(_)) => 0,
-        Err(problem) => problem.error.len(),
-    }
 }
 
 fn write_set_of(

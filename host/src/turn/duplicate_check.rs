@@ -6,7 +6,6 @@ use oprc_types::error::{Execution, Problem};
 use super::idempotency::{IdempotencyKey, key_mismatch};
 use super::mailbox::MailboxTicket;
 use super::snapshot::TurnSnapshot;
-use crate::fairness::ReadPool;
 
 /// What is known of a call before an attempt.
 pub(super) enum DuplicateCheck {
@@ -25,7 +24,6 @@ pub(super) enum DuplicateCheck {
 /// `idempotency-mismatch`; `overloaded` if there is no room for the outcome of the call; what ends the wait for a commit in
 /// flight.
 pub(super) async fn check_duplicate(
-    reads: &ReadPool,
     snapshot: &TurnSnapshot,
     ticket: &mut MailboxTicket,
     key: Option<&IdempotencyKey<'_>>,
@@ -43,8 +41,7 @@ pub(super) async fn check_duplicate(
         decided.map_err(|problem| problem.with_execution(Execution::Unknown))?; // the earlier commit may take effect
         return Ok(DuplicateCheck::Again);
     }
-    let read = || stored_outcome(snapshot, key);
-    if let Some(stored) = reads.read_for_turn(&snapshot.class, read).await? {
+    if let Some(stored) = stored_outcome(snapshot, key)? {
         return Ok(DuplicateCheck::Duplicate(Box::new(stored)));
     }
     Ok(DuplicateCheck::New)

@@ -82,7 +82,7 @@ enum LoadedBody<'a> {
         class: LoadedClass,
         call: MethodCall<'a>,
     },
-    /// A write can wait for a thread, and no share would count a class that was replaced meanwhile.
+    /// The reference is weak, so that a write keeps no replaced class in memory.
     Write(Weak<Class>, &'a WriteObject),
     FieldExpiry(Arc<Class>, FieldExpiry<'a>),
 }
@@ -101,8 +101,12 @@ impl TurnExecutor {
         tasks: TaskTracker,
     ) -> Self {
         let metrics = Arc::<Metrics>::default();
-        let runtime = classes.runtime().clone();
-        let objects = ObjectClient::new(odgm.clone(), mesh.clone(), metrics.clone(), runtime);
+        let objects = ObjectClient::new(
+            odgm.clone(),
+            mesh.clone(),
+            metrics.clone(),
+            classes.runtime().clone(),
+        );
         let objects = Arc::new(objects);
         let mailboxes = Mailboxes::new();
         let holds = Arc::new(HoldContext::new(
@@ -170,11 +174,7 @@ impl TurnExecutor {
         queued: QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
         let mut had_effects = false;
-        let team = queued.location.partition.team_of(queued.location.class);
-        let work = self.classes.runtime().host_work();
-        let outcome = work
-            .run(team, pin!(self.repeat(request, queued, &mut had_effects)))
-            .await;
+        let outcome = self.repeat(request, queued, &mut had_effects).await;
         outcome.map_err(|problem| {
             let problem = if had_effects {
                 after_external_effects(problem)
@@ -217,8 +217,7 @@ impl TurnExecutor {
             check_class(location.class, at.class)?;
             check_deadline(request.deadline())?;
             let snapshot = take_snapshot(request, at, speculative)?;
-            let reads = &self.guests.objects.reads;
-            match check_duplicate(reads, &snapshot, &mut ticket, request.key.as_ref()).await? {
+            match check_duplicate(&snapshot, &mut ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
                 DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
                 DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
@@ -378,7 +377,6 @@ impl TurnExecutor {
         body: LoadedBody<'_>,
         snapshot: TurnSnapshot,
     ) -> CompletedRun {
-        let runtime = self.classes.runtime();
         match body {
             LoadedBody::Method { class, call } => {
                 let client = self.guests.objects.clone();
@@ -394,11 +392,10 @@ impl TurnExecutor {
                     .await
             }
             LoadedBody::Write(class, write) => {
-                let reads = &self.guests.objects.reads;
-                CompletedRun::of_write(reads, runtime, &class, write, request, snapshot).await
+                CompletedRun::of_write(&class, write, request, snapshot)
             }
             LoadedBody::FieldExpiry(class, due) => {
-                CompletedRun::of_field_expiry(&class, due, snapshot, runtime)
+                CompletedRun::of_field_expiry(&class, due, snapshot)
             }
         }
     }
@@ -415,8 +412,7 @@ impl TurnExecutor {
         let guests = &self.guests;
         let run = guests.attempt(class, call, context, transaction, TurnTransaction::is_held);
         let (result, transaction) = run.await;
-        let reads = &guests.objects.reads;
-        let run = CompletedRun::of_method(reads, class, call, key, transaction, result).await;
+        let run = CompletedRun::of_method(class, call, key, transaction, result);
         if call.source.delivery().is_some() {
             failpoint("before-commit");
         }

@@ -15,7 +15,7 @@ use super::transaction::write_buffer::ObjectChange;
 use super::triggers::{TriggeringEvent, VALUES_BYTES_MAX, too_many};
 
 /// Size of the old values that the triggers step over for one change, or for all called objects in one entry of an atomic method.
-/// Other large reads of the host wait meanwhile. It is far above `write_kib`, which limits the values that are kept: an object
+/// The thread serves no other request meanwhile. It is far above `write_kib`, which limits the values that are kept: an object
 /// cannot expire in several steps.
 const READ_BYTES_MAX: usize = 128 * MIB;
 

@@ -1,5 +1,6 @@
 //! Runs a class's code with the context of its call, and attaches the run's logs and trace.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use super::request::{MethodCall, TurnSource};
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
 use crate::logs::{GuestLogContext, GuestLogs};
-use crate::wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess};
+use crate::wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall};
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
 const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
@@ -40,18 +41,10 @@ impl GuestRunner {
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
         let span = self.attach(class, &mut context);
-        // boxed: it is large, and each future around it would be moved with it
-        let mut run = Box::pin(class.component.call(context, access));
-        let run = self
-            .objects
-            .runtime
-            .host_work()
-            .run(class.team, run.as_mut());
-        let (result, access) = if span.is_none() {
-            run.await
-        } else {
-            span.within(run).await
-        };
+        let call = ScheduledCall::new(&context);
+        let component = Arc::clone(&class.component);
+        let run = Box::pin(async move { component.call(context, access).await });
+        let (result, access) = self.schedule(call, &span, run).await;
         end_span(&span, &result);
         (result, access)
     }
@@ -91,15 +84,26 @@ impl GuestRunner {
         request: HttpRequest,
     ) -> (Result<(), Problem>, A) {
         let span = self.attach(class, &mut context);
-        let mut run = Box::pin(class.component.serve(context, access, request));
-        let run = self
-            .objects
-            .runtime
-            .host_work()
-            .run(class.team, run.as_mut());
-        let (result, access) = span.within(run).await;
+        let call = ScheduledCall::new(&context);
+        let component = Arc::clone(&class.component);
+        let run = Box::pin(async move { component.serve(context, access, request).await });
+        let (result, access) = self.schedule(call, &span, run).await;
         end_span(&span, &result);
         (result, access)
+    }
+
+    /// Drives a run to its end. The span is part of the run, because that can move to another task.
+    async fn schedule<F>(&self, call: ScheduledCall, span: &Span, run: Pin<Box<F>>) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let scheduler = self.objects.runtime.scheduler();
+        if span.is_none() {
+            return scheduler.run(call, run).await;
+        }
+        let span = span.clone();
+        let run = Box::pin(async move { span.within(run).await });
+        scheduler.run(call, run).await
     }
 
     /// Begins the run's span, and attaches it and the host's logs to the context.
@@ -163,7 +167,6 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         limits: class.class.settings.limits,
         deadline,
         keyed: invoke.keyed || attempt.is_some(),
-        is_message: attempt.is_some(),
         attempts: attempt.unwrap_or_default(),
         is_rerun: false,
         chain: invoke.chain.clone(),

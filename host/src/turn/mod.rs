@@ -38,7 +38,6 @@ pub(crate) mod read_consistency;
 pub(crate) mod read_only_method;
 mod receiver_check;
 pub(crate) mod request;
-mod request_memory;
 pub(crate) mod retry_policy;
 mod run_result;
 mod snapshot;

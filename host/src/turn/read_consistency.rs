@@ -6,7 +6,6 @@ use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
 use super::atomic::undecided_reads::{StoredObject, wait_for_decision};
-use crate::fairness::ReadPool;
 
 /// A replica that may be read. A snapshot that is taken now has the requested consistency.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +53,6 @@ pub(crate) async fn confirm_read(
 /// # Errors
 /// Those of [`confirm_read`] and [`wait_for_decision`].
 pub(crate) async fn confirm_object_read(
-    reads: &ReadPool,
     object: StoredObject<'_>,
     consistency: Consistency,
     deadline: Instant,
@@ -62,8 +60,8 @@ pub(crate) async fn confirm_object_read(
     loop {
         let permission = confirm_read(object.partition, consistency).await?;
         // After a wait, another host may lead.
-        let is_decided = consistency == Consistency::Stale
-            || !wait_for_decision(reads, object, deadline).await?;
+        let is_decided =
+            consistency == Consistency::Stale || !wait_for_decision(object, deadline).await?;
         if is_decided {
             return Ok(permission);
         }

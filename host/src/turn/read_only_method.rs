@@ -30,12 +30,9 @@ pub(crate) async fn run_read_only(
     let stored = StoredObject {
         partition: &location.partition,
         class: location.class,
-        class_name: class.name.as_str(),
         id: object,
     };
-    let reads = &turns.guests.objects.reads;
-    let permission =
-        confirm_object_read(reads, stored, call.invoke.consistency(), call.deadline).await?;
+    let permission = confirm_object_read(stored, call.invoke.consistency(), call.deadline).await?;
     let snapshot = TurnSnapshot::committed(&class.name, object, location, permission.term)?;
     let version = Some(snapshot.base().version);
     let transaction = TurnTransaction::read_only(turns.guests.objects.clone(), snapshot);

@@ -132,7 +132,7 @@ impl TurnSnapshot {
             .is_some_and(SpeculativeState::is_aborted)
     }
 
-    /// The size of the old values that a direct write reads to check its deletions. Other large reads of the host wait
+    /// The size of the old values that a direct write reads to check its deletions. The thread serves no other request
     /// meanwhile.
     pub(super) fn old_values_bytes_max(&self) -> usize {
         2 * KIB * self.location.limits.write_kib.max(WRITE_KIB.default) as usize

@@ -125,7 +125,7 @@ fn message(
         class: ClassName::parse(&trigger.class)?,
         object: receiver,
         method: MethodName::parse(&trigger.method)?,
-        // The spare capacity can be as large as the payload, and no share would count it.
+        // The spare capacity can be as large as the payload, and no limit would count it.
         payload: payload.into_boxed_slice().into(),
         due_ms: 0,
         key: None,

@@ -21,15 +21,14 @@ use super::receiver_check::check_receivers;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use super::retry_policy::{decide_retry, settle};
 use super::snapshot::TurnSnapshot;
-use super::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
+use super::transaction::buffered_changes::BufferedChanges;
 use super::transaction::field_expirations::FieldExpirations;
 use super::transaction::sent_messages::MessageChanges;
 use super::transaction::write_buffer::ObjectChange;
 use super::triggers;
 use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
-use crate::fairness::ReadPool;
-use crate::wasm::{BufferMemory, CallOutput, GuestMessage};
+use crate::wasm::{CallOutput, GuestMessage};
 
 /// What a turn wants to commit.
 pub(super) struct WriteSet {
@@ -40,8 +39,6 @@ pub(super) struct WriteSet {
     pub(super) outcome: Option<CommitOutcome>,
     /// Ends the hold of the object.
     pub(super) hold: Option<HoldChange>,
-    /// The memory for all this. Kept until the commit is decided.
-    pub(super) memory: Option<BufferMemory>,
 }
 
 impl WriteSet {
@@ -57,7 +54,6 @@ impl WriteSet {
             messages: MessageEffects::default(),
             outcome: None,
             hold: None,
-            memory: None,
         }
     }
 
@@ -67,8 +63,7 @@ impl WriteSet {
     /// # Errors
     /// `write-limit` if triggers would send too much, `denied` for a message that the class may not send. Then the
     /// method has failed.
-    pub(super) async fn of_method(
-        reads: &ReadPool,
+    pub(super) fn of_method(
         class: &Class,
         snapshot: &TurnSnapshot,
         call: &MethodCall<'_>,
@@ -77,7 +72,7 @@ impl WriteSet {
     ) -> Result<Option<Self>, Problem> {
         let budget = &mut ReadBudget::default();
         let (write_set, events) = match result {
-            Ok(_) => Self::of_changes(reads, class, snapshot, call.source, changes, budget).await?,
+            Ok(_) => Self::of_changes(class, snapshot, call.source, changes, budget)?,
             Err(problem) => (Self::settling(class, snapshot, call, problem), Vec::new()),
         };
         write_set.end_method(class, snapshot, call, result, events)
@@ -101,8 +96,7 @@ impl WriteSet {
     ///
     /// # Errors
     /// `write-limit` if triggers would send too much.
-    pub(super) async fn of_called(
-        reads: &ReadPool,
+    pub(super) fn of_called(
         class: &Class,
         snapshot: &TurnSnapshot,
         changes: BufferedChanges,
@@ -111,7 +105,7 @@ impl WriteSet {
     ) -> Result<Self, Problem> {
         let source = TurnSource::Caller;
         let (mut write_set, mut all_events) =
-            Self::of_changes(reads, class, snapshot, source, changes, budget).await?;
+            Self::of_changes(class, snapshot, source, changes, budget)?;
         all_events.extend(events);
         write_set.add_triggered(class, snapshot, source, &all_events)?;
         Ok(write_set)
@@ -122,8 +116,7 @@ impl WriteSet {
     /// # Errors
     /// `denied` if it sends to a class that it may not use, `write-limit` for too many times of fields or events. The database
     /// cannot be read.
-    async fn of_changes(
-        reads: &ReadPool,
+    fn of_changes(
         class: &Class,
         snapshot: &TurnSnapshot,
         source: TurnSource,
@@ -140,9 +133,7 @@ impl WriteSet {
             .into_change(snapshot.head.is_some())
             .unwrap_or_else(ObjectChange::none);
         let times = FieldTimes::new(snapshot, expirations, &mut change)?;
-        // This can wait. So it comes before the messages and timers, which no share counts yet.
-        let read = || field_events(class, snapshot, &change, *budget);
-        let (fired, used) = reads.read_for_turn(&snapshot.class, read).await?;
+        let (fired, used) = field_events(class, snapshot, &change, *budget)?;
         *budget = used;
         let MessageChanges { sent, cancelled } = messages.into_changes();
         let depth = source.trigger_depth();
@@ -269,17 +260,6 @@ impl WriteSet {
     pub(super) fn items(&self) -> usize {
         let messages = self.messages.sends.len() + self.messages.cancels.len();
         self.change.writes.len() + self.events.len() + messages
-    }
-
-    /// The approximate size in memory. Triggers and times of fields can make it far larger than what the run has counted.
-    pub(super) fn memory_bytes(&self) -> usize {
-        let writes = self.change.writes.iter();
-        // The pipeline of the object has a copy of each key until the commit is decided.
-        let pipelined: usize = writes
-            .map(|write| write.key.len() + ITEM_MEMORY_BYTES)
-            .sum();
-        let overhead = self.items() * ITEM_MEMORY_BYTES + size_of_val(&self.messages.sends[..]);
-        self.bytes() + overhead + pipelined
     }
 
     /// The write set of a write from outside, or of an expiry.

@@ -116,15 +116,3 @@ fn cancelled_timers_count_for_the_size_of_a_transaction() {
     write_set.messages.cancels = vec!["x".repeat(200); 3];
     assert_eq!(write_set.bytes(), 600);
 }
-
-#[test]
-fn small_items_count_with_their_memory() {
-    let mut write_set = WriteSet::unchanged();
-    write_set.change.writes = vec![oprc_types::wire::FieldWrite::default(); 10];
-    assert_eq!(write_set.memory_bytes(), 20 * ITEM_MEMORY_BYTES);
-    write_set.events = vec![Emitted::default()];
-    write_set.messages.cancels = vec![String::new(); 2];
-    write_set.messages.sends = vec![OutgoingMessage::default(); 4];
-    assert_eq!(write_set.items(), 17);
-    assert!(write_set.memory_bytes() > 27 * ITEM_MEMORY_BYTES);
-}

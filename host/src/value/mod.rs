@@ -18,7 +18,6 @@
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
 mod argument_memory;
-mod engine_cost;
 mod error;
 mod json_reader;
 mod json_to_wit;
@@ -31,7 +30,6 @@ mod wit_to_json;
 mod wit_types;
 
 pub(crate) use argument_memory::ArgumentMemory;
-pub(crate) use engine_cost::{allocations, fuel_for_cases, list_fuel_max, list_overhead};
 pub(crate) use json_reader::is_json;
 pub(crate) use signature::{CallOutput, Signature, bytes_output, handler_error, too_large};
 pub(crate) use wit_to_json::list_bytes;

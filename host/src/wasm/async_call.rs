@@ -8,9 +8,7 @@ use wasmtime::component::{Instance, Val};
 use super::error::export_is_a_type;
 use super::event_loop::EventLoop;
 use super::exported_functions::ExportedFunction;
-use super::result_memory::ResultKind;
 use super::store_data::StoreData;
-use crate::value::allocations;
 
 /// Calls a function from bytes to bytes.
 pub(super) async fn call_with_bytes(
@@ -20,8 +18,8 @@ pub(super) async fn call_with_bytes(
     bytes: Bytes,
 ) -> wasmtime::Result<Vec<u8>> {
     let func = instance.get_typed_func::<(Bytes,), (Vec<u8>,)>(&mut *store, &export.index)?;
-    let mut event_loop = EventLoop::new(store, ResultKind::Bytes, 1);
-    let call = event_loop.call(move |accessor| func.call_concurrent(accessor, (bytes,)).boxed());
+    let mut event_loop = EventLoop::new(store);
+    let call = event_loop.run(move |accessor| func.call_concurrent(accessor, (bytes,)).boxed());
     Ok(call.await?.0)
 }
 
@@ -35,13 +33,9 @@ pub(super) async fn call_with_values(
     let func = instance
         .get_func(&mut *store, export.index)
         .ok_or_else(export_is_a_type)?;
-    let signature = &export.signature;
-    let allocations = allocations(&arguments, signature.params.iter().map(|(_, ty)| ty));
-    let ty = signature.result.as_ref();
-    let mut result = ty.map(|_| Val::Bool(false));
-    let kind = ty.map_or(ResultKind::Bytes, ResultKind::of);
-    let mut event_loop = EventLoop::new(store, kind, allocations);
-    let call = event_loop.call(move |accessor| {
+    let mut result = export.signature.result.as_ref().map(|_| Val::Bool(false));
+    let mut event_loop = EventLoop::new(store);
+    let call = event_loop.run(move |accessor| {
         Box::pin(async move {
             func.call_concurrent(accessor, &arguments, result.as_mut_slice())
                 .await?;

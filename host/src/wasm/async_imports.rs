@@ -8,7 +8,6 @@ use wasmtime_wasi_http::WasiHttp;
 use wasmtime_wasi_http::p3::bindings::http::client;
 
 use super::event_order::EventOrder;
-use super::http::{add_async_request_setters, add_bounded_errors};
 use super::store_data::StoreData;
 
 /// The interface in the version that `wasmtime_wasi` implements.
@@ -25,8 +24,6 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
     linker.allow_shadowing(true);
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     client::add_to_linker::<StoreData, WasiHttp>(linker, StoreData::async_http)?;
-    add_bounded_errors(linker)?;
-    add_async_request_setters(linker)?;
     let mut clock = linker.instance(MONOTONIC_CLOCK)?;
     clock.func_wrap_concurrent("wait-for", |accessor, (nanos,): (u64,)| {
         Box::pin(async move {

@@ -14,7 +14,6 @@ use oprc_types::limits::COMPONENT_CHUNK_BYTES;
 use oprc_types::wire::{Emitted, Field, ObjectEntry, PayloadForm, PutChunk, QueryPage};
 use tokio::time::Instant;
 
-use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
 use super::compiler::{CompilerConfig, CompilerProgram, LoadPurpose};
 use super::component::LoadedComponent;
@@ -43,8 +42,9 @@ impl Bench {
             .await
             .map_err(|problem| problem.to_string())?;
         let call = call("Bench", "noop").map_err(|problem| problem.to_string())?;
-        let holder = call.shareholder();
-        let component = runtime.load(&digest, &holder, LoadPurpose::Calls).await;
+        let component = runtime
+            .load(&digest, &call.class, None, LoadPurpose::Calls)
+            .await;
         let component = component.map_err(|problem| problem.to_string())?;
         Ok(Self { component, call })
     }
@@ -120,7 +120,6 @@ pub(super) struct MapObject {
     pub(super) readonly: bool,
     pub(super) version: u64,
     pub(super) emitted: Vec<Emitted>,
-    pub(super) memory: Option<Arc<BufferMemory>>,
     pub(super) reuse: InstanceReuse,
     pub(super) lease: Option<InstanceLease>,
 }
@@ -137,7 +136,6 @@ impl Default for MapObject {
             readonly: false,
             version: 7,
             emitted: Vec::new(),
-            memory: None,
             reuse: InstanceReuse::Always,
             lease: None,
         }
@@ -246,10 +244,6 @@ impl ObjectAccess for MapObject {
 
     fn buffered_bytes(&self) -> usize {
         self.map.values().map(Bytes::len).sum()
-    }
-
-    fn keep_buffers(&mut self, memory: BufferMemory) {
-        self.memory = Some(Arc::new(memory));
     }
 
     fn instance_reuse(&self) -> InstanceReuse {

@@ -14,7 +14,6 @@ use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
 use crate::configuration::ClassConfig;
-use crate::fairness::Shareholder;
 use crate::logs::GuestLogContext;
 
 /// The least time that a rerun gets in addition to `wall_ms`.
@@ -53,8 +52,6 @@ pub(crate) struct CallContext {
     pub(crate) deadline: Instant,
     /// The call has an idempotency key, so a retry may arrive hours later.
     pub(crate) keyed: bool,
-    /// The call delivers a message, or runs an asynchronous call.
-    pub(crate) is_message: bool,
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
     pub(crate) attempts: u64,
     /// The run finishes a held turn.
@@ -107,7 +104,6 @@ impl CallContext {
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
             deadline: Instant::now(),
             keyed: false,
-            is_message: false,
             attempts: 0,
             is_rerun: false,
             chain: Vec::new(),
@@ -148,54 +144,8 @@ impl CallContext {
         callers.take_while(move |caller| trusted.contains(&caller.team))
     }
 
-    /// Returns the class or team that the call's places and memory count for. A rerun uses no shares of a caller, which could
-    /// keep them full until the turn is given up.
-    pub(crate) fn shareholder(&self) -> Shareholder {
-        let own = Shareholder::new(&self.class, self.team);
-        if self.is_rerun {
-            own
-        } else {
-            own.called_by(&self.chain)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use oprc_types::catalog::ClassSettings;
-
-    use super::*;
-    use crate::wasm::bench::call;
-
-    #[test]
-    fn run_counts_for_the_nearest_team_or_rerun_or_else_for_its_outermost_caller() {
-        let [red, blue] =
-            ["Red*", "Blue*"].map(|name| ClassSettings::of_team(name).team().unwrap());
-        let mut call = call("C", "m").unwrap();
-        assert_eq!(call.shareholder(), Shareholder::class("C"));
-        call.team = Some(blue);
-        assert_eq!(call.shareholder(), Shareholder::Team(blue));
-        let caller = |class: &str, team| WaitingCaller {
-            class: class.to_owned(),
-            object: None,
-            team,
-            is_rerun: false,
-        };
-        call.chain = vec![
-            caller("Blue1", blue.number()),
-            caller("Red1", red.number()),
-            caller("A", 0),
-        ];
-        assert_eq!(call.shareholder(), Shareholder::Team(blue));
-        call.team = None;
-        assert_eq!(call.shareholder(), Shareholder::Team(red));
-        call.chain[2].is_rerun = true;
-        assert_eq!(call.shareholder(), Shareholder::class("A"));
-        let rerun = call.clone().rerun_if(true);
-        assert_eq!(rerun.shareholder(), Shareholder::class("C"));
-        call.chain = vec![caller("A", 0), caller("B", 0)];
-        assert_eq!(call.shareholder(), Shareholder::class("A"));
-        call.team = Some(red);
-        assert_eq!(call.shareholder(), Shareholder::Team(red));
+    /// Returns whether this run, or one that waits for it, finishes a held turn.
+    pub(super) fn is_part_of_recovery(&self) -> bool {
+        self.is_rerun || self.chain.iter().any(|caller| caller.is_rerun)
     }
 }

@@ -29,21 +29,14 @@ impl StoreData {
             method: MethodName::parse(method).map_err(misuse)?,
             payload: payload.into(),
         };
-        self.count_buffers(callee.payload.len())?;
         let deadline = call_deadline(self.deadline);
         // if the turn reaches its deadline meanwhile, the timeout's message names the callee
         self.pending_callee = Some(callee.to_string());
         let outcome = self.access.call(&self.call, callee, deadline).await;
         self.pending_callee = None;
         Ok(match outcome? {
-            CallOutcome::Returned(payload) => {
-                self.count_buffers(payload.len())?;
-                Ok(payload.into())
-            }
-            CallOutcome::Failed(problem) => {
-                self.count_buffers(problem.error.len())?;
-                Err(guest_error(problem))
-            }
+            CallOutcome::Returned(payload) => Ok(payload.into()),
+            CallOutcome::Failed(problem) => Err(guest_error(problem)),
         })
     }
 }

@@ -1,8 +1,6 @@
 //! A loaded component, and the run of one call in an instance of it.
 
 use std::any::Any;
-use std::borrow::Cow;
-use std::mem::take;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,27 +14,21 @@ use prost::Message as _;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
-use super::abandoned_values::TurnValues;
 use super::async_call;
 use super::bindings::exports::oprc::odgm::handler::Error as HandlerError;
-use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
 use super::component_interface::{
     ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
 };
 use super::cpu_time_and_deadline;
-use super::engine_config::{STACK_BYTES, places_of};
+use super::engine_config::slots_of;
 use super::error::invalid;
 use super::error_mapping;
 use super::exported_functions::ExportedFunction;
 use super::grid_access::{NoAccess, ObjectAccess};
 use super::instance_run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
-use super::large_turns::move_if_large;
-use super::memory_footprint::ASYNC_BYTES;
-use super::overload::no_memory;
 use super::resource_call::ResourceCall;
-use super::result_memory::ResultKind;
-use super::spin_imports::{untyped_import_fuel, with_spin_imports};
+use super::spin_imports::with_spin_imports;
 use super::state_export::{StateExport, record_version};
 use super::store_data;
 use super::store_data::StoreData;
@@ -54,18 +46,16 @@ const DESCRIBE_METHOD: &str = "oprc.describe";
 /// A component that is ready to run: compiled, linked, and with the indexes of its exports.
 pub(crate) struct LoadedComponent {
     pub(super) engine: Engine,
-    pre: InstancePre<StoreData>,
-    /// The places that each turn takes.
-    pub(super) places: u32,
-    /// See [`untyped_import_fuel`]. `None` if the component imports no services of Spin.
-    untyped_import_fuel: Option<usize>,
+    pub(super) pre: InstancePre<StoreData>,
+    /// The slots that each turn takes.
+    pub(super) slots: u32,
     pub(super) interface: ComponentInterface,
     pub(super) http_handler: Option<HttpHandler>,
     state: Option<StateExport>,
     pub(super) limits: RuntimeLimits,
 }
 
-/// The function of a call and its decoded arguments. They are checked before an instance is created, and count for the memory of the class.
+/// The function of a call and its decoded arguments. They are checked before an instance is created.
 enum CallPlan<'a> {
     /// `oprc:odgm/stored-state.describe`, for a deployment.
     Describe(&'a StateExport),
@@ -74,16 +64,9 @@ enum CallPlan<'a> {
     /// `oprc:odgm/handler.invoke`, which gets the payload unchanged.
     Handler(&'a ComponentExportIndex),
     /// A function from bytes to bytes.
-    Bytes(&'a ExportedFunction, Bytes, Option<BufferMemory>),
+    Bytes(&'a ExportedFunction, Bytes),
     /// Any other function.
-    Values(&'a ExportedFunction, TurnValues<Arguments>),
-}
-
-#[derive(Default)]
-struct Arguments {
-    values: Vec<Val>,
-    /// Dropped after the values that it counts.
-    _memory: Option<ArgumentMemory>,
+    Values(&'a ExportedFunction, Vec<Val>),
 }
 
 impl LoadedComponent {
@@ -99,7 +82,6 @@ impl LoadedComponent {
         let engine = linker.engine().clone();
         check_imports(component, &engine)?;
         let linker = with_spin_imports(linker, component);
-        let has_untyped_imports = matches!(linker, Ok(Cow::Owned(_)));
         let pre = linker.and_then(|linker| linker.instantiate_pre(component));
         let pre = pre.map_err(|error| {
             invalid(format!(
@@ -115,8 +97,7 @@ impl LoadedComponent {
         Ok(Self {
             engine,
             pre,
-            places: places_of(component),
-            untyped_import_fuel: has_untyped_imports.then(|| untyped_import_fuel(component)),
+            slots: slots_of(component),
             interface,
             http_handler,
             state,
@@ -204,8 +185,12 @@ impl LoadedComponent {
         )
     }
 
-    /// Decodes the arguments. A short request can make this long, so it is part of the first step of a turn that has its place.
-    fn plan(&self, call: &CallContext) -> Result<CallPlan<'_>, Problem> {
+    /// Decodes the arguments, and counts their size in `memory`.
+    fn plan(
+        &self,
+        call: &CallContext,
+        memory: &mut ArgumentMemory,
+    ) -> Result<CallPlan<'_>, Problem> {
         match (&self.state, call.method.as_str()) {
             (Some(state), DESCRIBE_METHOD) if call.state_version == 0 => {
                 return Ok(CallPlan::Describe(state));
@@ -221,35 +206,17 @@ impl LoadedComponent {
             .get(call.method.as_str())
             .ok_or_else(|| unknown_method(call, &names(methods)))?;
         if export.bytes_to_bytes && call.form == PayloadForm::Raw {
-            return Ok(CallPlan::Bytes(export, call.payload.clone(), None));
-        }
-        let bytes_max = store_data::arguments_bytes_max(&call.limits);
-        // the async engine copies the arguments
-        let copies = 1 + usize::from(self.engine.get_concurrency_support());
-        let mut memory =
-            ArgumentMemory::new(bytes_max).with_share(self.limits.memory_share(call), copies);
-        // A message waits for memory without a limit, and blocks its queue meanwhile. A held turn must be finished.
-        if call.is_message && !call.is_rerun {
-            memory.limit_to_half_of_share();
+            return Ok(CallPlan::Bytes(export, call.payload.clone()));
         }
         let arguments = export
             .signature
-            .decode_arguments(&call.payload, call.form, &mut memory)
-            .map_err(|problem| memory.exhausted.as_ref().map_or(problem, no_memory))?;
+            .decode_arguments(&call.payload, call.form, memory)?;
         match arguments.as_slice() {
             [Val::List(items)] if export.bytes_to_bytes => {
-                let mut memory = BufferMemory::new(self.limits.memory_share(call));
-                memory.reserve(items.len())?;
                 let bytes = list_bytes(items).unwrap_or_default();
-                Ok(CallPlan::Bytes(export, bytes.into(), Some(memory)))
+                Ok(CallPlan::Bytes(export, bytes.into()))
             }
-            _ => Ok(CallPlan::Values(
-                export,
-                TurnValues(Arguments {
-                    values: arguments,
-                    _memory: Some(memory),
-                }),
-            )),
+            _ => Ok(CallPlan::Values(export, arguments)),
         }
     }
 
@@ -265,11 +232,11 @@ impl LoadedComponent {
                 ControlFlow::Continue(unused) => access = unused,
             }
         }
-        let place = match self.limits.wait_for_places(&call, self.places).await {
-            Ok(place) => place,
+        let permit = match self.limits.permit(&call, self.slots) {
+            Ok(permit) => permit,
             Err(problem) => return (Err(problem), access),
         };
-        let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
         let output = self.run_guest(&mut run, &mut None, &call).await;
         run.end(output)
     }
@@ -281,27 +248,8 @@ impl LoadedComponent {
         instance: &mut Option<Instance>,
         call: &Arc<CallContext>,
     ) -> Option<wasmtime::Result<CallOutput>> {
-        let work = pin!(Some(self.execute(&mut run.store, instance, call)));
-        let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
+        let work = pin!(self.execute(&mut run.store, instance, call));
         cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
-    }
-
-    /// Creates the instance of a turn. Its memory is counted before the engine allocates it.
-    pub(super) async fn instantiate(
-        &self,
-        store: &mut Store<StoreData>,
-    ) -> wasmtime::Result<Instance> {
-        let is_async = self.engine.get_concurrency_support();
-        let memory = &mut store.data_mut().memory;
-        if !memory.add_stack(STACK_BYTES) || (is_async && !memory.grow_overhead(ASYNC_BYTES)) {
-            // the limiter has the reason for the caller
-            wasmtime::bail!("no memory for the instances of the component");
-        }
-        if let Some(fuel) = self.untyped_import_fuel {
-            store.data_mut().result.import_bytes_max = fuel;
-        }
-        move_if_large(store.data_mut()).await?;
-        self.pre.instantiate_async(store).await
     }
 
     async fn execute(
@@ -310,14 +258,15 @@ impl LoadedComponent {
         instance: &mut Option<Instance>,
         call: &CallContext,
     ) -> wasmtime::Result<CallOutput> {
-        move_if_large(store.data_mut()).await?;
+        let mut arguments = ArgumentMemory::new(store_data::arguments_bytes_max(&call.limits));
         let plan = self
-            .plan(call)
+            .plan(call, &mut arguments)
             .map_err(|problem| problem.with_execution(Execution::NotRun))?;
-        store.data_mut().count_buffers(0)?; // what earlier runs of the turn have left
+        let input_bytes = call.payload.len() + arguments.reserved();
+        store.data_mut().memory.count_input(input_bytes)?;
         let instance = match *instance {
             Some(instance) => instance,
-            None => *instance.insert(self.instantiate(store).await?),
+            None => *instance.insert(self.pre.instantiate_async(&mut *store).await?),
         };
         store.data_mut().signature = match &plan {
             CallPlan::Bytes(export, ..) | CallPlan::Values(export, _) => {
@@ -340,7 +289,6 @@ impl LoadedComponent {
                 form: PayloadForm::Json,
             },
             CallPlan::Handler(index) => {
-                store.data_mut().result.expect(ResultKind::Bytes, 2);
                 let invoke = instance
                     .get_typed_func::<(&str, &[u8]), (Result<Vec<u8>, HandlerError>,)>(
                         &mut *store,
@@ -359,20 +307,17 @@ impl LoadedComponent {
                     }
                 }
             }
-            CallPlan::Bytes(export, bytes, _memory) if export.is_async => {
+            CallPlan::Bytes(export, bytes) if export.is_async => {
                 let result = async_call::call_with_bytes(store, instance, export, bytes);
                 bytes_output(Box::pin(result).await?, call.accept)
             }
-            CallPlan::Bytes(export, bytes, _memory) => {
-                store.data_mut().result.expect(ResultKind::Bytes, 1);
+            CallPlan::Bytes(export, bytes) => {
                 let func =
                     instance.get_typed_func::<(&[u8],), (Vec<u8>,)>(&mut *store, &export.index)?;
                 let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
                 bytes_output(result, call.accept)
             }
-            CallPlan::Values(method, mut arguments)
-                if let Some(constructor) = &method.constructor =>
-            {
+            CallPlan::Values(method, arguments) if let Some(constructor) = &method.constructor => {
                 let resource_call = ResourceCall {
                     store,
                     instance,
@@ -380,16 +325,14 @@ impl LoadedComponent {
                     constructor,
                 };
                 // boxed, so that the futures of other calls stay small
-                Box::pin(resource_call.run(take(&mut arguments.0.values), call)).await?
+                Box::pin(resource_call.run(arguments, call)).await?
             }
-            CallPlan::Values(export, mut arguments) => {
-                let arguments = &mut arguments.0.values;
+            CallPlan::Values(export, arguments) => {
                 let result = if export.is_async {
-                    let result =
-                        async_call::call_with_values(store, instance, export, take(arguments));
+                    let result = async_call::call_with_values(store, instance, export, arguments);
                     Box::pin(result).await?
                 } else {
-                    call_with_values(store, instance, export, arguments).await?
+                    call_with_values(store, instance, export, &arguments).await?
                 };
                 let bytes_max = payload_bytes_max(call);
                 export
@@ -399,9 +342,6 @@ impl LoadedComponent {
         };
         let output = check_result_size(output, call)?;
         record_version(store.data_mut())?;
-        // the output waits for the commit of the turn
-        let output_bytes = output.payload.as_ref().map_or(0, Bytes::len);
-        store.data_mut().count_buffers(output_bytes)?;
         Ok(output)
     }
 }

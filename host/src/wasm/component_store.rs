@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,14 +18,11 @@ use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 
 use super::error::RuntimeError;
-use crate::fairness::{FairPool, Shareholder};
 
 /// Concurrent uploads of one [`Uploader`]. A further one replaces an idle upload, or is rejected with `overloaded`.
 const UPLOADS_MAX: usize = 16;
 /// Concurrent uploads of all teams. A team gets another one while it has fewer than are free.
 const TEAM_UPLOADS_MAX: usize = 2 * UPLOADS_MAX;
-/// Threads that store the chunks of teams; half of them can be of one team. Further chunks wait.
-const TEAM_THREADS_MAX: usize = 8;
 /// An upload is idle after this time without a chunk.
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
 /// When a rejected uploader may retry.
@@ -44,7 +41,6 @@ pub(crate) struct ComponentStore(Arc<Shared>);
 struct Shared {
     dir: PathBuf,
     uploads: Mutex<Uploads>,
-    team_threads: FairPool,
     /// Damaged components that were removed since the start.
     damaged: Mutex<HashSet<Digest>>,
     /// When a component was first seen to be unused. [`ComponentStore::renew`] removes the entry.
@@ -65,7 +61,7 @@ struct UploadKey {
     id: String,
 }
 
-/// The party that an upload counts for. A client can abandon its uploads, so teams cannot use the places of the others.
+/// The party that an upload counts for. A client can abandon its uploads, so teams cannot use the slots of the others.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Uploader {
     Team(Team),
@@ -126,7 +122,6 @@ impl ComponentStore {
         Ok(Self(Arc::new(Shared {
             dir: dir.to_owned(),
             uploads: Mutex::default(),
-            team_threads: FairPool::new(TEAM_THREADS_MAX),
             damaged: Mutex::default(),
             unused_since: Mutex::default(),
             next_upload: AtomicU64::new(0),
@@ -137,12 +132,6 @@ impl ComponentStore {
     #[cfg(test)]
     pub(crate) fn contains(&self, digest: &Digest) -> bool {
         self.0.path(digest).is_file()
-    }
-
-    /// The places for the chunks of teams.
-    #[cfg(test)]
-    pub(super) fn team_threads(&self) -> &FairPool {
-        &self.0.team_threads
     }
 
     /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`], so that it can be deployed.
@@ -169,15 +158,7 @@ impl ComponentStore {
 
     async fn put_as(&self, uploader: Uploader, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let shared = Arc::clone(&self.0);
-        let mut place = None;
-        if let Uploader::Team(team) = uploader {
-            let holder = Shareholder::Team(team);
-            place = Some(shared.team_threads.wait_in_task(holder).await);
-        }
-        let stored = tokio::task::spawn_blocking(move || {
-            let _place = place; // the thread goes on if the client leaves
-            shared.put(uploader, &chunk)
-        });
+        let stored = tokio::task::spawn_blocking(move || shared.put(uploader, &chunk));
         stored.await.map_err(|error| {
             Problem::new(
                 Code::Internal,

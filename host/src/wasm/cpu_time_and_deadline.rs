@@ -10,7 +10,7 @@ use oprc_types::error::{Code, Problem};
 use tokio::task::coop::unconstrained;
 
 use super::epoch_ticker::TICK;
-use crate::fairness::thread_nanos;
+use crate::limits::thread_nanos;
 
 /// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its poll, at the first or second
 /// tick. If more time passed, the thread was not running.
@@ -66,11 +66,6 @@ impl ExecutionTime {
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))
     }
 
-    /// Returns the processor time of all polls that have ended as pending.
-    pub(super) fn of_finished_polls(&self) -> Duration {
-        Duration::from_nanos(self.completed.load(Ordering::Relaxed))
-    }
-
     /// Starts a poll other than the first one.
     fn resume(&self) {
         self.poll_start.store(thread_nanos(), Ordering::Relaxed);
@@ -82,7 +77,7 @@ impl ExecutionTime {
     }
 }
 
-pub(super) fn nanos(time: Duration) -> u64 {
+fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 

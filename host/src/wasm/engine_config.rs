@@ -13,6 +13,7 @@ use wasmtime::{
 };
 
 use super::memory_limiter::TABLE_ELEMENTS_MAX;
+use crate::limits::SLOTS_PER_CALL_MAX;
 
 /// The features of WebAssembly that a component can use. The list is explicit, so that a new version of the engine adds none.
 ///
@@ -34,22 +35,16 @@ const CORE_INSTANCES_PER_COMPONENT_MAX: u32 = 128;
 const MEMORIES_PER_COMPONENT_MAX: u32 = 8;
 /// Tables of one component.
 const TABLES_PER_COMPONENT_MAX: u32 = 16;
-/// Linear memories that the pool has for each place. Each takes 4 GiB of address space.
-const MEMORIES_PER_PLACE: u32 = 2;
-/// Tables that the pool has for each place.
-const TABLES_PER_PLACE: u32 = 4;
-/// Stacks that the pool of the async engine has for each place: that of a guest that waits, and one to pass it a result.
-const ASYNC_STACKS_PER_PLACE: u32 = 2;
-/// The places that one turn can need.
-pub(super) const PLACES_PER_TURN_MAX: u32 =
-    places_for(MEMORIES_PER_COMPONENT_MAX, TABLES_PER_COMPONENT_MAX);
-/// The memory that counts for the stack of an instance. The engine does not tell how much of it is in use.
-///
-/// A guest can use 512 KiB, and as much again in the `realloc` that an import calls. The rest is for the frames of the host,
-/// and for the small allocations that a turn does not count.
-pub(super) const STACK_BYTES: usize = MIB + 256 * KIB;
+/// Linear memories that the pool has for each slot. Each takes 4 GiB of address space.
+const MEMORIES_PER_SLOT: u32 = 2;
+/// Tables that the pool has for each slot.
+const TABLES_PER_SLOT: u32 = 4;
+/// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one to pass it a result.
+const ASYNC_STACKS_PER_SLOT: u32 = 2;
+const _: () =
+    assert!(slots_for(MEMORIES_PER_COMPONENT_MAX, TABLES_PER_COMPONENT_MAX) == SLOTS_PER_CALL_MAX);
 /// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
-/// system and faulting them in again. No share counts them, and each slot that was ever used keeps them.
+/// system and faulting them in again. No permit counts them, and each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
@@ -69,12 +64,12 @@ const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
 const CODE_FORMAT: u32 = 9;
 
-/// Creates the main engine for concurrent turns that have up to `places` places; see [`places_of`].
+/// Creates the main engine for concurrent turns that have up to `slots` slots; see [`slots_of`].
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(super) fn new_engine(places: u32) -> wasmtime::Result<Engine> {
-    let mut pool = pool(places);
+pub(super) fn new_engine(slots: u32) -> wasmtime::Result<Engine> {
+    let mut pool = pool(slots);
     // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
     if PoolingAllocationConfig::is_pagemap_scan_available() {
         pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
@@ -91,14 +86,14 @@ pub(super) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<En
     Engine::new(&compiler_config(component_bytes))
 }
 
-/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the places, so each pool
+/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the slots, so each pool
 /// has room for all of them. A pool only reserves addresses.
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(super) fn new_async_engine(places: u32) -> wasmtime::Result<Engine> {
-    let mut pool = pool(places);
-    pool.total_stacks(places.saturating_mul(ASYNC_STACKS_PER_PLACE));
+pub(super) fn new_async_engine(slots: u32) -> wasmtime::Result<Engine> {
+    let mut pool = pool(slots);
+    pool.total_stacks(slots.saturating_mul(ASYNC_STACKS_PER_SLOT));
     Engine::new(host_config(pool).concurrency_support(true))
 }
 
@@ -126,18 +121,18 @@ fn compiler_config(component_bytes: usize) -> Config {
     config
 }
 
-/// Returns the places that a turn of `component` takes. With them, the pool has all that the turn allocates.
-pub(super) fn places_of(component: &Component) -> u32 {
+/// Returns the slots that a turn of `component` takes. With them, the pool has all that the turn allocates.
+pub(super) fn slots_of(component: &Component) -> u32 {
     component
         .resources_required()
-        .map_or(PLACES_PER_TURN_MAX, |required| {
-            places_for(required.num_memories, required.num_tables).max(1)
+        .map_or(SLOTS_PER_CALL_MAX, |required| {
+            slots_for(required.num_memories, required.num_tables).max(1)
         })
 }
 
-const fn places_for(memories: u32, tables: u32) -> u32 {
-    let for_memories = memories.div_ceil(MEMORIES_PER_PLACE);
-    let for_tables = tables.div_ceil(TABLES_PER_PLACE);
+const fn slots_for(memories: u32, tables: u32) -> u32 {
+    let for_memories = memories.div_ceil(MEMORIES_PER_SLOT);
+    let for_tables = tables.div_ceil(TABLES_PER_SLOT);
     if for_memories > for_tables {
         for_memories
     } else {
@@ -164,17 +159,17 @@ fn code_config() -> Config {
     config
 }
 
-fn pool(places: u32) -> PoolingAllocationConfig {
+fn pool(slots: u32) -> PoolingAllocationConfig {
     let memory_bytes_max = usize::try_from(MEMORY_MIB.cap)
         .unwrap_or(usize::MAX)
         .saturating_mul(1024 * 1024);
     let mut pool = PoolingAllocationConfig::new();
-    pool.total_component_instances(places)
-        .total_stacks(places)
-        .total_memories(places.saturating_mul(MEMORIES_PER_PLACE))
-        .total_tables(places.saturating_mul(TABLES_PER_PLACE))
+    pool.total_component_instances(slots)
+        .total_stacks(slots)
+        .total_memories(slots.saturating_mul(MEMORIES_PER_SLOT))
+        .total_tables(slots.saturating_mul(TABLES_PER_SLOT))
         // only a counter: nothing is reserved for core instances
-        .total_core_instances(places.saturating_mul(CORE_INSTANCES_PER_COMPONENT_MAX))
+        .total_core_instances(slots.saturating_mul(CORE_INSTANCES_PER_COMPONENT_MAX))
         .max_core_instances_per_component(CORE_INSTANCES_PER_COMPONENT_MAX)
         .max_memories_per_component(MEMORIES_PER_COMPONENT_MAX)
         .max_tables_per_component(TABLES_PER_COMPONENT_MAX)

@@ -1,17 +1,15 @@
 //! Interrupts running guests at regular intervals: a thread advances the epochs of the engines while turns run, and sleeps otherwise.
 //!
-//! The thread also keeps timers and sockets working during a long step. Only one idle thread of tokio watches them. If that one begins
-//! a step, the others sleep on until a task wakes one of them (tokio issue 4730).
+//! The thread also keeps timers and sockets working during a long poll. Only one idle thread of tokio watches them. If that one begins
+//! a poll, the others sleep on until a task wakes one of them (tokio issue 4730).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use wasmtime::Engine;
-
-use super::spare_threads;
 
 /// The interval of interrupts. An interrupted guest yields to other tasks, and the host checks its processor time.
 pub(super) const TICK: Duration = Duration::from_millis(2);
@@ -19,14 +17,6 @@ pub(super) const TICK: Duration = Duration::from_millis(2);
 const IDLE_TICKS: u32 = 50;
 /// Ticks between two empty tasks that wake a thread of the runtime.
 const WAKE_TICKS: u32 = 10;
-
-/// The ticks of this process. The engine does not show its epoch.
-static TICKS: AtomicU64 = AtomicU64::new(0);
-
-/// Returns a number that changes with each tick. Reading it is cheaper than reading a clock.
-pub(super) fn current_tick() -> u64 {
-    TICKS.load(Ordering::Relaxed)
-}
 
 /// Owns the thread. Dropping it stops and joins the thread.
 pub(super) struct EpochTicker {
@@ -55,7 +45,9 @@ impl EpochTicker {
             .spawn({
                 let engine = engine.clone();
                 let shared = Arc::clone(&shared);
-                let runtime = spare_threads::are_available().then(Handle::current);
+                let runtime = Handle::try_current()
+                    .ok()
+                    .filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
                 move || shared.tick(&engine, runtime.as_ref())
             })?;
         let handle = thread.thread().clone();
@@ -110,7 +102,6 @@ impl Shared {
                 if let Some(engine) = self.async_engine.get() {
                     engine.increment_epoch();
                 }
-                TICKS.fetch_add(1, Ordering::Relaxed);
                 ticks_since_wake = (ticks_since_wake + 1) % WAKE_TICKS;
                 if let Some(runtime) = runtime.filter(|_| ticks_since_wake == 0) {
                     runtime.spawn(async {});

@@ -1,29 +1,21 @@
 //! Maps errors of the engine to problems for the caller.
 
 use oprc_types::error::{Code, Problem};
-use wasmtime::component::{ResourceTableError, Val};
+use wasmtime::component::ResourceTableError;
 use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
 use super::backtrace::format_backtrace;
 use super::memory_limiter::MemoryLimiter;
-use super::overload::{busy, no_memory};
-use super::result_memory::ResultMemory;
+use super::overload::busy;
 
 /// The engine's message if one call passed too much data between guest and host. The error has no type of its own.
 const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";
 
 /// Returns the problem of a failed run. Problems from limits and imports are returned unchanged.
-pub(super) fn to_problem(
-    error: &wasmtime::Error,
-    memory: &MemoryLimiter,
-    result: &ResultMemory,
-) -> Problem {
+pub(super) fn to_problem(error: &wasmtime::Error, memory: &MemoryLimiter) -> Problem {
     if let Some(problem) = error.downcast_ref::<Problem>() {
         return problem.clone();
-    }
-    if let Some(reached) = &memory.exhausted {
-        return no_memory(reached);
     }
     if memory.denied {
         let detail = format!(
@@ -42,13 +34,9 @@ pub(super) fn to_problem(
     }
     let cause = error.root_cause().to_string();
     if cause.contains(HOSTCALL_FUEL_TEXT) {
-        // the failure of an import has a backtrace
-        if result.is_reduced && !error.is::<WasmBacktrace>() {
-            return busy("the result exceeds what the class has left of its fair share of the memory on this host")
-                .hint("return less at once, or give the host more memory");
-        }
         let detail = "the function passed too much data in one call to or from the host";
-        return Problem::new(Code::PayloadTooLarge, detail).hint(too_much_data_hint(result));
+        return Problem::new(Code::PayloadTooLarge, detail)
+            .hint("pass less at once, or raise payload_kib for a larger result");
     }
     let detail = match (
         error.downcast_ref::<I32Exit>(),
@@ -71,17 +59,6 @@ pub(super) fn to_problem(
         .map(format_backtrace)
         .unwrap_or_default();
     problem
-}
-
-fn too_much_data_hint(result: &ResultMemory) -> String {
-    let Some(fuel) = result.fuel_lowered_by_cases() else {
-        return "pass less at once, or raise payload_kib for a larger result".to_owned();
-    };
-    let value_bytes = size_of::<Val>();
-    format!(
-        "the enums, variants or flags in the lists of the result limit it to {fuel} bytes, and each value counts as {value_bytes}; \
-         pass less at once, or use a string instead of a type with many cases"
-    )
 }
 
 /// Formats an error with all its causes on one line. An error with a backtrace shows only its root cause; see

@@ -14,7 +14,6 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire;
 use tokio::time::Instant;
 
-use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
 use crate::journal::Journal;
 
@@ -138,9 +137,6 @@ pub(crate) trait ObjectAccess: Any + Send {
     fn buffered_bytes(&self) -> usize {
         0
     }
-
-    /// Takes over the memory for that, at the end of the run.
-    fn keep_buffers(&mut self, _memory: BufferMemory) {}
 
     /// Records the peak memory of the run, at its end.
     fn record_memory(&self, _class: &ClassName, _bytes: usize) {}

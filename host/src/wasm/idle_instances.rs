@@ -1,7 +1,7 @@
 //! The instances that wait for another turn of a class with `instances = "reused"`.
 //!
-//! An idle instance keeps the place and the memory share of its last turn. Both pools evict idle instances for a turn that then
-//! fits. Instances are always dropped outside the lock, because that takes time and locks the pools.
+//! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of the slots or bytes, so that
+//! running calls have the other half. Instances are always dropped outside the lock, because that takes time and locks the pools.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use wasmtime::component::Instance;
 use super::call_context::ClassRevision;
 use super::grid_access::InstanceLease;
 use super::store_data::StoreData;
-use crate::fairness::{Evictable, FairPool, Share};
+use crate::limits::CallPermits;
 
 /// Idle instances of one revision of a class, with those whose turn waits for its commit.
 pub(super) const IDLE_INSTANCES_MAX: usize = 64;
@@ -28,18 +28,15 @@ const FRESH_METHODS_MAX: usize = 1_024;
 pub(crate) struct IdleInstance {
     pub(super) store: Store<StoreData>,
     pub(super) instance: Instance,
-    /// Dropped after the store, so that the pool has room for the next turn that gets the place.
-    place: Share,
     lease: InstanceLease,
     since: Instant,
 }
 
 impl IdleInstance {
-    pub(super) fn new(store: Store<StoreData>, instance: Instance, place: Share) -> Self {
+    pub(super) fn new(store: Store<StoreData>, instance: Instance) -> Self {
         Self {
             store,
             instance,
-            place,
             lease: InstanceLease::default(),
             since: Instant::now(),
         }
@@ -64,20 +61,16 @@ struct ClassInstances {
 /// The idle instances of all classes.
 pub(super) struct IdleInstances {
     classes: Mutex<HashMap<InstanceKey, ClassInstances>>,
-    memory: FairPool,
+    permits: CallPermits,
 }
 
 impl IdleInstances {
-    /// Creates an empty cache, from which both pools evict.
-    pub(super) fn new(places: &FairPool, memory: &FairPool) -> Arc<Self> {
-        let instances = Arc::new(Self {
+    /// Creates an empty cache.
+    pub(super) fn new(permits: CallPermits) -> Self {
+        Self {
             classes: Mutex::default(),
-            memory: memory.clone(),
-        });
-        for pool in [places, memory] {
-            pool.set_cache(Arc::<Self>::downgrade(&instances));
+            permits,
         }
-        instances
     }
 
     /// Takes the instance that was used last. So those that only a burst has needed expire.
@@ -103,14 +96,8 @@ impl IdleInstances {
         }
         drop(classes);
         drop(dropped);
-        // The copy of a large result takes only memory that is free, and evicts nothing.
-        while self.is_memory_half_used() && self.evict() {}
+        while self.permits.are_half_used() && self.evict() {}
         lease
-    }
-
-    fn is_memory_half_used(&self) -> bool {
-        let usage = self.memory.usage();
-        usage.in_use > usage.max / 2
     }
 
     /// Returns whether a run of the method had to begin again in a fresh instance.
@@ -155,9 +142,7 @@ impl IdleInstances {
         }
         expired
     }
-}
 
-impl Evictable for IdleInstances {
     /// Drops the instance that has been idle for the longest time.
     fn evict(&self) -> bool {
         let mut classes = self.classes.lock();
@@ -168,13 +153,5 @@ impl Evictable for IdleInstances {
         let evicted = oldest.map(|idle| idle.remove(0));
         drop(classes);
         evicted.is_some()
-    }
-
-    fn for_each_share(&self, visit: &mut dyn FnMut(&Share)) {
-        let classes = self.classes.lock();
-        for idle in classes.values().flat_map(|class| &class.idle) {
-            visit(&idle.place);
-            visit(idle.store.data().memory.share());
-        }
     }
 }

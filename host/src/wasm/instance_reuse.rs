@@ -3,15 +3,12 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use wasmtime::Store;
-use wasmtime::component::Instance;
-
 use super::call_context::{CallContext, ClassRevision};
 use super::component::LoadedComponent;
 use super::grid_access::{InstanceReuse, ObjectAccess};
 use super::idle_instances::InstanceKey;
 use super::instance_run::{InstanceRun, RunResult};
-use super::store_data::{FreshInstanceNeeded, StoreData};
+use super::store_data::FreshInstanceNeeded;
 use crate::value::CallOutput;
 
 impl LoadedComponent {
@@ -37,14 +34,15 @@ impl LoadedComponent {
         if needs_fresh || self.engine.get_concurrency_support() {
             return ControlFlow::Continue(access);
         }
-        let place = match limits.take_places(call, self.places) {
-            Ok(place) => place,
+        let permit = match limits.permit(call, self.slots) {
+            Ok(permit) => permit,
             Err(problem) => return ControlFlow::Break((Err(problem), access)),
         };
-        let (store, mut instance) = self.take_idle(&key, call).unzip();
+        let idle = limits.idle.take(&key);
+        let (store, mut instance) = idle.map(|idle| (idle.store, idle.instance)).unzip();
         let mut run = match store {
-            Some(store) => InstanceRun::resume(limits, place, store, call, access),
-            None => InstanceRun::begin(limits, place, &self.engine, call, access),
+            Some(store) => InstanceRun::resume(limits, permit, store, call, access),
+            None => InstanceRun::begin(limits, permit, &self.engine, call, access),
         };
         run.store.data_mut().ends_before_effect =
             instance.is_some() && reuse == InstanceReuse::UntilEffect;
@@ -70,20 +68,6 @@ impl LoadedComponent {
             }
             (output, _) => ControlFlow::Break(run.end(output)),
         }
-    }
-
-    /// Takes an idle instance, and counts its memory for `call`, which has its own place.
-    fn take_idle(
-        &self,
-        key: &InstanceKey,
-        call: &CallContext,
-    ) -> Option<(Store<StoreData>, Instance)> {
-        let mut idle = self.limits.idle.take(key)?;
-        let memory = &mut idle.store.data_mut().memory;
-        if !memory.transfer_to(self.limits.memory_share(call)) {
-            return None;
-        }
-        Some((idle.store, idle.instance))
     }
 
     /// Identifies the component while it is loaded: it stays in one `Arc`.

@@ -1,10 +1,9 @@
-//! The run of one turn in an instance: its place, its store, and its result.
+//! The run of one turn in an instance: its permit, its store, and its result.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use oprc_types::error::{Code, Problem};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
@@ -14,78 +13,38 @@ use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
 use super::grid_access::ObjectAccess;
 use super::idle_instances::{IdleInstance, IdleInstances};
-use super::long_steps::LongSteps;
-use super::overload::no_place;
 use super::stdio;
-use super::store_data::{StoreData, new_store};
-use super::turn_store::TurnStore;
-use crate::fairness::{FairPool, Share};
+use super::store_data::{StoreData, begin_call, new_store};
+use crate::limits::{CallPermit, CallPermits, PermitRequest};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
-
-/// The longest wait of a rerun for its places.
-const RERUN_PLACE_WAIT: Duration = Duration::from_secs(5);
 
 /// Limits and services that the turns of all components share.
 #[derive(Clone)]
 pub(super) struct RuntimeLimits {
     pub(super) ticker: Arc<EpochTicker>,
-    /// The places of the running turns.
-    pub(super) places: FairPool,
-    /// The memory for guests, in bytes.
-    pub(super) memory: FairPool,
+    pub(super) permits: CallPermits,
     pub(super) idle: Arc<IdleInstances>,
-    pub(super) long_steps: Arc<LongSteps>,
     pub(super) http_client: HttpClient,
 }
 
 impl RuntimeLimits {
-    /// Takes the places of a turn. A turn keeps them while it waits for a nested call.
-    ///
-    /// # Errors
-    /// `overloaded` if the class has its fair share.
-    pub(super) fn take_places(&self, call: &CallContext, places: u32) -> Result<Share, Problem> {
-        let mut place = self.places.share(call.shareholder(), call.chain.len());
-        place
-            .grow(places as usize)
-            .map_err(|reached| no_place(&reached))?;
-        Ok(place)
-    }
-
-    /// Like [`Self::take_places`], but an outermost rerun waits. Otherwise a flood of calls could take each free place first.
-    ///
-    /// # Errors
-    /// `overloaded` if the class keeps its fair share.
-    pub(super) async fn wait_for_places(
-        &self,
-        call: &CallContext,
-        places: u32,
-    ) -> Result<Share, Problem> {
-        let is_outermost = || call.chain.iter().all(|caller| caller.object.is_none());
-        match self.take_places(call, places) {
-            Err(problem) if call.is_rerun && is_outermost() => {
-                let holder = call.shareholder();
-                let wait = timeout(
-                    RERUN_PLACE_WAIT,
-                    self.places.wait_for(&holder, places as usize),
-                );
-                // boxed, so that the futures of other calls stay small
-                Box::pin(wait).await.or(Err(problem))
-            }
-            taken => taken,
-        }
-    }
-
-    /// Returns the empty memory share of a turn.
-    pub(super) fn memory_share(&self, call: &CallContext) -> Share {
-        self.memory.share(call.shareholder(), call.chain.len())
+    /// Takes the permit of a call whose component needs these `slots`. Fails like [`CallPermits::acquire`].
+    pub(super) fn permit(&self, call: &CallContext, slots: u32) -> Result<CallPermit, Problem> {
+        self.permits.acquire(PermitRequest {
+            class: &call.class,
+            slots,
+            depth: call.chain.len(),
+            is_recovery: call.is_part_of_recovery(),
+            concurrency: call.limits.concurrency,
+        })
     }
 }
 
 /// One run. The caller polls its work with [`super::cpu_time_and_deadline::run`] until `deadline`, and then calls [`Self::end`].
 pub(super) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
-    pub(super) store: TurnStore<'p>,
+    pub(super) store: Store<StoreData>,
     pub(super) execution_time: Arc<ExecutionTime>,
     /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
     pub(super) deadline: Instant,
@@ -98,35 +57,34 @@ pub(super) struct InstanceRun<'p> {
 pub(super) type RunResult<T> = (Result<T, Problem>, Box<dyn ObjectAccess>);
 
 impl<'p> InstanceRun<'p> {
-    /// Creates the store of a turn that has its place.
+    /// Creates the store of a turn that has its permit.
     pub(super) fn begin(
         limits: &'p RuntimeLimits,
-        place: Share,
+        permit: CallPermit,
         engine: &Engine,
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
     ) -> Self {
-        Self::with_store(limits, place, call, access, |data| new_store(engine, data))
+        Self::with_store(limits, permit, call, access, |data| new_store(engine, data))
     }
 
     /// Like [`Self::begin`], in the store of an idle instance.
     pub(super) fn resume(
         limits: &'p RuntimeLimits,
-        place: Share,
+        permit: CallPermit,
         mut store: Store<StoreData>,
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
     ) -> Self {
-        Self::with_store(limits, place, call, access, |data| {
+        Self::with_store(limits, permit, call, access, |data| {
             store.data_mut().replace_turn(data);
-            store.set_epoch_deadline(1);
             store
         })
     }
 
     fn with_store(
         limits: &'p RuntimeLimits,
-        place: Share,
+        permit: CallPermit,
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
         store: impl FnOnce(StoreData) -> Store<StoreData>,
@@ -135,7 +93,6 @@ impl<'p> InstanceRun<'p> {
         let wall_deadline = Instant::now() + call.wall_time();
         let deadline = wall_deadline.min(call.deadline);
         let execution_time = Arc::new(ExecutionTime::new());
-        let share = limits.memory_share(call);
         let call = Arc::clone(call);
         let data = StoreData::new(
             &limits.http_client,
@@ -143,11 +100,12 @@ impl<'p> InstanceRun<'p> {
             access,
             wall_deadline,
             &execution_time,
-            share,
         );
+        let mut store = store(data);
+        begin_call(&mut store, permit);
         Self {
             _ticker_guard: ticker_guard,
-            store: TurnStore::new(store(data), place, &limits.long_steps),
+            store,
             execution_time,
             deadline,
             wall_deadline,
@@ -157,13 +115,12 @@ impl<'p> InstanceRun<'p> {
 
     /// Ends the run. `output` is what the guest returned, or `None` if the deadline passed first.
     pub(super) fn end<T>(mut self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
-        let is_finished = output.is_some();
         let data = self.store.data_mut();
         let result = match (data.take_http_misuse(), output) {
             (Some(misuse), _) => Err(misuse),
             (None, Some(Ok(value))) => Ok(value),
             (None, Some(Err(error))) => Err(limit_error_size(
-                error_mapping::to_problem(&error, &data.memory, &data.result),
+                error_mapping::to_problem(&error, &data.memory),
                 &self.call,
             )),
             (None, None) => Err(timeout_problem(
@@ -174,15 +131,7 @@ impl<'p> InstanceRun<'p> {
             )),
         };
         let memory_bytes = data.memory.bytes();
-        let StoreData {
-            mut access,
-            mut buffers,
-            ..
-        } = self.store.free(is_finished);
-        // like a result, the error of a method can wait for the triggers of its turn
-        let result =
-            result.or_else(|problem| buffers.reserve(problem.error.len()).and(Err(problem)));
-        access.keep_buffers(buffers);
+        let StoreData { access, .. } = self.store.into_data();
         if let Err(problem) = &result {
             stdio::log_interruption(problem, &self.call, &*access);
         }
@@ -196,15 +145,10 @@ impl<'p> InstanceRun<'p> {
     /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
     pub(super) fn suspend(mut self, instance: Instance) -> (IdleInstance, Box<dyn ObjectAccess>) {
         let idle = self.store.data().without_turn();
-        let StoreData {
-            mut access,
-            buffers,
-            ..
-        } = self.store.data_mut().replace_turn(idle);
-        access.keep_buffers(buffers);
+        let StoreData { access, .. } = self.store.data_mut().replace_turn(idle);
+        self.store.data_mut().memory.end_call();
         access.record_memory(&self.call.class, self.store.data().memory.bytes());
-        let (store, place) = self.store.keep();
-        (IdleInstance::new(store, instance, place), access)
+        (IdleInstance::new(self.store, instance), access)
     }
 }
 

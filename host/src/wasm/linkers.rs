@@ -13,7 +13,7 @@ use super::backtrace::truncated;
 use super::bindings::Generic;
 use super::epoch_ticker::EpochTicker;
 use super::error_mapping::error_chain;
-use super::http::{add_head_responses, add_request_setters};
+use super::http::add_head_responses;
 use super::recorded_poll::HasRecordedPoll;
 use super::store_data::StoreData;
 use super::{async_imports, config_imports, engine_config, keyvalue, logging_imports};
@@ -25,20 +25,20 @@ pub(super) struct Linkers {
     for_async: OnceLock<Linker<StoreData>>,
     /// Held while the async engine starts, which can fail.
     start: Mutex<()>,
-    places: u32,
+    slots: u32,
 }
 
 impl Linkers {
-    /// `engine` is the main engine, whose pool has these `places`.
+    /// `engine` is the main engine, whose pool has these `slots`.
     ///
     /// # Errors
     /// If an interface is defined twice.
-    pub(super) fn new(engine: &Engine, places: u32) -> wasmtime::Result<Self> {
+    pub(super) fn new(engine: &Engine, slots: u32) -> wasmtime::Result<Self> {
         Ok(Self {
             main: linker(engine)?,
             for_async: OnceLock::new(),
             start: Mutex::default(),
-            places,
+            slots,
         })
     }
 
@@ -59,7 +59,7 @@ impl Linkers {
             return Ok(linker);
         }
         let started =
-            engine_config::new_async_engine(self.places).and_then(|engine| linker(&engine));
+            engine_config::new_async_engine(self.slots).and_then(|engine| linker(&engine));
         let linker = started.map_err(|error| {
             let reason = error_chain(&error);
             let detail = format!("the async engine does not start: {reason}");
@@ -84,7 +84,6 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     add_head_responses(&mut linker)?;
-    add_request_setters(&mut linker)?;
     linker
         .instance("wasi:io/error@0.2.12")?
         .func_wrap("[method]error.to-debug-string", describe_error)?;

@@ -9,41 +9,39 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use oprc_types::id::Digest;
+use oprc_types::id::{ClassName, Digest};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::OwnedMutexGuard;
 
 use super::component::LoadedComponent;
-use crate::fairness::{
-    FairPool, PoolSize, PoolUsage, Share, ShareReached, Shareholder, runtime_threads,
-};
+use crate::limits::{ClassPool, LimitReached, PoolSize, PoolUsage, Reservation, runtime_threads};
 
 /// One class alone can use three quarters of the bytes; see [`PoolSize::factor`].
 const SHARE_FACTOR: usize = 3;
-/// With fewer threads for loads, one class or team would leave none for others.
+/// With fewer threads for loads, one class would leave none for others.
 const LOAD_THREADS_MIN: usize = 2;
-/// A component that was unused for this time is stale. Otherwise inactive teams would keep their places forever.
+/// A component that was unused for this time is stale. Otherwise inactive classes would keep their slots forever.
 const STALE_AFTER: Duration = Duration::from_mins(5);
 
 /// The loaded components.
 pub(super) struct LoadedComponents {
     entries: RwLock<HashMap<Digest, Entry>>,
-    memory: FairPool,
+    memory: ClassPool,
     /// Each component keeps a file open. There are more only while they have calls.
     components_max: usize,
     created: Instant,
     /// A lock for each component that is being loaded.
     loads: Mutex<HashMap<Digest, Arc<tokio::sync::Mutex<()>>>>,
-    /// A place for each thread that loads code from disk. The thread keeps it, because it goes on if the caller leaves.
-    pub(super) disk_loads: FairPool,
+    /// A slot for each thread that loads code from disk. The thread keeps it, because it goes on if the caller leaves.
+    pub(super) disk_loads: ClassPool,
     /// The same for code that was just compiled. A deleted file takes disk space until it is loaded, so it must not wait
     /// behind the other loads.
-    pub(super) new_loads: FairPool,
+    pub(super) new_loads: ClassPool,
 }
 
 struct Entry {
     component: Arc<LoadedComponent>,
-    share: Share,
+    reservation: Reservation,
     /// [`LoadedComponents::now_ns`] at its last use.
     used_at: AtomicU64,
 }
@@ -56,13 +54,13 @@ impl Entry {
 
 /// The order of eviction beyond the limit on the number of components. The lowest goes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum PlaceRank {
+enum EvictionRank {
     Stale,
-    /// With the number of components of its holder.
+    /// With the number of components of its class.
     Recent(Reverse<usize>),
 }
 
-impl PlaceRank {
+impl EvictionRank {
     fn of(holder_components: usize, unused: Duration) -> Self {
         if unused > STALE_AFTER {
             Self::Stale
@@ -77,16 +75,15 @@ impl LoadedComponents {
         let threads = runtime_threads().max(LOAD_THREADS_MIN);
         Self {
             entries: RwLock::default(),
-            memory: FairPool::with_size(PoolSize {
+            memory: ClassPool::with_size(PoolSize {
                 shared: bytes_max,
                 factor: SHARE_FACTOR,
-                nested: 0,
             }),
             components_max,
             created: Instant::now(),
             loads: Mutex::default(),
-            disk_loads: FairPool::new(threads),
-            new_loads: FairPool::new(threads),
+            disk_loads: ClassPool::new(threads),
+            new_loads: ClassPool::new(threads),
         }
     }
 
@@ -113,37 +110,46 @@ impl LoadedComponents {
         lock.lock_owned().await
     }
 
-    /// Returns the empty share of a component that `holder` loads.
-    pub(super) fn share(&self, holder: &Shareholder) -> Share {
-        self.memory.share(holder.clone(), 0)
+    /// Returns the empty reservation of a component that `class` loads.
+    pub(super) fn reservation(&self, class: &ClassName) -> Reservation {
+        self.memory.reservation(class)
     }
 
-    /// Adds `bytes` to a share, and evicts idle components to make room.
+    /// Adds `bytes` to a reservation, and evicts idle components to make room.
     ///
     /// # Errors
-    /// [`ShareReached`] if components with calls leave too little. Then nothing is evicted.
-    pub(super) fn reserve(&self, share: &mut Share, bytes: usize) -> Result<(), ShareReached> {
+    /// [`LimitReached`] if components with calls leave too little. Then nothing is evicted.
+    pub(super) fn reserve(
+        &self,
+        reservation: &mut Reservation,
+        bytes: usize,
+    ) -> Result<(), LimitReached> {
         loop {
-            let Err(reached) = share.grow(bytes) else {
+            let Err(reached) = reservation.grow(bytes) else {
                 return Ok(());
             };
             // its own go first, so that a class with many deployments replaces them
-            let is_other = |holder: &Shareholder, _: Duration| holder != share.holder();
+            let is_other = |class: &ClassName, _: Duration| class != reservation.class();
             if !self.fits_without_idle(&reached, bytes) || !self.evict(is_other) {
                 return Err(reached);
             }
         }
     }
 
-    /// Adds a component with the share of its bytes.
-    pub(super) fn insert(&self, digest: Digest, component: Arc<LoadedComponent>, share: Share) {
+    /// Adds a component with the reservation of its bytes.
+    pub(super) fn insert(
+        &self,
+        digest: Digest,
+        component: Arc<LoadedComponent>,
+        reservation: Reservation,
+    ) {
         let entry = Entry {
             component,
-            share,
+            reservation,
             used_at: AtomicU64::new(self.now_ns()),
         };
         self.entries.write().insert(digest, entry);
-        while self.len() > self.components_max && self.evict_for_place() {}
+        while self.len() > self.components_max && self.evict_for_slot() {}
     }
 
     /// Removes a component that no class uses.
@@ -162,15 +168,15 @@ impl LoadedComponents {
     }
 
     /// Whether the class would get `bytes` if all idle components were evicted.
-    fn fits_without_idle(&self, reached: &ShareReached, bytes: usize) -> bool {
+    fn fits_without_idle(&self, reached: &LimitReached, bytes: usize) -> bool {
         let PoolUsage { in_use, max } = self.memory.usage();
         let mut free = max - in_use;
         let mut held = reached.held;
         for entry in self.entries.read().values() {
             if entry.is_idle() {
-                free += entry.share.units();
-                if *entry.share.holder() == reached.holder {
-                    held = held.saturating_sub(entry.share.units());
+                free += entry.reservation.units();
+                if *entry.reservation.class() == reached.class {
+                    held = held.saturating_sub(entry.reservation.units());
                 }
             }
         }
@@ -178,25 +184,27 @@ impl LoadedComponents {
             .is_some_and(|free| held + bytes <= SHARE_FACTOR * (free + 1))
     }
 
-    /// Evicts an idle component. The order is that of [`PlaceRank`].
-    fn evict_for_place(&self) -> bool {
-        let mut counts: HashMap<Shareholder, usize> = HashMap::new();
+    /// Evicts an idle component. The order is that of [`EvictionRank`].
+    fn evict_for_slot(&self) -> bool {
+        let mut counts: HashMap<ClassName, usize> = HashMap::new();
         for entry in self.entries.read().values() {
-            *counts.entry(entry.share.holder().clone()).or_default() += 1;
+            *counts.entry(entry.reservation.class().clone()).or_default() += 1;
         }
-        self.evict(|holder, unused| PlaceRank::of(counts.get(holder).copied().unwrap_or(0), unused))
+        self.evict(|class, unused| {
+            EvictionRank::of(counts.get(class).copied().unwrap_or(0), unused)
+        })
     }
 
     /// Evicts the idle component with the lowest `rank`, and among those the one that was unused for the longest time.
-    /// `rank` gets the holder and that time. Returns `false` if none is idle.
-    fn evict<R: Ord>(&self, rank: impl Fn(&Shareholder, Duration) -> R) -> bool {
+    /// `rank` gets the class and that time. Returns `false` if none is idle.
+    fn evict<R: Ord>(&self, rank: impl Fn(&ClassName, Duration) -> R) -> bool {
         let now_ns = self.now_ns();
         let mut entries = self.entries.write();
         let idle = entries.iter().filter(|(_, entry)| entry.is_idle());
         let oldest = idle.min_by_key(|(_, entry)| {
             let used_at = entry.used_at.load(Ordering::Relaxed);
             let unused = Duration::from_nanos(now_ns.saturating_sub(used_at));
-            (rank(entry.share.holder(), unused), used_at)
+            (rank(entry.reservation.class(), unused), used_at)
         });
         let digest = oldest.map(|(digest, _)| *digest);
         let evicted = digest.and_then(|digest| entries.remove(&digest));
@@ -211,8 +219,8 @@ mod tests {
 
     #[test]
     fn stale_component_goes_before_those_of_the_largest_holder() {
-        let of_largest = PlaceRank::of(20, Duration::ZERO);
-        assert!(of_largest < PlaceRank::of(1, STALE_AFTER));
-        assert!(PlaceRank::of(1, STALE_AFTER + Duration::from_nanos(1)) < of_largest);
+        let of_largest = EvictionRank::of(20, Duration::ZERO);
+        assert!(of_largest < EvictionRank::of(1, STALE_AFTER));
+        assert!(EvictionRank::of(1, STALE_AFTER + Duration::from_nanos(1)) < of_largest);
     }
 }

@@ -11,7 +11,7 @@ use super::error::invalid;
 use super::store_data;
 use crate::value::ArgumentMemory;
 
-/// Memory for all arguments in a manifest together. A deployment decodes them outside the shares of the class.
+/// Memory for all arguments in a manifest together. A deployment decodes them without a permit.
 const MANIFEST_ARGUMENTS_BYTES_MAX: usize = 8 * MIB;
 
 impl LoadedComponent {

@@ -1,14 +1,11 @@
-//! Estimates the memory of the host that a component needs besides its linear memories and tables.
+//! The memory that a component needs besides its linear memories and tables: its machine code, and its handles.
 //!
-//! The engine allocates this memory without asking a limiter, and does not report it. The estimates cover the large parts of
-//! ordinary components: the machine code, and the tables of the async engine.
+//! The engine allocates this memory without asking a limiter, so the number of handles has a fixed limit.
 
 /// Handles of resources that the instances of one turn may hold at the same time.
 pub(super) const HANDLES_MAX: usize = 16_000;
 /// Entries in the async engine's table of one turn. A timer or a request takes one, a stream or a future three.
 pub(super) const ASYNC_ITEMS_MAX: usize = 4_096;
-/// These entries with the host's work for them, and the second stack of the turn.
-pub(super) const ASYNC_BYTES: usize = ASYNC_ITEMS_MAX * 1024 + 512 * 1024;
 
 /// What the host must know about machine code before it loads it. The compiler appends it to the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,14 +8,12 @@
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
 
-mod abandoned_values;
 mod async_call;
 mod async_imports;
 mod backtrace;
 #[doc(hidden)]
 pub mod bench;
 mod bindings;
-mod buffer_memory;
 mod call_context;
 mod call_deadline;
 mod call_imports;
@@ -34,18 +32,14 @@ mod event_loop;
 mod event_order;
 mod exported_functions;
 mod grid_access;
-mod host_work;
 mod http;
 mod idle_instances;
 mod instance_reuse;
 mod instance_run;
 mod keyvalue;
-mod large_turns;
 mod linkers;
 mod loaded_components;
 mod logging_imports;
-mod long_steps;
-mod loop_budget;
 mod manifest_calls;
 mod memory_footprint;
 mod memory_limiter;
@@ -56,24 +50,19 @@ mod odgm_imports;
 mod overload;
 mod recorded_poll;
 mod resource_call;
-mod result_memory;
 mod runtime;
 mod runtime_config;
 mod runtime_usage;
-mod spare_threads;
+mod scheduler;
 mod spin_imports;
 mod state_export;
 mod stdio;
-mod step_budgets;
 mod store_data;
 mod sync_call;
 #[cfg(test)]
 pub(crate) mod tests;
-mod thread_flag;
 mod total_memory;
-mod turn_store;
 
-pub(crate) use buffer_memory::BufferMemory;
 pub(crate) use call_context::{CallContext, ClassRevision};
 pub(crate) use call_deadline::call_deadline;
 pub(crate) use compiler::LoadPurpose;
@@ -88,5 +77,6 @@ pub(crate) use grid_access::{
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub(crate) use runtime::Runtime;
 pub(crate) use runtime_config::RuntimeConfig;
+pub(crate) use scheduler::ScheduledCall;
 
 pub(crate) use crate::value::CallOutput;

@@ -7,10 +7,8 @@ use oprc_types::id::FieldKey;
 use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::Field;
 
-use super::buffer_memory::BufferMemory;
 use super::grid_access::ObjectAccess;
 use super::store_data::StoreData;
-use crate::fairness::ReadSlice;
 
 /// Bytes of all values that one call returns.
 const VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -18,7 +16,6 @@ const VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The fields of the bound object, for one call of an import.
 pub(super) struct ObjectFields<'a> {
     access: &'a mut dyn ObjectAccess,
-    buffers: &'a mut BufferMemory,
     /// The import, for error messages.
     operation: &'static str,
 }
@@ -54,7 +51,6 @@ impl StoreData {
         self.bound_object(operation)?;
         Ok(ObjectFields {
             access: &mut *self.access,
-            buffers: &mut self.buffers,
             operation,
         })
     }
@@ -64,9 +60,7 @@ impl StoreData {
 impl ObjectFields<'_> {
     /// A field's value.
     pub(super) fn get(&mut self, name: &str) -> Result<Option<Bytes>, Problem> {
-        let value = self.access.get(&field_key(name, self.operation)?)?;
-        self.count_bytes(value.as_ref().map_or(0, Bytes::len))?;
-        Ok(value)
+        self.access.get(&field_key(name, self.operation)?)
     }
 
     /// The values of several fields, in the order of `names`. At most 1,000 names and 16 MiB of values.
@@ -80,7 +74,6 @@ impl ObjectFields<'_> {
             check_values_bytes(bytes, self.operation)?;
             values.push(value.map(Vec::from));
         }
-        self.count_bytes(bytes)?;
         Ok(values)
     }
 
@@ -119,12 +112,9 @@ impl ObjectFields<'_> {
     }
 
     /// Deletes up to 1,000 fields, or none if a name is invalid.
-    pub(super) async fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
+    pub(super) fn delete_many(&mut self, names: &[String]) -> Result<(), Problem> {
         let keys = field_keys(names, self.operation)?;
-        self.count_bytes(2 * strings_bytes(names))?; // the turn waits with the names and the keys
-        let mut slice = ReadSlice::begin();
         for key in &keys {
-            slice.yield_if_large().await; // the database reads a value even to find its key
             self.access.delete(key)?;
         }
         Ok(())
@@ -138,9 +128,7 @@ impl ObjectFields<'_> {
         limit: usize,
     ) -> Result<(Vec<Field>, bool), Problem> {
         check_range(prefix, after, FIELD_KEY_BYTES_MAX, self.operation)?;
-        let (fields, more) = self.access.list(prefix, after, limit).await?;
-        self.count_bytes(fields_bytes(&fields))?;
-        Ok((fields, more))
+        self.access.list(prefix, after, limit).await
     }
 
     /// Adds `delta` to a number and returns the sum. The number is decimal text; a missing field counts as 0.
@@ -150,11 +138,6 @@ impl ObjectFields<'_> {
         let sum = add(&key, self.access.get(&key)?.as_deref(), delta, operation)?;
         self.access.set(key, sum.to_string().into())?;
         Ok(sum)
-    }
-
-    /// Counts the arguments or the result of an import; see [`StoreData::count_buffers`].
-    fn count_bytes(&mut self, bytes: usize) -> Result<(), Problem> {
-        self.buffers.reserve(self.access.buffered_bytes() + bytes)
     }
 }
 
@@ -205,20 +188,11 @@ pub(super) fn field_key(text: &str, operation: &str) -> Result<FieldKey, Problem
     FieldKey::parse(text).map_err(|error| misuse(operation, &error.to_string()))
 }
 
-/// Parses up to 1,000 keys. An import does this before it first waits, because names in the guest's memory can overlap, and the
-/// host's copies can be far larger than that memory.
+/// Parses up to 1,000 keys.
 pub(super) fn field_keys(names: &[String], operation: &str) -> Result<Vec<FieldKey>, Problem> {
     check_count(names, operation)?;
     let keys = names.iter().map(|name| field_key(name, operation));
     keys.collect()
-}
-
-/// Returns the memory of a guest's strings. Those decoded from UTF-16 or Latin-1 can take twice their length.
-pub(super) fn strings_bytes<'a>(strings: impl IntoIterator<Item = &'a String>) -> usize {
-    let strings = strings.into_iter();
-    strings
-        .map(|text| size_of::<String>() + text.capacity())
-        .sum()
 }
 
 /// Returns the problem of an import that the guest called in a wrong way.
@@ -256,12 +230,4 @@ fn decimal(value: &[u8]) -> Option<i64> {
 fn not_a_number(key: &FieldKey, value: &[u8]) -> String {
     let shown = String::from_utf8_lossy(&value[..value.len().min(32)]);
     format!("field {key:?} holds {shown:?}, which is not a decimal s64")
-}
-
-/// Returns the size of all keys and values.
-pub(super) fn fields_bytes(fields: &[Field]) -> usize {
-    let bytes = fields
-        .iter()
-        .map(|field| field.key.len() + field.value.len());
-    bytes.sum()
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::bindings::oprc::odgm::types::ObjectRef;
 use super::bindings::oprc::odgm::{context, events, fields, objects, triggers, types};
 use super::call_imports::NestedCallResult;
-use super::object_fields::{check_range, field_key, fields_bytes, misuse, strings_bytes};
+use super::object_fields::{check_range, field_key, misuse};
 use super::store_data::StoreData;
 use crate::journal::Clock;
 
@@ -187,7 +187,6 @@ impl objects::Host for StoreData {
             self.access.wait_committed(self.deadline).await?;
         }
         let value = objects.read(&class, &id, &key, self.deadline).await?;
-        self.count_buffers(value.as_deref().map_or(0, <[u8]>::len))?;
         Ok(value.map(Vec::from))
     }
 
@@ -209,7 +208,6 @@ impl objects::Host for StoreData {
         let (items, more) = objects
             .list(&class, &prefix, &after, limit, self.deadline)
             .await?;
-        self.count_buffers(strings_bytes(items.iter().map(|entry| &entry.id)))?;
         let items = items.into_iter().map(|entry| objects::Entry {
             id: entry.id,
             version: entry.tag.version,
@@ -235,9 +233,6 @@ impl objects::Host for StoreData {
             fields,
             after,
         } = query;
-        // the turn can wait with the query before it is checked
-        let texts_bytes = strings_bytes(conditions.iter().chain(&fields).chain([&order]));
-        self.count_buffers(texts_bytes + after.as_ref().map_or(0, Vec::len))?;
         let query = ObjectQuery {
             conditions,
             order,
@@ -249,8 +244,6 @@ impl objects::Host for StoreData {
             self.access.wait_committed(self.deadline).await?;
         }
         let page = objects.find(&class, query, limit, self.deadline).await?;
-        let found = page.items.iter().map(|found| fields_bytes(&found.fields));
-        self.count_buffers(found.sum())?;
         let last = page.items.last().filter(|_| page.more);
         let next = last.map(|last| last.position.to_vec());
         Ok(objects::FoundPage {

@@ -3,14 +3,12 @@
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Instance, ResourceAny, Val};
 
-use super::abandoned_values::TurnValues;
 use super::call_context::CallContext;
 use super::error::export_is_a_type;
 use super::exported_functions::{Constructor, ExportedFunction};
 use super::instance_run::payload_bytes_max;
-use super::result_memory::ResultKind;
 use super::store_data::StoreData;
-use crate::value::{CallOutput, WitType, allocations};
+use crate::value::CallOutput;
 
 /// One call of a resource's method.
 pub(super) struct ResourceCall<'a> {
@@ -34,57 +32,39 @@ impl ResourceCall<'_> {
         let encode = |result: Option<Val>| {
             signature.encode_result(result.as_ref(), call.accept, payload_bytes_max(call))
         };
-        let types = || signature.params.iter().map(|(_, ty)| ty);
         let count = self.constructor.params;
-        let mut method_arguments = TurnValues(arguments.split_off(count));
-        let arguments = TurnValues(arguments);
+        let mut method_arguments = arguments.split_off(count);
 
-        let reallocs = allocations(&arguments.0, types().take(count));
-        let created = self.call(self.constructor.index, &arguments.0, reallocs);
+        let created = self.call(self.constructor.index, &arguments);
         let created = created.await?;
         let Some(handle) = created.as_ref().and_then(handle_of) else {
             return Ok(encode(created)?);
         };
-        self.store.data_mut().result.replace_copy(0)?;
 
-        method_arguments.0.insert(0, Val::Resource(handle));
-        // a handle is passed like a `u32`
-        let method_types = [&WitType::U32].into_iter().chain(types().skip(count));
-        let reallocs = allocations(&method_arguments.0, method_types);
-        let result = self.call(self.method.index, &method_arguments.0, reallocs);
+        method_arguments.insert(0, Val::Resource(handle));
+        let result = self.call(self.method.index, &method_arguments);
         let mut result = result.await?;
         if self.constructor.wraps_result {
             result = Some(Val::Result(Ok(result.map(Box::new))));
         }
 
-        // The destructor can wait in an import, so the host first frees the values and counts their encoded form.
         let output = encode(result)?;
-        let output_bytes = output.payload.as_ref().map_or(0, bytes::Bytes::len);
-        self.store.data_mut().result.replace_copy(output_bytes)?;
         handle.resource_drop_async(&mut *self.store).await?;
         Ok(output)
     }
 
-    /// Calls an export whose arguments take `reallocs` allocations in the guest. Returns its result if it has one.
+    /// Calls an export. Returns its result if it has one.
     async fn call(
         &mut self,
         index: ComponentExportIndex,
         arguments: &[Val],
-        reallocs: usize,
     ) -> wasmtime::Result<Option<Val>> {
         let store = &mut *self.store;
         let func = (self.instance.get_func(&mut *store, index)).ok_or_else(export_is_a_type)?;
-        let result = func.ty(&*store).results().next().map(|_| Val::Bool(false));
-        if result.is_some() {
-            // this type contains the result of the method and the error of the constructor
-            let ty = self.method.signature.result.as_ref();
-            let kind = ty.map_or(ResultKind::Values, ResultKind::of);
-            store.data_mut().result.expect(kind, reallocs);
-        }
-        let mut result = TurnValues(result);
-        func.call_async(store, arguments, result.0.as_mut_slice())
+        let mut result = func.ty(&*store).results().next().map(|_| Val::Bool(false));
+        func.call_async(store, arguments, result.as_mut_slice())
             .await?;
-        Ok(result.into_inner())
+        Ok(result)
     }
 }
 

@@ -5,34 +5,31 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use oprc_telemetry::metrics::Counter;
+use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::Digest;
-use oprc_types::limits::CALL_DEPTH;
+use oprc_types::id::{ClassName, Digest};
 use wasmtime::component::{Component, Linker};
 
-use super::buffer_memory::BufferMemory;
 use super::call_context::ClassRevision;
 use super::compiled_cache::{CompiledCache, CompiledCode};
 use super::compiler::{Compiler, CompilerParts, LoadPurpose};
 use super::component::LoadedComponent;
 use super::component_interface::check_names;
 use super::component_store::{COMPONENTS_DIR, ComponentStore};
-use super::engine_config::{self, PLACES_PER_TURN_MAX};
+use super::engine_config;
 use super::epoch_ticker::EpochTicker;
 use super::error::{RuntimeError, invalid};
 use super::error_mapping;
-use super::host_work::HostWork;
 use super::idle_instances::{IdleInstance, IdleInstances};
 use super::instance_run::RuntimeLimits;
 use super::linkers::Linkers;
 use super::loaded_components::LoadedComponents;
-use super::long_steps::LongSteps;
-use super::overload::{no_memory, no_memory_to_load};
+use super::overload::no_memory_to_load;
 use super::runtime_config::RuntimeConfig;
 use super::runtime_usage::RuntimeUsage;
+use super::scheduler::Scheduler;
 use super::store_data::StoreData;
-use super::total_memory::guest_memory;
-use crate::fairness::{FairPool, PoolSize, Share, Shareholder};
+use crate::limits::{CallPermits, Reservation};
 use crate::outgoing_http::HttpClient;
 
 /// Loads components. Clones share everything.
@@ -42,7 +39,7 @@ pub(crate) struct Runtime(Arc<Shared>);
 struct Shared {
     linkers: Linkers,
     limits: RuntimeLimits,
-    host_work: HostWork,
+    scheduler: Scheduler,
     components: ComponentStore,
     compiled: Arc<CompiledCache>,
     compiler: Compiler,
@@ -67,26 +64,19 @@ impl Runtime {
     pub(crate) fn new(config: &RuntimeConfig) -> Result<Self, RuntimeError> {
         let engine_error =
             |error: wasmtime::Error| RuntimeError::Engine(error_mapping::error_chain(&error));
-        let nested = CALL_DEPTH.cap as usize * PLACES_PER_TURN_MAX as usize;
-        let places = FairPool::with_size(PoolSize {
-            shared: config.turns_max as usize,
-            factor: 1,
-            nested,
-        });
-        let all_places = config.turns_max + nested as u32;
-        let engine = engine_config::new_engine(all_places).map_err(engine_error)?;
-        let linkers = Linkers::new(&engine, all_places).map_err(engine_error)?;
+        let permits = CallPermits::new(config.turns_max, config.memory.call_bytes());
+        let all_slots = permits.slot_usage().max as u32;
+        let engine = engine_config::new_engine(all_slots).map_err(engine_error)?;
+        let linkers = Linkers::new(&engine, all_slots).map_err(engine_error)?;
         let ticker =
             EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
-        let memory = guest_memory();
-        let long_steps = Arc::new(LongSteps::new());
+        let scheduler =
+            Scheduler::start().map_err(|error| RuntimeError::Engine(error.to_string()))?;
         let limits = RuntimeLimits {
             ticker: Arc::new(ticker),
-            idle: IdleInstances::new(&places, &memory),
-            places,
-            memory,
-            http_client: HttpClient::new(Arc::clone(&long_steps.permits)),
-            long_steps,
+            idle: Arc::new(IdleInstances::new(permits.clone())),
+            permits,
+            http_client: HttpClient::new(),
         };
         let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
         let compiled = Arc::new(CompiledCache::open(
@@ -99,10 +89,11 @@ impl Runtime {
             components: components.clone(),
             compiled: compiled.clone(),
             refusals: config.data_dir.join("refused-components.json"),
+            total_mib: config.memory.compiler_mib(),
         };
         Ok(Self(Arc::new(Shared {
             linkers,
-            host_work: HostWork::new(limits.long_steps.clone()),
+            scheduler,
             limits,
             components,
             compiled,
@@ -118,33 +109,9 @@ impl Runtime {
         &self.0.components
     }
 
-    /// Takes memory for guests, for a request with `depth` waiting callers. Fails with `overloaded` beyond half of the share.
-    pub(crate) fn request_memory(
-        &self,
-        holder: Shareholder,
-        depth: usize,
-        bytes: usize,
-    ) -> Result<Share, Problem> {
-        let mut share = self.0.limits.memory.share(holder, depth).for_request();
-        share.grow(bytes).map_err(|reached| no_memory(&reached))?;
-        Ok(share)
-    }
-
-    /// Takes one MiB as a nested call does for its guest.
-    #[cfg(test)]
-    pub(crate) fn take_mib(&self, holder: Shareholder) -> Option<Share> {
-        let mut share = self.0.limits.memory.share(holder, 1);
-        share.grow(oprc_types::limits::MIB).is_ok().then_some(share)
-    }
-
-    /// Returns empty memory for a turn without a guest, or for an answer to a run with `depth` waiting callers.
-    pub(crate) fn buffer_memory(&self, holder: Shareholder, depth: usize) -> BufferMemory {
-        BufferMemory::new(self.0.limits.memory.share(holder, depth))
-    }
-
-    /// Limits the work for turns outside their guests.
-    pub(crate) fn host_work(&self) -> &HostWork {
-        &self.0.host_work
+    /// Decides on which threads guests run.
+    pub(crate) fn scheduler(&self) -> &Scheduler {
+        &self.0.scheduler
     }
 
     /// The compiler of this host.
@@ -160,8 +127,8 @@ impl Runtime {
             compiler,
             ..
         } = &*self.0;
-        let places = limits.places.usage();
-        let memory = limits.memory.usage();
+        let slots = limits.permits.slot_usage();
+        let memory = limits.permits.memory_usage();
         let code = self.0.loaded.usage();
         let loads = [
             ("memory", &loads.memory),
@@ -170,8 +137,8 @@ impl Runtime {
         ]
         .map(|(source, count)| (source, count.get()));
         RuntimeUsage {
-            instances: places.in_use,
-            instances_max: places.max,
+            instances: slots.in_use,
+            instances_max: slots.max,
             memory_bytes: memory.in_use,
             memory_bytes_max: memory.max,
             code_bytes: code.in_use,
@@ -188,54 +155,56 @@ impl Runtime {
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
-    /// for one digest share one load. The compilation, the thread and the memory count for `holder`.
+    /// for one digest share one load. The compilation, the thread and the memory count for `class`.
     ///
     /// # Errors
     /// `not-found` if the host does not store the component, `invalid-component` if it cannot run, `overloaded` if
-    /// components with calls leave too little memory, `denied` if `holder` may not use the async engine, and the errors of
+    /// components with calls leave too little memory, `denied` if its `team` may not use the async engine, and the errors of
     /// [`Compiler::compile`].
     pub(crate) async fn load(
         &self,
         digest: &Digest,
-        holder: &Shareholder,
+        class: &ClassName,
+        team: Option<Team>,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
-        let loaded = self.load_once(*digest, holder, purpose).await;
+        let loaded = self.load_once(*digest, class, team, purpose).await;
         loaded.map_err(|problem| problem.on("load", digest))
     }
 
     async fn load_once(
         &self,
         digest: Digest,
-        holder: &Shareholder,
+        class: &ClassName,
+        team: Option<Team>,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         // The blocking tasks go on if this future is dropped. So they keep the lock too.
         let lock = Arc::new(self.0.loaded.begin_load(digest).await);
         if let Some(component) = self.loaded(&digest) {
             self.0
-                .check_engine(holder, component.engine.get_concurrency_support())?;
+                .check_engine(team, component.engine.get_concurrency_support())?;
             self.0.loads.memory.increment();
             return Ok(component);
         }
-        let place = self.0.loaded.disk_loads.wait_in_task(holder.clone()).await;
+        let slot = self.0.loaded.disk_loads.wait(class).await;
         let task_lock = Arc::clone(&lock);
-        let share = self.0.loaded.share(holder);
+        let reservation = self.0.loaded.reservation(class);
         let stored = self.blocking(digest, move |shared, digest| {
-            let _held = (task_lock, place);
-            shared.load_stored(digest, share, purpose)
+            let _held = (task_lock, slot);
+            shared.load_stored(digest, reservation, team, purpose)
         });
         if let Some(component) = stored.await? {
             return Ok(component);
         }
-        let code = self.0.compiler.compile(&digest, holder, purpose).await?;
+        let code = self.0.compiler.compile(&digest, class, purpose).await?;
         self.0.loads.compiled.increment();
-        self.0.check_engine(holder, code.footprint.is_async)?;
-        let place = self.0.loaded.new_loads.wait_in_task(holder.clone()).await;
-        let share = self.0.loaded.share(holder);
+        self.0.check_engine(team, code.footprint.is_async)?;
+        let slot = self.0.loaded.new_loads.wait(class).await;
+        let reservation = self.0.loaded.reservation(class);
         let new = self.blocking(digest, move |shared, digest| {
-            let _held = (lock, place);
-            shared.load_new(digest, &code, share, purpose)
+            let _held = (lock, slot);
+            shared.load_new(digest, &code, reservation, purpose)
         });
         new.await
     }
@@ -250,15 +219,11 @@ impl Runtime {
     ///
     /// # Errors
     /// Those of [`Compiler::compile`].
-    pub(crate) async fn compile(
-        &self,
-        digest: &Digest,
-        holder: &Shareholder,
-    ) -> Result<(), Problem> {
+    pub(crate) async fn compile(&self, digest: &Digest, class: &ClassName) -> Result<(), Problem> {
         if self.0.compiled.contains(digest) {
             return Ok(());
         }
-        let code = self.0.compiler.compile(digest, holder, LoadPurpose::Calls);
+        let code = self.0.compiler.compile(digest, class, LoadPurpose::Calls);
         code.await.map(drop)
     }
 
@@ -289,13 +254,13 @@ impl Runtime {
 
     /// Stops the start of compilations until the returned slots are dropped.
     #[cfg(test)]
-    pub(super) fn pause_compiler(&self) -> Vec<crate::fairness::Share> {
+    pub(super) fn pause_compiler(&self) -> Vec<crate::limits::Reservation> {
         self.0.compiler.pause()
     }
 
-    /// The places for loads from disk.
+    /// The slots for loads from disk.
     #[cfg(test)]
-    pub(super) fn disk_loads(&self) -> &FairPool {
+    pub(super) fn disk_loads(&self) -> &crate::limits::ClassPool {
         &self.0.loaded.disk_loads
     }
 
@@ -354,21 +319,25 @@ impl Shared {
     fn load_stored(
         &self,
         digest: &Digest,
-        mut share: Share,
+        mut reservation: Reservation,
+        team: Option<Team>,
         purpose: LoadPurpose,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         // Callers retry a rejected load, which must not read the whole file each time.
         if let Some(footprint) = self.compiled.known_footprint(digest) {
-            self.check_engine(share.holder(), footprint.is_async)?;
-            self.reserve(&mut share, footprint.loaded_bytes)?;
+            self.check_engine(team, footprint.is_async)?;
+            self.reserve(&mut reservation, footprint.loaded_bytes)?;
         }
         let Some(code) = self.compiled.get(digest) else {
             return Ok(None);
         };
-        self.check_engine(share.holder(), code.footprint.is_async)?;
-        let missing = code.footprint.loaded_bytes.saturating_sub(share.units());
+        self.check_engine(team, code.footprint.is_async)?;
+        let missing = code
+            .footprint
+            .loaded_bytes
+            .saturating_sub(reservation.units());
         if missing > 0 {
-            self.reserve(&mut share, missing)?;
+            self.reserve(&mut reservation, missing)?;
         }
         let linker = self
             .linkers
@@ -376,7 +345,7 @@ impl Shared {
         match code.load(linker.engine()) {
             Ok(component) => {
                 self.loads.disk.increment();
-                self.link(digest, &component, linker, share, purpose)
+                self.link(digest, &component, linker, reservation, purpose)
                     .map(Some)
             }
             Err(error) => {
@@ -392,10 +361,10 @@ impl Shared {
         &self,
         digest: &Digest,
         code: &CompiledCode,
-        mut share: Share,
+        mut reservation: Reservation,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
-        self.reserve(&mut share, code.footprint.loaded_bytes)?;
+        self.reserve(&mut reservation, code.footprint.loaded_bytes)?;
         let linker = self
             .linkers
             .select(code.footprint.is_async, &self.limits.ticker)?;
@@ -406,15 +375,15 @@ impl Shared {
                 error_mapping::error_chain(&error)
             ))
         })?;
-        self.link(digest, &component, linker, share, purpose)
+        self.link(digest, &component, linker, reservation, purpose)
     }
 
     /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
     ///
     /// # Errors
     /// `denied`
-    fn check_engine(&self, holder: &Shareholder, is_async: bool) -> Result<(), Problem> {
-        if !is_async || self.allow_team_async || !matches!(holder, Shareholder::Team(_)) {
+    fn check_engine(&self, team: Option<Team>, is_async: bool) -> Result<(), Problem> {
+        if !is_async || self.allow_team_async || team.is_none() {
             return Ok(());
         }
         let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
@@ -429,7 +398,7 @@ impl Shared {
         digest: &Digest,
         component: &Component,
         linker: &Linker<StoreData>,
-        mut share: Share,
+        mut reservation: Reservation,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         if purpose == LoadPurpose::Deployment {
@@ -437,14 +406,15 @@ impl Shared {
         }
         let loaded = LoadedComponent::new(component, linker, self.limits.clone())?;
         let component = Arc::new(loaded);
-        self.reserve(&mut share, component.signature_bytes())?;
-        self.loaded.insert(*digest, Arc::clone(&component), share);
+        self.reserve(&mut reservation, component.signature_bytes())?;
+        self.loaded
+            .insert(*digest, Arc::clone(&component), reservation);
         Ok(component)
     }
 
-    fn reserve(&self, share: &mut Share, bytes: usize) -> Result<(), Problem> {
-        let reserved = self.loaded.reserve(share, bytes);
-        reserved.map_err(|reached| no_memory_to_load(&reached, share.units() + bytes))
+    fn reserve(&self, reservation: &mut Reservation, bytes: usize) -> Result<(), Problem> {
+        let reserved = self.loaded.reserve(reservation, bytes);
+        reserved.map_err(|reached| no_memory_to_load(&reached, reservation.units() + bytes))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::compiler::CompilerConfig;
-use super::total_memory::code_memory_bytes;
+use super::total_memory::TotalMemory;
 
 /// The directory and the limits of a runtime.
 #[derive(Debug, Clone)]
@@ -11,6 +11,7 @@ pub(crate) struct RuntimeConfig {
     /// The data directory. Components are in its `components/`, compiled code in its `aot/`.
     pub(crate) data_dir: PathBuf,
     pub(crate) compiler: CompilerConfig,
+    pub(crate) memory: TotalMemory,
     /// Places for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
     /// `overloaded`.
     pub(crate) turns_max: u32,
@@ -27,12 +28,23 @@ pub(crate) struct RuntimeConfig {
 impl RuntimeConfig {
     /// Returns the default limits, with files in `data_dir`.
     pub(crate) fn new(data_dir: impl Into<PathBuf>, compiler: CompilerConfig) -> Self {
+        Self::with_memory(data_dir, compiler, None)
+    }
+
+    /// Like [`Self::new`], for a host that may use only this many MiB of its machine.
+    pub(crate) fn with_memory(
+        data_dir: impl Into<PathBuf>,
+        compiler: CompilerConfig,
+        mib: Option<u32>,
+    ) -> Self {
+        let memory = TotalMemory::new(mib);
         Self {
+            memory,
             data_dir: data_dir.into(),
             compiler,
             turns_max: 2_048,
             components_max: 512,
-            code_bytes_max: code_memory_bytes(),
+            code_bytes_max: memory.code_bytes(),
             undeployed_code_bytes_max: 1 << 30,
             allow_team_async: false,
         }

@@ -8,22 +8,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use oprc_types::error::{Code, Problem};
-use wasmtime::component::types::{ComponentItem, Type};
+use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, ComponentType, Linker, LinkerInstance, Lower, ResourceType};
 
 use super::backtrace::truncated;
 use super::bindings::config::wasi::config::store;
-use super::result_memory::UNTYPED_IMPORT_BYTES;
 use super::store_data::StoreData;
-use crate::value::fuel_for_cases;
 
 /// Functions and types that one component may import from Spin. Each takes memory while the component is loaded.
 pub(super) const SPIN_ITEMS_MAX: usize = 1_000;
-/// The parameters, fields and cases that the host examines in these functions. Types share parts, so a small component can have
-/// billions.
-pub(super) const EXAMINED_PARTS_MAX: usize = 100_000;
-/// The most cases that the engine accepts in an enum or variant.
-const CASES_MAX: usize = 10_000;
 /// The interfaces for variables, without their versions.
 const VARIABLES: [&str; 2] = ["fermyon:spin/variables@", "spin:variables/variables@"];
 
@@ -93,75 +86,6 @@ pub(super) fn with_spin_imports<'l>(
         }
     }
     Ok(extended)
-}
-
-/// Returns the fuel for the arguments of one import, for a component that imports services of Spin. The engine copies their
-/// arguments as values before the call fails.
-pub(super) fn untyped_import_fuel(component: &Component) -> usize {
-    let cases = most_cases(component).unwrap_or(CASES_MAX);
-    UNTYPED_IMPORT_BYTES.min(fuel_for_cases(cases, 1))
-}
-
-/// Returns the most cases of an enum or variant in the parameters of Spin's functions. `None` if they have too many parts.
-fn most_cases(component: &Component) -> Option<usize> {
-    let engine = component.engine();
-    let mut search = CaseSearch {
-        parts_left: EXAMINED_PARTS_MAX,
-        most: 0,
-    };
-    let ty = component.component_type();
-    for (name, import) in ty.imports(engine) {
-        if let ComponentItem::ComponentInstance(interface) = import.ty
-            && is_spin_interface(name)
-        {
-            for (_, export) in interface.exports(engine) {
-                if let ComponentItem::ComponentFunc(func) = export.ty {
-                    search.visit_all(func.params().map(|(_, ty)| Some(ty)))?;
-                }
-            }
-        }
-    }
-    Some(search.most)
-}
-
-/// The search for the enum or variant with the most cases. The engine limits the depth of types, and so that of the recursion.
-struct CaseSearch {
-    parts_left: usize,
-    most: usize,
-}
-
-impl CaseSearch {
-    /// A part is `None` if it is a case without a payload.
-    fn visit_all(&mut self, parts: impl IntoIterator<Item = Option<Type>>) -> Option<()> {
-        for part in parts {
-            self.parts_left = self.parts_left.checked_sub(1)?;
-            if let Some(ty) = part {
-                self.visit(&ty)?;
-            }
-        }
-        Some(())
-    }
-
-    fn visit(&mut self, ty: &Type) -> Option<()> {
-        match ty {
-            Type::Enum(cases) => {
-                self.most = self.most.max(cases.names().len());
-                Some(())
-            }
-            Type::Variant(variant) => {
-                self.most = self.most.max(variant.cases().len());
-                self.visit_all(variant.cases().map(|case| case.ty))
-            }
-            Type::Record(record) => self.visit_all(record.fields().map(|field| Some(field.ty))),
-            Type::Tuple(tuple) => self.visit_all(tuple.types().map(Some)),
-            Type::List(list) => self.visit_all([Some(list.ty())]),
-            Type::Option(option) => self.visit_all([Some(option.ty())]),
-            Type::Result(result) => self.visit_all([result.ok(), result.err()]),
-            // Spin has none of these
-            Type::Map(_) | Type::FixedLengthList(_) => None,
-            _ => Some(()),
-        }
-    }
 }
 
 fn define_variables(

@@ -9,7 +9,6 @@ use wasmtime::component::{Component, ComponentExportIndex, ComponentType, Instan
 
 use super::call_context::CallContext;
 use super::error::invalid;
-use super::result_memory::ResultKind;
 use super::store_data::StoreData;
 
 /// The interface, in any version 0.1.
@@ -53,7 +52,6 @@ impl StateExport {
         instance: Instance,
         call: &CallContext,
     ) -> wasmtime::Result<StateShape> {
-        store.data_mut().result.expect(ResultKind::Bytes, 1);
         let describe = instance.get_typed_func::<(&str,), (Shape,)>(&mut *store, &self.describe)?;
         let (shape,) = describe.call_async(store, (call.class.as_str(),)).await?;
         Ok(StateShape::new(shape.version, shape.schema)?)

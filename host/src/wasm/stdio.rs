@@ -1,11 +1,11 @@
 //! The standard output and error of guests, split into lines.
 //!
 //! Each line goes to the log of the process with the name of its turn, and to [`crate::logs`]. The log of the process has a
-//! limit for each turn, and a budget for each team. [`crate::logs`] accepts every line and stores the newest ones.
+//! limit for each turn, and a budget for each class. [`crate::logs`] accepts every line and stores the newest ones.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
@@ -18,7 +18,6 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use super::call_context::CallContext;
 use super::grid_access::ObjectAccess;
-use super::loop_budget::LoopBudget;
 use crate::logs::{GuestLogger, LogSource};
 
 /// Longer lines are split.
@@ -35,7 +34,6 @@ pub(super) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
     let source = LogSource {
         class: call.class.to_string(),
         class_id: call.log.class_id,
-        team: call.team,
         object: access
             .object()
             .map(|(_, id)| id.to_string())
@@ -75,8 +73,6 @@ struct LineWriter {
     lines_left: usize,
     /// The log of the process already reports that the rest is dropped.
     is_truncated: bool,
-    /// For the writes of WASI 0.3.
-    loop_budget: Option<Arc<LoopBudget>>,
 }
 
 impl GuestOutput {
@@ -89,14 +85,6 @@ impl GuestOutput {
     pub(super) fn begin_turn(&self, logger: GuestLogger) {
         let mut writer = self.0.lock();
         *writer = LineWriter::new(logger, writer.stream);
-    }
-
-    /// Lets the writes of WASI 0.3 wait for this budget.
-    pub(super) fn with_budget(self, budget: Option<Arc<LoopBudget>>) -> Self {
-        if budget.is_some() {
-            self.0.lock().loop_budget = budget;
-        }
-        self
     }
 
     fn append(&self, bytes: &[u8]) {
@@ -113,7 +101,6 @@ impl LineWriter {
             bytes_left: TURN_BYTES_MAX,
             lines_left: TURN_LINES_MAX,
             is_truncated: false,
-            loop_budget: None,
         }
     }
 
@@ -167,7 +154,7 @@ impl LineWriter {
             tracing::event_enabled!(target: "guest", tracing::Level::INFO)
         };
         let bytes = line.len() + object.len() + invocation.len();
-        if !is_enabled || !context.admit_to_process_log(class, self.logger.source.team, bytes) {
+        if !is_enabled || !context.admit_to_process_log(class, bytes) {
             return;
         }
         let span = &context.span;
@@ -240,14 +227,10 @@ fn oversized_write(bytes: usize) -> Problem {
 impl AsyncWrite for GuestOutput {
     fn poll_write(
         self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
+        _: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<std::io::Result<usize>> {
         let bytes = &bytes[..bytes.len().min(WRITE_BYTES_MAX)];
-        if let Some(budget) = &self.0.lock().loop_budget {
-            ready!(budget.poll_ready(cx));
-            budget.spend(bytes.len());
-        }
         self.append(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
@@ -266,8 +249,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::logs::{GuestLogContext, GuestLogs};
-    use crate::wasm::bench::MapObject;
-    use oprc_types::catalog::ClassSettings;
     use oprc_types::limits::{LOG_PAGE_BYTES_MAX, LOG_TAIL_MAX};
     use oprc_types::wire::ReadLogs;
     use tokio::time::Instant;
@@ -314,15 +295,6 @@ mod tests {
             "{bytes} {}",
             page.items.len()
         );
-    }
-
-    #[test]
-    fn source_of_a_line_does_not_keep_the_access_rules() {
-        let mut call = CallContext::blank("C", "m").unwrap();
-        call.team = ClassSettings::of_team("C*").team();
-        let logger = guest_logger(&call, &MapObject::default());
-        assert_eq!(logger.source.team, call.team);
-        assert_eq!(Arc::strong_count(&call.access), 1);
     }
 
     #[test]

@@ -1,41 +1,34 @@
 //! The data of a turn's `Store`: its access to the grid, the call, the limits, and the WASI contexts.
 
-use std::future::{poll_fn, ready};
 use std::mem;
 use std::sync::{Arc, LazyLock};
-use std::task::Poll;
 
 use chacha20::ChaCha20Rng;
 use chacha20::rand_core::SeedableRng as _;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use hyper::Method;
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::LogStream;
-use tokio::task::yield_now;
 use tokio::time::Instant;
-use wasmtime::component::ResourceTable;
-use wasmtime::{CallHook, CallHookHandler, Engine, Store, StoreContextMut, UpdateDeadline};
+use wasmtime::component::{ResourceTable, Val};
+use wasmtime::{CallHook, Engine, Store, UpdateDeadline};
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
-use super::buffer_memory::BufferMemory;
 use super::call_context::CallContext;
 use super::cpu_time_and_deadline::ExecutionTime;
-use super::epoch_ticker::current_tick;
+use super::epoch_ticker::TICK;
 use super::event_order::EventOrder;
 use super::grid_access::{NoAccess, ObjectAccess};
 use super::http::HttpState;
-use super::loop_budget::LoopBudget;
 use super::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use super::memory_limiter::MemoryLimiter;
-use super::result_memory::{ResultMemory, VALUE_BYTES};
+use super::scheduler::mark_preempted;
 use super::stdio::{GuestOutput, guest_logger};
-use crate::fairness::Share;
 use crate::journal::{MonotonicClock, WallClock};
+use crate::limits::CallPermit;
 use crate::outgoing_http::HttpClient;
 
 /// Host resources (streams, pollables, clocks) that one turn may hold.
@@ -44,8 +37,8 @@ const RESOURCES_MAX: usize = 1_024;
 const KEPT_RESOURCES_MAX: usize = 6;
 /// Random bytes that one call of a guest may return.
 const RANDOM_BYTES_MAX: u64 = 64 * 1024;
-/// The hook interrupts a guest at this many ticks without an interrupt. At the first one, the engine usually does.
-const MISSED_TICKS_MAX: u32 = 2;
+/// Bytes that a guest may pass to the host at once, besides a payload. It is enough for the largest write.
+const COPY_BYTES: usize = 40 * MIB;
 
 /// Replaces the call of the last turn in an instance, which so keeps neither its payload nor its caller.
 #[expect(clippy::expect_used, reason = "the names are constants")]
@@ -65,8 +58,6 @@ pub(super) struct StoreData {
     /// The end of [`CallContext::wall_time`]. The guest's timeouts depend only on this: a caller must not choose what fails.
     pub(super) deadline: Instant,
     pub(super) memory: MemoryLimiter,
-    pub(super) buffers: BufferMemory,
-    pub(super) result: ResultMemory,
     /// The signature of the called method in WIT. `None` in a handler.
     pub(super) signature: Option<Arc<str>>,
     /// The nested call that the turn waits for.
@@ -74,12 +65,8 @@ pub(super) struct StoreData {
     /// The guest has used a pollable, or a timer of WASI 0.3.
     pub(super) has_polled: bool,
     pub(super) execution_time: Arc<ExecutionTime>,
-    /// `None` unless the turn runs in the async engine.
-    pub(super) loop_budget: Option<Arc<LoopBudget>>,
-    /// The tick at the last call of the host.
-    last_tick: u64,
-    /// How often `last_tick` has changed since the last interrupt.
-    missed_ticks: u32,
+    /// The first interrupt can come right after the start of a call. So its first time slice ends with a later one.
+    was_interrupted: bool,
     /// The names and values of the configuration. `None` until the guest reads it.
     pub(super) config: Option<Vec<(String, String)>>,
     /// The method of the request that the turn answers. `None` unless it runs the HTTP handler.
@@ -88,8 +75,6 @@ pub(super) struct StoreData {
     pub(super) event_order: Option<Arc<EventOrder>>,
     /// A nested call or the use of HTTP ends the run with [`FreshInstanceNeeded`].
     pub(super) ends_before_effect: bool,
-    /// The guest was stopped after it had returned its result, so the instance cannot run again.
-    pub(super) is_stopped: bool,
     /// Standard output and error. Created with `wasi`.
     output: Option<[GuestOutput; 2]>,
     /// Created at its first use, because seeding the random generators costs more than a small turn.
@@ -103,98 +88,43 @@ pub(super) struct StoreData {
 
 /// Returns the limit on the host memory of a call's arguments: the memory of the turn, and a payload of bytes.
 pub(super) fn arguments_bytes_max(limits: &ClassLimits) -> usize {
-    let payload = usize_of(limits.payload_kib).saturating_mul(KIB);
-    usize_of(limits.memory_mib)
-        .saturating_mul(MIB)
-        .saturating_add(payload.saturating_mul(VALUE_BYTES))
+    memory_bytes_max(limits).saturating_add(payload_value_bytes(limits))
 }
 
-/// Creates the store of a fresh instance, with every limit set.
+fn memory_bytes_max(limits: &ClassLimits) -> usize {
+    usize_of(limits.memory_mib).saturating_mul(MIB)
+}
+
+/// The size of the largest payload as a `list<u8>`, for which the engine has one [`Val`] per byte.
+fn payload_value_bytes(limits: &ClassLimits) -> usize {
+    usize_of(limits.payload_kib).saturating_mul(KIB * size_of::<Val>())
+}
+
+/// Sets the limits of the call in a new or reused store.
+pub(super) fn begin_call(store: &mut Store<StoreData>, permit: CallPermit) {
+    let limits = store.data().call.limits;
+    store
+        .data_mut()
+        .memory
+        .begin_call(permit, memory_bytes_max(&limits));
+    store.set_hostcall_fuel(COPY_BYTES.saturating_add(payload_value_bytes(&limits)));
+    store.set_epoch_deadline(1);
+}
+
+/// Creates the store of a fresh instance. [`begin_call`] must follow.
 pub(super) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     let mut store = Store::new(engine, data);
-    store.limiter_async(|data| data);
+    store.limiter(|data| &mut data.memory);
     store.set_max_component_handles(HANDLES_MAX);
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
-        let budget = LoopBudget::new(Arc::clone(&store.data().execution_time));
-        store.data_mut().loop_budget = Some(Arc::new(budget));
     }
-    store.call_hook_async(LimitsHook);
-    store.set_epoch_deadline(1);
+    store.call_hook(|mut store, hook| store.data_mut().on_transition(hook));
     store.epoch_deadline_callback(|mut store| {
-        store.data_mut().prepare_yield()?;
+        store.data_mut().on_interrupt()?;
         Ok(UpdateDeadline::Yield(1))
     });
     store
-}
-
-/// Applies the limits at each transition between guest and host, which includes built-ins such as `resource.new`.
-///
-/// The engine interrupts a guest only at function entries, loops and bulk operations. A guest that calls imports in a row
-/// passes none of them, and can do so for minutes. So the hook also checks the time, and yields.
-struct LimitsHook;
-
-impl CallHookHandler<StoreData> for LimitsHook {
-    // written without `async_trait`, which would allocate at each transition
-    fn handle_call_event<'hook, 'store, 'future>(
-        &'hook self,
-        store: StoreContextMut<'store, StoreData>,
-        hook: CallHook,
-    ) -> BoxFuture<'future, wasmtime::Result<()>>
-    where
-        'hook: 'future,
-        'store: 'future,
-        Self: 'future,
-    {
-        match apply_limits(store, hook) {
-            // this future has no size, so its box allocates nothing
-            Ok(NextStep::Continue) => Box::pin(poll_fn(|_| Poll::Ready(Ok(())))),
-            Ok(NextStep::Yield) => Box::pin(yield_now().map(Ok)),
-            Err(error) => Box::pin(ready(Err(error))),
-        }
-    }
-}
-
-/// What a guest does after the hook.
-enum NextStep {
-    Continue,
-    /// Other tasks run first, and the run checks its deadline.
-    Yield,
-}
-
-fn apply_limits(
-    mut store: StoreContextMut<'_, StoreData>,
-    hook: CallHook,
-) -> wasmtime::Result<NextStep> {
-    // The guest can be interrupted after each transition, also before its first call of the host.
-    if let Some(order) = &store.data().event_order {
-        order.set_guest_idle(false);
-    }
-    match hook {
-        CallHook::CallingHost => {
-            let fuel = store.data().enter_host();
-            store.set_hostcall_fuel(fuel);
-            if store.data_mut().is_interrupt_overdue() {
-                store.data_mut().prepare_yield()?;
-                return Ok(NextStep::Yield);
-            }
-        }
-        CallHook::ReturningFromHost => {
-            // One import creates a request and a later one sends it, so none has left yet.
-            if store.data().http.is_some() {
-                store.data().check_effect()?;
-            }
-            store.data_mut().count_buffers(0)?;
-        }
-        // the host reads the result next
-        CallHook::ReturningFromWasm => {
-            let StoreData { result, memory, .. } = store.data_mut();
-            let fuel = result.leave_guest(memory.bytes());
-            store.set_hostcall_fuel(fuel);
-        }
-        CallHook::CallingWasm => store.data_mut().result.enter_guest(),
-    }
-    Ok(NextStep::Continue)
 }
 
 fn usize_of(n: u64) -> usize {
@@ -208,16 +138,14 @@ impl WasiView for StoreData {
             table,
             call,
             access,
-            loop_budget,
             output,
             ..
         } = self;
         let ctx = wasi.get_or_insert_with(|| {
             let output = output.get_or_insert_with(|| {
                 let logger = guest_logger(call, &**access);
-                [LogStream::Stdout, LogStream::Stderr].map(|stream| {
-                    GuestOutput::new(logger.clone(), stream).with_budget(loop_budget.clone())
-                })
+                [LogStream::Stdout, LogStream::Stderr]
+                    .map(|stream| GuestOutput::new(logger.clone(), stream))
             });
             Box::new(wasi_ctx(output.clone(), &**access))
         });
@@ -227,7 +155,7 @@ impl WasiView for StoreData {
 
 impl WasiHttpView for StoreData {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        let (HttpState { ctx, outgoing, .. }, table) = self.http_state();
+        let (HttpState { ctx, outgoing }, table) = self.http_state();
         let hooks = &mut outgoing.requests;
         WasiHttpCtxView { hooks, table, ctx }
     }
@@ -239,42 +167,30 @@ impl StoreData {
         self.has_polled || self.http.is_some()
     }
 
-    /// Creates the data of one turn. `share` is an empty one.
+    /// Creates the data of one turn.
     pub(super) fn new(
         http_client: &HttpClient,
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
         deadline: Instant,
         execution_time: &Arc<ExecutionTime>,
-        share: Share,
     ) -> Self {
-        let limits = call.limits;
-        let bytes_max = usize_of(limits.memory_mib).saturating_mul(MIB);
-        let buffers = BufferMemory::new(share.another());
-        let payload_bytes_max = usize_of(limits.payload_kib).saturating_mul(KIB);
-        let result = ResultMemory::new(share.another(), payload_bytes_max);
-        let memory = MemoryLimiter::new(bytes_max, share);
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);
         Self {
             access,
             call,
             deadline,
-            memory,
-            buffers,
-            result,
+            memory: MemoryLimiter::default(),
             signature: None,
             pending_callee: None,
             has_polled: false,
             execution_time: Arc::clone(execution_time),
-            loop_budget: None,
-            last_tick: current_tick(),
-            missed_ticks: 0,
+            was_interrupted: false,
             config: None,
             http_method: None,
             event_order: None,
             ends_before_effect: false,
-            is_stopped: false,
             output: None,
             wasi: None,
             http: None,
@@ -291,7 +207,6 @@ impl StoreData {
             Box::new(NoAccess),
             self.deadline,
             &self.execution_time,
-            self.memory.share().another(),
         )
     }
 
@@ -300,7 +215,6 @@ impl StoreData {
     pub(super) fn replace_turn(&mut self, mut next: Self) -> Self {
         mem::swap(&mut self.memory, &mut next.memory);
         mem::swap(&mut self.table, &mut next.table);
-        next.result.import_bytes_max = self.result.import_bytes_max;
         next.output = self.output.take();
         if let Some([stdout, stderr]) = &next.output {
             let logger = guest_logger(&next.call, &*next.access);
@@ -324,7 +238,7 @@ impl StoreData {
                 let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
                 index < resources_max && (is_stream || resource.is::<DynPollable>())
             });
-        has_only_standard_streams && !self.is_stopped && self.memory.has_room_for_reuse()
+        has_only_standard_streams && self.memory.has_room_for_reuse()
     }
 
     /// Checks that the run may do something outside its object.
@@ -338,7 +252,7 @@ impl StoreData {
     /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI 0.3.
     pub(super) fn async_http(&mut self) -> WasiHttpCtxView<'_> {
         let order = self.event_order.clone();
-        let (HttpState { ctx, outgoing, .. }, table) = self.http_state();
+        let (HttpState { ctx, outgoing }, table) = self.http_state();
         outgoing.order = order;
         WasiHttpCtxView {
             hooks: outgoing,
@@ -355,7 +269,6 @@ impl StoreData {
             access,
             http_client,
             deadline,
-            buffers,
             ..
         } = self;
         let state = http.get_or_insert_with(|| {
@@ -364,51 +277,38 @@ impl StoreData {
                 Arc::clone(call),
                 &**access,
                 *deadline,
-                buffers.another(),
             ))
         });
         (state, table)
     }
 
-    /// Notes that the guest calls the host. Returns the fuel for the arguments.
-    fn enter_host(&self) -> usize {
-        if let Some(budget) = &self.loop_budget {
-            budget.renew();
-        }
-        self.result.enter_host(self.memory.bytes())
-    }
-
-    /// Notes the current tick. Returns whether the guest has missed [`MISSED_TICKS_MAX`] ticks.
-    fn is_interrupt_overdue(&mut self) -> bool {
-        let tick = current_tick();
-        self.missed_ticks += u32::from(tick != self.last_tick);
-        self.last_tick = tick;
-        self.missed_ticks >= MISSED_TICKS_MAX
-    }
-
-    /// Records an interrupt, after which other tasks run.
+    /// Prepares the guest to yield at an interrupt.
     ///
     /// # Errors
-    /// `cpu-limit` if the turn has used its processor time, and those of [`ResultMemory::count_copy`].
-    pub(super) fn prepare_yield(&mut self) -> Result<(), Problem> {
-        self.missed_ticks = 0;
+    /// `cpu-limit` if the turn has used its processor time.
+    fn on_interrupt(&mut self) -> Result<(), Problem> {
         self.execution_time.check(self.call.limits.cpu_ms)?;
-        self.result.count_copy()
+        // a guest is also interrupted after each wait that has spanned a tick, however little it has computed
+        if mem::replace(&mut self.was_interrupted, true) && self.execution_time.used() >= TICK {
+            mark_preempted();
+        }
+        Ok(())
     }
 
-    /// Counts what the host stores for the run, and `more` bytes. Called after each import.
-    ///
-    /// An import also counts a large result: the host keeps it while the guest's `realloc` runs, which can take the whole turn.
-    ///
-    /// # Errors
-    /// Those of [`BufferMemory::reserve`].
-    pub(super) fn count_buffers(&mut self, more: usize) -> Result<(), Problem> {
-        let http = self
-            .http
-            .as_mut()
-            .map_or(0, |http| http.bytes(&mut self.table));
-        self.buffers
-            .reserve(self.access.buffered_bytes() + http + more)
+    /// Runs at each transition between guest and host. An error ends the run.
+    fn on_transition(&mut self, hook: CallHook) -> wasmtime::Result<()> {
+        // The guest can be interrupted after each transition, also before its first call of the host.
+        if let Some(order) = &self.event_order {
+            order.set_guest_idle(false);
+        }
+        if matches!(hook, CallHook::ReturningFromHost) {
+            // One import creates a request and a later one sends it, so none has left yet.
+            if self.http.is_some() {
+                self.check_effect()?;
+            }
+            self.memory.count_buffered(self.access.buffered_bytes())?;
+        }
+        Ok(())
     }
 
     /// Takes the problem of a forbidden HTTP request. It ends the turn even if the guest handled the error it got.
@@ -450,24 +350,20 @@ fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> Wa
 mod tests {
     use std::task::{Context, Waker};
 
-    use wasmtime::AsContextMut as _;
-
     use super::*;
     use crate::journal::Journal;
     use crate::wasm::bench::{MapObject, call};
     use crate::wasm::engine_config::new_async_compiler_engine;
-    use crate::wasm::total_memory::guest_memory;
 
     #[tokio::test]
     async fn guest_that_is_interrupted_after_any_transition_gets_no_event() {
         let call = Arc::new(call("Bench", "run").unwrap());
         let data = StoreData::new(
-            &HttpClient::for_tests(),
+            &HttpClient::new(),
             Arc::clone(&call),
             Box::new(MapObject::default()),
             call.deadline,
             &Arc::new(ExecutionTime::new()),
-            guest_memory().share(call.shareholder(), 0),
         );
         let mut store = new_store(&new_async_compiler_engine(0).unwrap(), data);
         let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));
@@ -478,7 +374,7 @@ mod tests {
         // a callback begins, and a guest goes on after `waitable-set.wait`
         for hook in [CallHook::CallingWasm, CallHook::ReturningFromHost] {
             order.set_guest_idle(true);
-            apply_limits(store.as_context_mut(), hook).unwrap();
+            store.data_mut().on_transition(hook).unwrap();
             order.deliver_next(Waker::noop()).unwrap();
             assert!(event.poll_delivery(&cx).is_pending(), "{hook:?}");
         }

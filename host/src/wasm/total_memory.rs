@@ -1,65 +1,39 @@
-//! Divides the memory of a host among guests, loaded components and compilers, after a reserve for everything else.
+//! Divides the memory of a host: a third for calls, a third for compilers, and a third for the databases and all queues.
 //!
-//! `docs/guide/operating.md` adds up the reserve. Change both together, and the memory limit of the Helm chart too.
+//! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit beside these parts.
 
 use std::path::{Path, PathBuf};
 
 use oprc_types::limits::{KIB, MIB};
 
-use crate::fairness::{FairPool, PoolSize, runtime_threads};
+/// The memory of a host on a system that does not tell its size.
+const DEFAULT_BYTES: usize = 4_096 * MIB;
 
-/// The reserve for all that has a fixed limit: the databases, stored calls, send queues and the free slots of the engines.
-const RESERVE_BYTES: usize = 2_688 * MIB;
-/// The further reserve for each runtime thread: the copies on it and on its two spare threads, and half of a large read.
-const THREAD_RESERVE_BYTES: usize = 384 * MIB;
-/// At least this much is usable, if the host has it. The reserve is for the worst case, and a small host would have nothing
-/// left after it. This much is enough for a turn with the largest `memory_mib`.
-const USABLE_BYTES_MIN: usize = 3_584 * MIB;
-/// The usable memory if the size of the machine's memory is unknown.
-const DEFAULT_USABLE_BYTES: usize = 4_096 * MIB;
-/// Guests may use one part in this many of the usable memory.
-const GUEST_DIVISOR: usize = 2;
-/// One part in this many of that is for nested calls.
-const NESTED_DIVISOR: usize = 8;
-/// Loaded components may use one part in this many of the usable memory. The kernel can reclaim most of it.
-const CODE_DIVISOR: usize = 4;
-/// All compilations together may use one part in this many of the usable memory.
-const COMPILER_DIVISOR: usize = 3;
+/// The memory of a host, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TotalMemory(usize);
 
-/// Returns the bytes that loaded components may use on this machine.
-pub(super) fn code_memory_bytes() -> usize {
-    usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / CODE_DIVISOR
-}
+impl TotalMemory {
+    /// This many MiB, or else all that the machine and the control groups allow.
+    pub(crate) fn new(mib: Option<u32>) -> Self {
+        let bytes = mib.map(|mib| mib as usize * MIB);
+        Self(bytes.or_else(machine_bytes).unwrap_or(DEFAULT_BYTES))
+    }
 
-/// Returns the MiB that all compilations together may use on this machine.
-pub(super) fn compiler_memory_mib() -> u64 {
-    usable_bytes().map_or(u64::MAX, |bytes| (bytes / COMPILER_DIVISOR / MIB) as u64)
-}
+    /// The bytes for the permits of calls.
+    pub(super) fn call_bytes(self) -> usize {
+        self.0 / 3
+    }
 
-/// Returns a pool with the bytes that guests may use on this machine. One class alone gets three quarters of it, and not half:
-/// unlike places, memory cannot be added for the others.
-pub(super) fn guest_memory() -> FairPool {
-    let bytes = usable_bytes().unwrap_or(DEFAULT_USABLE_BYTES) / GUEST_DIVISOR;
-    let nested = bytes / NESTED_DIVISOR;
-    FairPool::with_size(PoolSize {
-        shared: bytes - nested,
-        factor: 3,
-        nested,
-    })
-}
+    /// The MiB for all compilations together.
+    pub(super) fn compiler_mib(self) -> u64 {
+        (self.0 / 3 / MIB) as u64
+    }
 
-fn usable_bytes() -> Option<usize> {
-    machine_bytes().map(|bytes| usable_of(bytes, runtime_threads()))
-}
-
-/// Returns the usable memory of a host. Its parts add up to 13/12, so it is only 7/8 of what the reserve leaves.
-fn usable_of(machine_bytes: usize, threads: usize) -> usize {
-    let left = machine_bytes.saturating_sub(reserve_of(threads));
-    (left / 8 * 7).max(USABLE_BYTES_MIN).min(machine_bytes)
-}
-
-fn reserve_of(threads: usize) -> usize {
-    RESERVE_BYTES + threads * THREAD_RESERVE_BYTES
+    /// The bytes for loaded components.
+    pub(super) fn code_bytes(self) -> usize {
+        self.0 / 4
+    }
 }
 
 /// The memory of this machine, or the lowest limit of the control groups of this process. `None` without `/proc`.
@@ -119,28 +93,5 @@ mod tests {
         ];
         let files = limit_files("4:memory:/pod\n0::/system.slice/oprc.service\n");
         assert_eq!(files, expected.map(PathBuf::from));
-    }
-
-    #[test]
-    fn all_parts_fit_into_a_host_of_the_documented_size() {
-        for threads in [1, 4, 64] {
-            let smallest = (6_656 + 384 * threads) * MIB;
-            for machine in [smallest, smallest + MIB, 100 * smallest] {
-                let usable = usable_of(machine, threads);
-                let parts = [GUEST_DIVISOR, CODE_DIVISOR, COMPILER_DIVISOR];
-                let shared: usize = parts.iter().map(|divisor| usable / divisor).sum();
-                assert!(shared + reserve_of(threads) <= machine, "{machine}");
-            }
-        }
-    }
-
-    #[test]
-    fn small_host_keeps_usable_memory() {
-        assert_eq!(usable_of(2_048 * MIB, 4), 2_048 * MIB);
-        assert_eq!(usable_of(8_192 * MIB, 64), USABLE_BYTES_MIN);
-        // the Helm chart
-        assert_eq!(usable_of(8_192 * MIB, 4), USABLE_BYTES_MIN);
-        assert_eq!(usable_of(8_320 * MIB, 4), USABLE_BYTES_MIN);
-        assert!(usable_of(8_321 * MIB, 4) > USABLE_BYTES_MIN);
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use oprc_types::access::Team;
 use oprc_types::catalog::{CatalogView, Class, ClassLimits};
 use oprc_types::error::Problem;
 use parking_lot::RwLock;
@@ -110,11 +109,6 @@ impl SharedCatalog {
         let view = Arc::new(state.view_after(&before, &changed));
         drop(state);
         self.view.send_replace(view);
-    }
-
-    /// The team of the class with this number, if it has one.
-    pub(crate) fn team_of(&self, class: u64) -> Option<Team> {
-        self.state.read().newest_version(class)?.settings.team()
     }
 
     /// The name of the class with this number, unless it is purged.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use oprc_types::access::Team;
 use oprc_types::error::{Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Consistency, EventPage, ReplicaStatus};
@@ -223,11 +222,6 @@ impl Partition {
         } else {
             Err(majority_is_full())
         }
-    }
-
-    /// The team of the class with this number, if it has one.
-    pub fn team_of(&self, class: u64) -> Option<Team> {
-        self.log.catalog.team_of(class)
     }
 
     /// Follows the number of the newest event that [`Self::read_events`] returns.

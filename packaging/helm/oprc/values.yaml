@@ -32,9 +32,9 @@ hosts:
   storage:
     size: 20Gi
     className: "" # the default class of the Kubernetes cluster
-  # Threads for calls, which can keep as many processors busy. Add 384Mi of memory for each further one: see docs/guide/kubernetes.md.
+  # Threads for calls, which can keep as many processors busy.
   threads: 4
-  # With less memory, guests can get the pod killed. A limit on processor time would delay calls while a component is compiled.
+  # A host needs at least 1Gi. A limit on processor time would delay calls while a component is compiled.
   resources:
     requests: { cpu: "1", memory: 8Gi }
     limits: { memory: 8Gi }

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{
-    BackgroundLoad, Class, Kind, Reply, STOP_PATIENCE, Server, eventually, guests,
-    heavy_components, run, unique,
+    Class, Kind, Reply, STOP_PATIENCE, Server, eventually, guests, heavy_components, run, unique,
 };
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -20,7 +19,7 @@ use crate::shutdown::assert_drained;
 const CPU_TIME: (&str, &str) = ("OPRC_COMPILE_CPU_TIME", "1s");
 
 /// Starts a server whose compiler gives up early.
-async fn impatient(kind: Kind) -> Server {
+pub(super) async fn impatient(kind: Kind) -> Server {
     let server = Server::prepare(kind);
     launch(&server).await;
     server
@@ -32,7 +31,7 @@ async fn launch(server: &Server) {
 }
 
 /// Deploys a component under a new name.
-fn deploy(server: &Server, component: Bytes) -> JoinHandle<Reply> {
+pub(super) fn deploy(server: &Server, component: Bytes) -> JoinHandle<Reply> {
     let class = Class {
         http: server.http(),
         name: unique("Endless"),
@@ -40,7 +39,7 @@ fn deploy(server: &Server, component: Bytes) -> JoinHandle<Reply> {
     tokio::spawn(async move { class.upload(component, None).send().await })
 }
 
-fn assert_refused(reply: &Reply) {
+pub(super) fn assert_refused(reply: &Reply) {
     let problem = reply.problem(Code::InvalidComponent);
     let detail = problem["detail"].as_str().unwrap();
     assert!(
@@ -60,7 +59,7 @@ async fn refused(server: &Server) -> u64 {
 }
 
 /// The compiler processes of a server, by their ids.
-fn compilers(server: &Server) -> Vec<u32> {
+pub(super) fn compilers(server: &Server) -> Vec<u32> {
     let parents = server.pids();
     let processes = fs::read_dir("/proc").unwrap().flatten();
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -88,7 +87,7 @@ async fn compiling(server: &Server) -> (JoinHandle<Reply>, u32) {
     (deployment, running_compiler(server).await)
 }
 
-async fn running_compiler(server: &Server) -> u32 {
+pub(super) async fn running_compiler(server: &Server) -> u32 {
     eventually("a compiler runs", || async {
         compilers(server).first().copied()
     })
@@ -100,39 +99,6 @@ async fn compiler_gone(pid: u32) {
         (!is_compiler(pid)).then_some(())
     })
     .await;
-}
-
-#[test]
-fn endless_component_is_refused_while_the_server_goes_on() {
-    run(async {
-        let server = impatient(Kind::Embedded).await;
-        let _logs_on_panic = server.show_logs_on_panic();
-        let counter = Class::deploy(&server, "Counter", guests::counter(), "")
-            .await
-            .object("o");
-        let mut load = BackgroundLoad::default();
-        load.spawn(|over| async move {
-            while !over.is_over() {
-                counter
-                    .invoke("increment", json!({ "by": 1 }))
-                    .await
-                    .expect(200);
-            }
-        });
-        let endless: Vec<_> = (0..4)
-            .map(|variant| deploy(&server, heavy_components::endless(variant)))
-            .collect();
-        eventually("a compiler runs", || async {
-            compilers(&server).first().copied()
-        })
-        .await;
-        Class::deploy(&server, "Kv", guests::kv(), "").await;
-        for deployment in endless {
-            assert_refused(&deployment.await.unwrap());
-        }
-        load.stop().await;
-        assert!(compilers(&server).is_empty());
-    });
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A class that uses all places of a host that it can get leaves some for others: for calls, messages and deployments.
+//! A class that uses all slots of a host that it can get leaves some for others: for calls, messages and deployments.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Call, Class, Kind, Reply, Server, eventually, guests, heavy_components, run};
@@ -7,8 +7,6 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::async_invocations::{accepted, decided, later};
-use crate::authorization::close;
-use crate::tenant_isolation::team_key;
 
 const LONG_TURNS: &str = "[class.limits]\nwall_ms = 60000";
 /// Requests on one HTTP/2 connection; a gateway accepts 256.
@@ -31,7 +29,7 @@ async fn nap(class: &Class, count: usize, change: impl Fn(Call) -> Call) -> Join
 }
 
 #[test]
-fn slow_calls_leave_places_for_another_class() {
+fn slow_calls_leave_slots_for_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         // the gateway is to admit more than the host runs
@@ -56,38 +54,9 @@ fn slow_calls_leave_places_for_another_class() {
         }
         let detail = rejected["detail"].as_str().unwrap();
         assert!(
-            detail.contains(&greedy.name) && detail.contains("fair share"),
+            detail.contains(&greedy.name) && detail.contains("quota"),
             "{detail}"
         );
-    });
-}
-
-#[test]
-fn slow_calls_of_several_classes_have_the_one_share_of_their_team() {
-    run(async {
-        let server = Server::prepare(Kind::Embedded);
-        let root = close(&server, &["--max-concurrency", "4096"]).await;
-        let _logs_on_panic = server.show_logs_on_panic();
-        let red = team_key(&root, "Red", &[]).await;
-        let blue = team_key(&root, "Blue", &[]).await;
-        let first = Class::deploy(&red, "Red", guests::prober(), LONG_TURNS).await;
-        let second = Class::deploy(&red, "Red", guests::prober(), LONG_TURNS).await;
-        let modest = Class::deploy(&blue, "Blue", guests::prober(), "").await;
-        // with a share for each class, all calls would run
-        let mut first = nap(&first, 600, |call| call).await;
-        let mut second = nap(&second, 600, |call| call).await;
-        let rejected = tokio::select! {
-            reply = first.join_next() => reply,
-            reply = second.join_next() => reply,
-        };
-        let rejected = rejected.unwrap().unwrap().problem(Code::Overloaded);
-        let detail = rejected["detail"].as_str().unwrap();
-        assert!(
-            detail.contains("the team of the class uses its fair share"),
-            "{detail}"
-        );
-        let object = modest.object("o");
-        object.invoke("add", json!({ "by": 1 })).await.expect(200);
     });
 }
 
@@ -112,7 +81,7 @@ fn slow_asynchronous_calls_do_not_delay_another_class() {
 }
 
 #[test]
-fn slow_compilations_leave_places_for_another_class() {
+fn slow_compilations_leave_slots_for_another_class() {
     /// Components that a host compiles for one class, waiting ones included.
     const OF_CLASS: u64 = 32;
     run(async {

@@ -10,14 +10,7 @@ use super::class::Class;
 const CHUNK_CLASSES_MAX: usize = 128;
 
 /// Sorted by name, and never empty.
-type Chunk = Arc<Vec<Entry>>;
-
-#[derive(Clone)]
-struct Entry {
-    class: Arc<Class>,
-    /// [`Class::share_number`] is a hash, and each request needs it.
-    share_number: u64,
-}
+type Chunk = Arc<Vec<Arc<Class>>>;
 
 /// Classes, sorted by name. A clone copies no class.
 #[derive(Clone, Default)]
@@ -47,28 +40,19 @@ impl ClassList {
 
     /// The class with this name.
     pub fn get(&self, name: &str) -> Option<&Arc<Class>> {
-        self.entry(name).map(|entry| &entry.class)
-    }
-
-    /// The [`Class::share_number`] of the class with this name.
-    pub fn share_number(&self, name: &str) -> Option<u64> {
-        self.entry(name).map(|entry| entry.share_number)
-    }
-
-    fn entry(&self, name: &str) -> Option<&Entry> {
         let chunk = self.chunks.get(self.chunk_of(name))?;
         search(chunk, name).ok().map(|at| &chunk[at])
     }
 
     /// All classes.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Class>> {
-        self.chunks.iter().flat_map(|chunk| classes(chunk))
+        self.chunks.iter().flat_map(|chunk| chunk.iter())
     }
 
     /// The classes whose names are not less than `name`.
     pub fn starting_at<'l>(&'l self, name: &'l str) -> impl Iterator<Item = &'l Arc<Class>> {
         let chunks = self.chunks[self.chunk_of(name)..].iter();
-        let classes = chunks.flat_map(|chunk| classes(chunk));
+        let classes = chunks.flat_map(|chunk| chunk.iter());
         classes.skip_while(move |class| class.name.as_str() < name)
     }
 
@@ -76,16 +60,12 @@ impl ClassList {
     pub fn put(&mut self, class: Arc<Class>) {
         let last = self.chunks.len().saturating_sub(1);
         let position = self.chunk_of(&class.name).min(last);
-        let entry = Entry {
-            share_number: class.share_number(),
-            class,
-        };
         let Some(chunk) = self.chunks.get_mut(position).map(Arc::make_mut) else {
-            return self.chunks.push(Arc::new(vec![entry]));
+            return self.chunks.push(Arc::new(vec![class]));
         };
-        match search(chunk, &entry.class.name) {
-            Ok(at) => chunk[at] = entry,
-            Err(at) => chunk.insert(at, entry),
+        match search(chunk, &class.name) {
+            Ok(at) => chunk[at] = class,
+            Err(at) => chunk.insert(at, class),
         }
         if chunk.len() > CHUNK_CLASSES_MAX {
             let second = chunk.split_off(CHUNK_CLASSES_MAX / 2);
@@ -102,7 +82,7 @@ impl ClassList {
         if chunk.is_empty() {
             self.chunks.remove(position);
         }
-        Some(removed.class)
+        Some(removed)
     }
 
     /// The classes that this list does not share with `before`. It skips shared chunks, so readers of the catalog can follow
@@ -121,18 +101,18 @@ impl ClassList {
                     new.take(other.len());
                     continue;
                 }
-                ([one, ..], [other, ..]) if Arc::ptr_eq(&one.class, &other.class) => {
+                ([one, ..], [other, ..]) if Arc::ptr_eq(one, other) => {
                     old.take(1);
                     new.take(1);
                     continue;
                 }
-                ([one, ..], [other, ..]) => one.class.name.cmp(&other.class.name),
+                ([one, ..], [other, ..]) => one.name.cmp(&other.name),
             };
             if order.is_le() {
-                changes.old.extend(classes(old.take(1)));
+                changes.old.extend(old.take(1));
             }
             if order.is_ge() {
-                changes.new.extend(classes(new.take(1)));
+                changes.new.extend(new.take(1));
             }
         }
     }
@@ -149,23 +129,19 @@ impl ClassList {
 
     /// The position of the first chunk whose last name is not less than `name`.
     fn chunk_of(&self, name: &str) -> usize {
-        let is_before = |last: &Entry| last.class.name.as_str() < name;
+        let is_before = |last: &Arc<Class>| last.name.as_str() < name;
         self.chunks
             .partition_point(|chunk| chunk.last().is_some_and(is_before))
     }
 }
 
-fn classes(entries: &[Entry]) -> impl Iterator<Item = &Arc<Class>> {
-    entries.iter().map(|entry| &entry.class)
-}
-
-fn search(chunk: &[Entry], name: &str) -> Result<usize, usize> {
-    chunk.binary_search_by(|entry| entry.class.name.as_str().cmp(name))
+fn search(chunk: &[Arc<Class>], name: &str) -> Result<usize, usize> {
+    chunk.binary_search_by(|class| class.name.as_str().cmp(name))
 }
 
 /// A position in a list.
 struct Cursor<'l> {
-    in_chunk: &'l [Entry],
+    in_chunk: &'l [Arc<Class>],
     later_chunks: std::slice::Iter<'l, Chunk>,
 }
 
@@ -178,7 +154,7 @@ impl<'l> Cursor<'l> {
     }
 
     /// The classes up to the end of the current chunk. Empty at the end of the list.
-    fn rest(&mut self) -> &'l [Entry] {
+    fn rest(&mut self) -> &'l [Arc<Class>] {
         if self.in_chunk.is_empty()
             && let Some(next) = self.later_chunks.next()
         {
@@ -188,7 +164,7 @@ impl<'l> Cursor<'l> {
     }
 
     /// Passes the first classes of [`Self::rest`], and returns them.
-    fn take(&mut self, count: usize) -> &'l [Entry] {
+    fn take(&mut self, count: usize) -> &'l [Arc<Class>] {
         let (taken, rest) = self.in_chunk.split_at(count);
         self.in_chunk = rest;
         taken

@@ -1,6 +1,5 @@
 //! The team of a class, whose shares of hosts and logs the class uses.
 
-use super::class::Class;
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
 use crate::access::{ClassPatterns, ClassReach, Team};
@@ -42,12 +41,5 @@ impl ClassSettings {
             access: Some(access),
             ..Self::default()
         }
-    }
-}
-
-impl Class {
-    /// The number of its team, or its own if it has none. Classes with the same number have one share together.
-    pub fn share_number(&self) -> u64 {
-        self.settings.team().map_or(self.id, Team::number)
     }
 }

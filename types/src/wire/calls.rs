@@ -177,18 +177,6 @@ pub struct WaitingCaller {
     pub is_rerun: bool,
 }
 
-impl WaitingCaller {
-    /// The caller whose shares the last one of `chain` uses: the nearest one that has a team or is a rerun, otherwise the outermost
-    /// one. So the code of a team runs on its own shares. A class without a team uses its own only to finish a held turn, or if no
-    /// other class has called it.
-    pub fn shareholder(chain: &[Self]) -> Option<&Self> {
-        let nearest = chain
-            .iter()
-            .rfind(|caller| caller.team != 0 || caller.is_rerun);
-        nearest.or_else(|| chain.first())
-    }
-}
-
 /// A request header with a text value.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Header {

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::exchange;
-use crate::fairness::{FairPool, Shareholder, StepPermits};
+use crate::limits::{ClassPool, test_class};
 use crate::outgoing_http::Timeouts;
 
 /// Sends a request to a server that answers with `response` and then closes the connection. Returns the size of the body;
@@ -36,9 +36,8 @@ fn receive(response: &[u8]) -> Option<usize> {
             let request = Request::get("/").body(body).unwrap();
             let timeouts = Timeouts::from_options(None, Instant::now() + Duration::from_mins(1));
             let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-            let place = FairPool::new(1).take(&Shareholder::class("C")).unwrap();
-            let steps = Arc::new(StepPermits::new(1));
-            let (response, _connection) = exchange(client, request, timeouts, permit, place, steps)
+            let slot = ClassPool::new(1).take(&test_class("C")).unwrap();
+            let (response, _connection) = exchange(client, request, timeouts, permit, slot)
                 .await
                 .ok()?;
             Some(response.into_body().collect().await.ok()?.to_bytes().len())

@@ -12,22 +12,11 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::*;
-use crate::fairness::{FairPool, Shareholder};
+use crate::limits::{ClassPool, test_class};
 
 /// Sends a request to a server that answers with `response` and leaves the connection open.
-async fn post(body: WasiBody, response: String, places: &FairPool) -> Result<ResponseHead, Error> {
-    post_with(body, response, places, 1024 * 1024, 1).await
-}
-
-/// Like [`post`], with the largest size of a read and the number of step permits.
-async fn post_with(
-    body: WasiBody,
-    response: String,
-    places: &FairPool,
-    read_bytes: usize,
-    steps: usize,
-) -> Result<ResponseHead, Error> {
-    let (client, mut server) = duplex(read_bytes);
+async fn post(body: WasiBody, response: String, slots: &ClassPool) -> Result<ResponseHead, Error> {
+    let (client, mut server) = duplex(1024 * 1024);
     tokio::spawn(async move {
         // hyper rejects a response that arrives before the request was sent
         server.read_exact(&mut [0; 8]).await?;
@@ -37,14 +26,13 @@ async fn post_with(
     let request = Request::post("/").body(body).unwrap();
     let timeouts = Timeouts::from_options(None, Instant::now() + Duration::from_mins(1));
     let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-    let place = places.take(&Shareholder::class("C")).unwrap();
-    let steps = Arc::new(StepPermits::new(steps));
-    exchange(client, request, timeouts, permit, place, steps).await
+    let slot = slots.take(&test_class("C")).unwrap();
+    exchange(client, request, timeouts, permit, slot).await
 }
 
 async fn receive(response: String) -> Result<ResponseHead, Error> {
     let body = Empty::new().map_err(|never| match never {}).boxed_unsync();
-    post(body, response, &FairPool::new(1)).await
+    post(body, response, &ClassPool::new(1)).await
 }
 
 #[tokio::test]
@@ -85,29 +73,14 @@ async fn endless_interim_responses_are_rejected() {
 }
 
 #[tokio::test]
-async fn busy_connection_needs_step_permits() {
-    let receive = async |steps| {
-        let body = Empty::new().map_err(|never| match never {}).boxed_unsync();
-        // hyper scans all empty lines again after each read: more than 50 MB in all
-        let response = "\n".repeat(60_000) + "HTTP/1.1 204 \r\n\r\n";
-        post_with(body, response, &FairPool::new(1), 32, steps).await
-    };
-    let twice = async { receive(1).await.is_ok() && receive(1).await.is_ok() };
-    tokio::select! {
-        _ = receive(0) => panic!("a connection without permits has ended"),
-        is_ok = twice => assert!(is_ok),
-    }
-}
-
-#[tokio::test]
-async fn connection_with_an_unfinished_request_keeps_its_place() {
-    let places = FairPool::new(1);
+async fn connection_with_an_unfinished_request_keeps_its_slot() {
+    let slots = ClassPool::new(1);
     let endless = StreamBody::new(stream::pending::<Result<Frame<Bytes>, Error>>());
     let response = "HTTP/1.1 204 \r\n\r\n".into();
-    let sent = post(endless.boxed_unsync(), response, &places).await;
+    let sent = post(endless.boxed_unsync(), response, &slots).await;
     let (response, connection) = sent.unwrap();
     drop(response);
-    assert_eq!(places.usage().in_use, 1);
+    assert_eq!(slots.usage().in_use, 1);
     drop(connection);
-    assert_eq!(places.usage().in_use, 0);
+    assert_eq!(slots.usage().in_use, 0);
 }

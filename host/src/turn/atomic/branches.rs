@@ -20,7 +20,6 @@ use super::locked_object::LockedObject;
 use super::problems::{lost_branch, too_many_objects};
 use crate::turn::hold::unfinished_turns::HeldObjectKey;
 use crate::turn::mailbox::MailboxTicket;
-use crate::wasm::BufferMemory;
 
 /// A branch ends this much later than its transaction can.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -75,8 +74,6 @@ pub(crate) struct PreparedObject {
     /// The id of the hold.
     pub(super) hold: u64,
     pub(super) change: Commit,
-    /// The memory for the change.
-    pub(super) _memory: Option<BufferMemory>,
 }
 
 impl LocalBranches {

@@ -20,7 +20,6 @@ use super::problems::lost_branch;
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
 use super::transaction_scope::{AtomicMethod, TransactionScope};
-use crate::fairness::ReadPool;
 use crate::turn::commit::{CommitResult, LinkedTurn, LinkedTurns, commit_linked, empty_commit};
 use crate::turn::hold::held_call::{CommittedTransaction, HeldCall, TransactionRecord};
 use crate::turn::hold::hold_context::{HoldContext, new_hold_id};
@@ -169,8 +168,7 @@ impl Coordinator {
             };
             objects.extend(local.take_objects()?);
         }
-        let reads = &self.objects.reads;
-        match linked_turns(reads, snapshot, &write_set, objects, has_failed).await {
+        match linked_turns(snapshot, &write_set, objects, has_failed) {
             // Each partition may still be within the limits. They must not depend on which partitions share a log.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
                 ticket.needs_two_phases = true;
@@ -249,8 +247,7 @@ impl Coordinator {
 ///
 /// # Errors
 /// `write-limit`; `overloaded`.
-async fn linked_turns(
-    reads: &ReadPool,
+fn linked_turns(
     snapshot: &TurnSnapshot,
     write_set: &WriteSet,
     objects: Vec<LockedObject>,
@@ -260,7 +257,7 @@ async fn linked_turns(
     budget.take(snapshot, write_set)?;
     let mut turns = Vec::with_capacity(objects.len());
     for object in objects {
-        turns.push(object.into_turn(reads, has_failed, &mut budget).await?);
+        turns.push(object.into_turn(has_failed, &mut budget)?);
     }
     let linked = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
     let all = linked.chain([(snapshot, write_set)]);

@@ -2,24 +2,18 @@
 
 use oprc_odgm::{ObjectWrite, TimerTotals};
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{ATOMIC_WRITE_BYTES_MAX, KIB, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
+use oprc_types::limits::{ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::Invoke;
-use prost::Message as _;
 
 use super::problems::check_items;
 use crate::components::class_registry::LoadedClass;
-use crate::fairness::ReadPool;
 use crate::turn::commit::LinkedTurn;
 use crate::turn::field_events::ReadBudget;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::turn::transaction::buffered_changes::{BufferedChanges, ITEM_MEMORY_BYTES};
+use crate::turn::transaction::buffered_changes::BufferedChanges;
 use crate::turn::triggers::TriggeringEvent;
 use crate::turn::write_set::WriteSet;
-use crate::wasm::BufferMemory;
-
-/// The memory of a locked object without changes: its snapshot, its mailbox with the pipeline, and its place in the branch.
-const OBJECT_MEMORY_BYTES: usize = 4 * KIB;
 
 /// An object that is locked for a transaction.
 pub(crate) struct LockedObject {
@@ -31,8 +25,6 @@ pub(crate) struct LockedObject {
     pub(super) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
     pub(super) events: Vec<TriggeringEvent>,
-    /// The memory for all this.
-    pub(super) memory: BufferMemory,
     /// The last call, without its payload.
     pub(super) call: Invoke,
 }
@@ -53,41 +45,21 @@ impl LockedObject {
         self.changes.items() + self.events.len()
     }
 
-    /// The memory of the object without its changes and events. The chain of callers can be larger than all the rest.
-    fn lock_bytes(&self) -> usize {
-        OBJECT_MEMORY_BYTES + self.call.encoded_len() + self.call.chain.len() * ITEM_MEMORY_BYTES
-    }
-
-    /// Counts the memory for the object, its changes and its events.
+    /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts for the `budget` of its entry.
     ///
     /// # Errors
-    /// Those of [`BufferMemory::reserve`].
-    pub(super) fn count_memory(&mut self) -> Result<(), Problem> {
-        let events = self.events.iter();
-        let events: usize = events.map(|event| event.bytes() + ITEM_MEMORY_BYTES).sum();
-        let bytes = self.lock_bytes() + self.changes.memory_bytes() + events;
-        self.memory.reserve_in_transaction(bytes)
-    }
-
-    /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts for the `budget` of its entry,
-    /// and for the memory of the class.
-    ///
-    /// # Errors
-    /// `write-limit` if triggers would read or send too much, or the entry is too large; `overloaded`.
-    pub(super) async fn into_turn(
+    /// `write-limit` if triggers would read or send too much, or the entry is too large.
+    pub(super) fn into_turn(
         self,
-        reads: &ReadPool,
         reads_only: bool,
         budget: &mut EntryBudget,
     ) -> Result<LinkedTurn, Problem> {
-        let lock_bytes = self.lock_bytes();
         let Self {
             ticket,
             class,
             snapshot,
             changes,
             events,
-            mut memory,
             ..
         } = self;
         let write_set = if reads_only {
@@ -95,15 +67,9 @@ impl LockedObject {
         } else {
             let old_values = &mut budget.old_values;
             let write_set =
-                WriteSet::of_called(reads, &class.class, &snapshot, changes, events, old_values)
-                    .await?;
+                WriteSet::of_called(&class.class, &snapshot, changes, events, old_values)?;
             budget.take(&snapshot, &write_set)?;
-            memory.reserve_in_transaction(lock_bytes + write_set.memory_bytes())?;
             write_set
-        };
-        let write_set = WriteSet {
-            memory: Some(memory),
-            ..write_set
         };
         Ok(LinkedTurn {
             ticket,

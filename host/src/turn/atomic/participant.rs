@@ -38,7 +38,6 @@ pub(crate) async fn call(
     let class = ClassName::parse(&invoke.class)?;
     let method = MethodName::parse(&invoke.method)?;
     let object = invoke.object.as_deref().map(ObjectId::parse).transpose()?;
-    let _memory = turns.call_memory(&invoke)?;
     turns
         .classes
         .wait_for_class(&class, invoke.revision, deadline)
@@ -126,13 +125,11 @@ async fn call_object(
         },
     };
     let CompletedCall {
-        mut locked,
+        locked,
         result,
         has_written,
     } = run(turns, scope, locked, call).await;
-    let too_large = check_bytes(branch.bytes() + locked.bytes())
-        .and_then(|()| locked.count_memory())
-        .err();
+    let too_large = check_bytes(branch.bytes() + locked.bytes()).err();
     running.end(Some(Box::new(locked)));
     let is_too_large = too_large.is_some();
     let mut called = called(scope, too_large.map_or(result, Err), has_written);
@@ -237,26 +234,20 @@ async fn lock(
             ticket.pipeline().abort();
             continue;
         }
-        let holder = call_context(&class, call).shareholder();
-        let runtime = turns.classes.runtime();
-        let memory = runtime.buffer_memory(holder, call.invoke.chain.len());
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
-        let mut locked = LockedObject {
+        let locked = LockedObject {
             ticket,
             class,
             snapshot,
             changes,
             events: Vec::new(),
-            memory,
             call,
         };
-        // Before the method runs: then the caller can repeat a call that finds no memory.
-        locked.count_memory()?;
         if let Some(age) = locked.call.age {
             // The transaction may wait for others while the object is locked.
             locked.ticket.pipeline().calling_turn.set(0, age, true);
@@ -285,7 +276,6 @@ async fn run(
         snapshot,
         changes,
         mut events,
-        memory,
         call: last_call,
     } = locked;
     let before = changes.clone();
@@ -298,15 +288,11 @@ async fn run(
         .call(&class, call_context(&class, &call), transaction)
         .await;
     let EndedTransaction {
-        snapshot,
-        changes,
-        memory: new_memory,
-        ..
+        snapshot, changes, ..
     } = transaction.end();
     events.extend(event_of(&class.class, &call, &result).filter(|_| !reads_only));
     let has_written = result.is_ok() && !reads_only;
     let changes = if has_written { changes } else { before };
-    let memory = new_memory.filter(|_| result.is_ok()).unwrap_or(memory);
     let result = result.map(|output| reply(&class, output));
     let locked = LockedObject {
         ticket,
@@ -314,7 +300,6 @@ async fn run(
         snapshot,
         changes,
         events,
-        memory,
         call: last_call,
     };
     CompletedCall {

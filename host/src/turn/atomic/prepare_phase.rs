@@ -2,7 +2,6 @@
 //! are held until the decision.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 
 use oprc_odgm::{BeginHold, Commit, CommitReply, HoldChange, MessageEffects, Partition, Rejection};
@@ -14,7 +13,6 @@ use super::branches::PreparedObject;
 use super::end_holds::submit;
 use super::locked_object::{EntryBudget, LockedObject, check_timers};
 use super::problems::lost_branch;
-use crate::fairness::ReadPool;
 use crate::turn::TurnExecutor;
 use crate::turn::commit::{LinkedTurn, commit_of};
 use crate::turn::hold::held_call::{HeldCall, PreparedChange, TransactionRecord};
@@ -42,22 +40,7 @@ pub(crate) async fn prepare(
         .filter(|local| local.id() == branch.id)
         .ok_or_else(lost_branch)?;
     let locked = local.take_objects()?;
-    let team = locked
-        .iter()
-        .find_map(|object| object.class.class.settings.team());
-    let prepared = pin!(prepare_objects(
-        turns,
-        transaction,
-        branch.group,
-        locked,
-        reads_only
-    ));
-    turns
-        .classes
-        .runtime()
-        .host_work()
-        .run(team, prepared)
-        .await
+    prepare_objects(turns, transaction, branch.group, locked, reads_only).await
 }
 
 /// Prepares the `locked` objects of the partition `group`.
@@ -68,12 +51,11 @@ async fn prepare_objects(
     locked: Vec<LockedObject>,
     reads_only: bool,
 ) -> Result<BranchPrepared, Problem> {
-    let reads = &turns.guests.objects.reads;
     let mut objects = Vec::new();
     let mut budget = EntryBudget::default();
     for object in locked {
-        let called = CalledObject::new(reads, object, group, reads_only, &mut budget);
-        objects.push(called.await?);
+        let called = CalledObject::new(object, group, reads_only, &mut budget);
+        objects.push(called?);
     }
     if reads_only {
         for CalledObject {
@@ -119,8 +101,7 @@ struct CalledObject {
 }
 
 impl CalledObject {
-    async fn new(
-        reads: &ReadPool,
+    fn new(
         object: LockedObject,
         group: u64,
         reads_only: bool,
@@ -134,7 +115,7 @@ impl CalledObject {
         };
         let call = object.call.clone();
         Ok(Self {
-            turn: object.into_turn(reads, reads_only, budget).await?,
+            turn: object.into_turn(reads_only, budget)?,
             key,
             call,
         })
@@ -156,7 +137,7 @@ async fn store(
             LinkedTurn {
                 ticket,
                 snapshot,
-                mut write_set,
+                write_set,
             },
         key,
         call,
@@ -164,11 +145,6 @@ async fn store(
     {
         if snapshot.is_aborted() {
             return Err(lost_branch());
-        }
-        let mut memory = write_set.memory.take();
-        if let Some(memory) = &mut memory {
-            // The record of the hold is a copy.
-            memory.reserve_in_transaction(2 * write_set.memory_bytes())?;
         }
         let change = commit_of(&snapshot, write_set, &transaction.id);
         let hold = new_hold_id();
@@ -203,7 +179,6 @@ async fn store(
             key,
             hold,
             change,
-            _memory: memory,
         });
     }
     let tickets = prepared.iter().map(|object| &object.ticket).collect();

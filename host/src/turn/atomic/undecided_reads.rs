@@ -8,7 +8,6 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use tokio::time::{Instant, sleep};
 
-use crate::fairness::ReadPool;
 use crate::turn::hold::held_call::{HeldCall, TransactionRecord};
 
 /// Interval at which a read looks again. A decision usually takes a few milliseconds. It doubles each time.
@@ -21,7 +20,6 @@ pub(crate) struct StoredObject<'a> {
     pub(crate) partition: &'a Partition,
     /// The number of its class.
     pub(crate) class: u64,
-    pub(crate) class_name: &'a str,
     pub(crate) id: &'a ObjectId,
 }
 
@@ -29,16 +27,14 @@ pub(crate) struct StoredObject<'a> {
 /// of the partition is held.
 ///
 /// # Errors
-/// `deadline` if the decision takes longer than the caller waits; `overloaded` if a large held turn gets no thread in time.
+/// `deadline` if the decision takes longer than the caller waits.
 pub(crate) async fn wait_for_decision(
-    reads: &ReadPool,
     object: StoredObject<'_>,
     deadline: Instant,
 ) -> Result<bool, Problem> {
     let mut interval = CHECK_INTERVAL_MIN;
     let mut has_waited = false;
-    let read = move || is_undecided(object);
-    while reads.read(object.class_name, deadline, read).await? {
+    while is_undecided(object)? {
         has_waited = true;
         if Instant::now() >= deadline {
             let detail = "the object is part of an atomic method whose commit is not decided yet";

@@ -43,15 +43,10 @@ pub(super) fn request_and_snapshot<'a>(
 }
 
 /// Whether the log of the process may get a line about the problem of a held turn. The code of a class can cause many.
-pub(super) fn may_log(
-    turns: &TurnExecutor,
-    partition: &Partition,
-    key: &HeldObjectKey,
-    problem: &Problem,
-) -> bool {
+pub(super) fn may_log(turns: &TurnExecutor, key: &HeldObjectKey, problem: &Problem) -> bool {
     let bytes = key.object.as_str().len() + problem.detail.len();
     let budget = &turns.guests.logs.process_log;
-    budget.admit(key.name.as_str(), partition.team_of(key.class), bytes)
+    budget.admit(key.name.as_str(), bytes)
 }
 
 /// Ends the hold of an object, and stores `problem` as the outcome of the held call, with a dead letter. Only
@@ -100,7 +95,7 @@ pub(super) async fn give_up(
                 ..
             } = key;
             let invocation = &held.invocation;
-            if may_log(turns, partition, key, problem) {
+            if may_log(turns, key, problem) {
                 tracing::warn!(group, class = %name, %object, %method, invocation, %problem, "gave up a held turn");
             }
             Ok(())

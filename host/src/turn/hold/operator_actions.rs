@@ -210,9 +210,7 @@ async fn take_over(
         guard.pipeline().calling_turn.interrupt();
     };
     let has_commits = ticket.pipeline().ready().await.is_some();
-    let read = || partition.held_turn(key.class, &key.object);
-    let reads = &turns.guests.objects.reads;
-    let held = reads.read(key.name.as_str(), deadline, read).await?;
+    let held = partition.held_turn(key.class, &key.object)?;
     let held = held.filter(|held| held.id == id && !has_commits);
     let held = held.ok_or_else(changed_meanwhile)?;
     Ok(HeldObject { ticket, held })

@@ -11,7 +11,6 @@ use std::time::Duration;
 use oprc_odgm::{HeldTurn, Odgm, Partition};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::limits::KIB;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -39,8 +38,6 @@ const CALLER_WAITS: Duration = Duration::from_mins(1);
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Held objects that one search step lists.
 const SEARCH_ITEMS: usize = 256;
-/// Larger inputs are read and decoded on a spare thread.
-const SMALL_INPUTS_BYTES_MAX: usize = 64 * KIB;
 
 /// Finishes held turns until `stop` is cancelled.
 pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: CancellationToken) {
@@ -140,13 +137,13 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         match ended.unwrap_or_else(RunEnd::Failed) {
             RunEnd::Finished => return,
             RunEnd::Failed(problem) | RunEnd::Slow(problem) => {
-                if may_log(turns, &partition, key, &problem) {
+                if may_log(turns, key, &problem) {
                     tracing::info!(group, class = %name, %object, %problem, "a held turn is not finished yet");
                 }
                 unfinished.end_run(problem, false);
             }
             RunEnd::Stuck(problem) => {
-                if may_log(turns, &partition, key, &problem) {
+                if may_log(turns, key, &problem) {
                     tracing::warn!(group, class = %name, %object, %problem, "a held turn waits for an operator");
                 }
                 unfinished.end_run(problem, true);
@@ -278,11 +275,7 @@ async fn load_and_run(
         .classes
         .load_revision(&key.name, &call.class, &call.secret_ids)
         .await?;
-    let journal = {
-        let load = pin!(load_journal(turns, partition, unfinished, &held, &call));
-        ticket.pipeline().calling_turn.run(load).await
-    };
-    let journal = journal.ok_or_else(interrupted)??;
+    let journal = load_journal(turns, partition, unfinished, &held, &call)?;
     // Both loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
     if is_too_old(partition, &held) && !runs.repeats_calls {
         let detail = "the held turn became too old while its code and inputs were loaded";
@@ -305,7 +298,7 @@ async fn load_and_run(
 }
 
 /// Reads the stored inputs and effects of a turn. The run must have its slots.
-async fn load_journal(
+fn load_journal(
     turns: &TurnExecutor,
     partition: &Partition,
     unfinished: &UnfinishedTurn,
@@ -313,18 +306,10 @@ async fn load_journal(
     call: &HeldCall,
 ) -> Result<Arc<Journal>, Problem> {
     let key = &unfinished.key;
-    let load = || -> Result<Arc<Journal>, Problem> {
-        let effects = turns.holds.effects.find(partition, key, held);
-        unfinished.keep_effects(effects.clone());
-        let inputs = partition.turn_inputs(key.class, &key.object, held)?;
-        Ok(Arc::new(call.journal(&inputs)?.with_effects(effects)))
-    };
-    if (held.bytes as usize).saturating_sub(held.turn.len()) <= SMALL_INPUTS_BYTES_MAX {
-        return load();
-    }
-    let deadline = Instant::now() + CALLER_WAITS;
-    let reads = &turns.guests.objects.reads;
-    reads.read_large(key.name.as_str(), deadline, load).await
+    let effects = turns.holds.effects.find(partition, key, held);
+    unfinished.keep_effects(effects.clone());
+    let inputs = partition.turn_inputs(key.class, &key.object, held)?;
+    Ok(Arc::new(call.journal(&inputs)?.with_effects(effects)))
 }
 
 /// Whether the callees may have dropped the outcomes of the turn's calls.

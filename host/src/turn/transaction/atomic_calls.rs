@@ -10,10 +10,10 @@ use oprc_types::wire::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::answer_memory::{AnswerShare, RequestError, receive_until};
 use super::callee_requests::send_to_callee;
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
 use super::remote_objects::ObjectClient;
+use super::request_task::receive_until;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::wasm::{CallOutcome, Callee};
 
@@ -29,12 +29,7 @@ pub(super) async fn call(
 ) -> Result<CallOutcome, Problem> {
     scope.before_call();
     let until = until.min(outgoing.caller_limit); // a timeout ends the run
-    let OutgoingCall {
-        callee,
-        invoke,
-        answer_share,
-        ..
-    } = outgoing;
+    let OutgoingCall { callee, invoke, .. } = outgoing;
     let invoke = Invoke {
         age: Some(scope.transaction.age),
         may_yield: true,
@@ -44,16 +39,14 @@ pub(super) async fn call(
     loop {
         let call = send(
             client.clone(),
-            answer_share.clone(),
             callee.clone(),
             scope.transaction.clone(),
             invoke.clone(),
             until,
         );
-        let memory = client.answer_memory(&answer_share);
         scope.await_answer();
-        let answer = receive_until(call, memory, until).await;
-        if matches!(&answer, Err(RequestError::Failed(problem)) if has_not_run(problem)) {
+        let answer = receive_until(call, until).await;
+        if matches!(&answer, Err(problem) if has_not_run(problem)) {
             scope.add_refused_call();
         }
         let called = match answer {
@@ -66,18 +59,17 @@ pub(super) async fn call(
                     "a host answered another operation than the call",
                 ));
             }
-            Err(RequestError::NoMemory(problem)) => return Err(problem),
-            Err(RequestError::Failed(problem))
+            Err(problem)
                 if is_overloaded(&problem) && Instant::now() + OVERLOADED_PAUSE < until =>
             {
                 sleep(OVERLOADED_PAUSE).await;
                 continue;
             }
             // too many objects: a failed method reports its own limits in another way
-            Err(RequestError::Failed(problem)) if problem.kind() == Code::WriteLimit => {
+            Err(problem) if problem.kind() == Code::WriteLimit => {
                 return Err(problem);
             }
-            Err(RequestError::Failed(problem)) => return failure(&subject, problem),
+            Err(problem) => return failure(&subject, problem),
         };
         scope.add_call(&called)?;
         let CalledInTransaction {
@@ -103,7 +95,6 @@ pub(super) async fn call(
 
 async fn send(
     client: Arc<ObjectClient>,
-    share: AnswerShare,
     callee: Callee,
     transaction: Transaction,
     invoke: Invoke,
@@ -113,15 +104,7 @@ async fn send(
         transaction,
         step: Some(TransactionStep::Call(invoke)),
     });
-    send_to_callee(
-        &client,
-        &share,
-        &callee.class,
-        callee.object.as_ref(),
-        op,
-        until,
-    )
-    .await
+    send_to_callee(&client, &callee.class, callee.object.as_ref(), op, until).await
 }
 
 /// Whether the problem in place of an answer is a refusal. The failure of a call that has run is part of its answer.

@@ -1,6 +1,5 @@
 //! Reads and writes of a function on the objects of its class, which it opens as buckets. They take the path of a client's requests.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +9,10 @@ use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::answer_memory::{AnswerShare, RequestError, receive_until};
 use super::callee_requests::send_to_callee;
 use super::nested_calls::{OVERLOADED_PAUSE, failure};
 use super::remote_objects::{ObjectClient, ReadTarget, no_class, unexpected_answer};
+use super::request_task::receive_until;
 use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
 
 /// The pause between the attempts of a write doubles up to this.
@@ -22,11 +21,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(320);
 /// Reads a page of fields. `None` if the object does not exist.
 ///
 /// # Errors
-/// `not-found` for the class, `conflict` if it was purged; `call-timeout` if the object's partition gives no answer; `overloaded` if
-/// `share` has no room for it.
+/// `not-found` for the class, `conflict` if it was purged; `call-timeout` if the object's partition gives no answer.
 pub(super) async fn read(
     client: Arc<ObjectClient>,
-    share: AnswerShare,
     class: ClassName,
     class_id: u64,
     read: BucketRead,
@@ -43,7 +40,7 @@ pub(super) async fn read(
         class_id,
     });
     let target = ReadTarget::Object(class, read.object);
-    match client.remote_read(&share, target, list, until).await {
+    match client.remote_read(target, list, until).await {
         Ok(Answer::Fields(page)) => Ok(Some(page)),
         Ok(_) => Err(unexpected_answer()),
         Err(problem) if problem.kind() == Code::NotFound => Ok(None),
@@ -57,7 +54,6 @@ pub(super) async fn read(
 /// Why the write was rejected; `call-timeout` if its outcome is unknown.
 pub(super) async fn write(
     client: Arc<ObjectClient>,
-    share: AnswerShare,
     class: ClassName,
     class_id: u64,
     write: BucketWrite,
@@ -83,16 +79,10 @@ pub(super) async fn write(
         consistency: Consistency::Lease as i32,
         expires_at_ms: std::collections::BTreeMap::new(),
     });
-    let memory = client.answer_memory(&share);
     let send = async move {
         let mut pause = OVERLOADED_PAUSE;
         loop {
-            // Each attempt copies and encodes up to 10,000 fields.
-            let attempt = async {
-                send_to_callee(&client, &share, &class, Some(&object), op.clone(), until).await
-            };
-            let work = client.runtime.host_work();
-            match work.run(share.holder.team(), pin!(attempt)).await {
+            match send_to_callee(&client, &class, Some(&object), op.clone(), until).await {
                 Err(problem)
                     if problem.kind() == Code::Overloaded && Instant::now() + pause < until => {}
                 answer => return answer,
@@ -101,15 +91,12 @@ pub(super) async fn write(
             pause = (2 * pause).min(PAUSE_MAX);
         }
     };
-    match receive_until(send, memory, until).await {
+    match receive_until(send, until).await {
         Ok(Answer::Written(_)) => Ok(true),
         Ok(_) => Err(unexpected_answer()),
-        Err(RequestError::NoMemory(problem)) => Err(problem),
-        Err(RequestError::Failed(problem)) if problem.kind() == Code::VersionMismatch => Ok(false),
-        Err(RequestError::Failed(problem)) if problem.kind() == Code::NotFound && only_deletes => {
-            Ok(true)
-        }
-        Err(RequestError::Failed(problem)) => match failure(&subject, problem)? {
+        Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
+        Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),
+        Err(problem) => match failure(&subject, problem)? {
             CallOutcome::Failed(rejection) => Err(rejection),
             CallOutcome::Returned(_) => Err(unexpected_answer()),
         },

@@ -17,9 +17,9 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
-use super::answer_memory::{AnswerShare, RequestError, receive};
 use super::nested_calls::{CallPlan, OutgoingCall, failure, send, withdrawn};
 use super::remote_objects::ObjectClient;
+use super::request_task::receive;
 use crate::journal::{Answer, Asked, Question};
 use crate::turn::hold::deadlock_prevention::{must_yield, name_busy_object};
 use crate::turn::hold::turn_hold::TurnHold;
@@ -213,7 +213,6 @@ fn with_age(mut outgoing: OutgoingCall, hold: &TurnHold, may_yield: bool) -> Out
 struct Withdrawal {
     callee: Callee,
     request: WithdrawCall,
-    answer_share: AnswerShare,
 }
 
 impl Withdrawal {
@@ -232,11 +231,7 @@ impl Withdrawal {
             payload: Bytes::new(),
             ..callee.clone()
         };
-        Some(Self {
-            callee,
-            request,
-            answer_share: outgoing.answer_share.clone(),
-        })
+        Some(Self { callee, request })
     }
 
     /// The certain outcome of the call. `None` if it never takes effect.
@@ -248,11 +243,7 @@ impl Withdrawal {
         client: &Arc<ObjectClient>,
         unanswered: Problem,
     ) -> Result<Option<CallOutcome>, Problem> {
-        let Self {
-            callee,
-            request,
-            answer_share,
-        } = self;
+        let Self { callee, request } = self;
         let group = callee
             .object
             .as_ref()
@@ -261,15 +252,10 @@ impl Withdrawal {
             return Err(unanswered);
         };
         let until = Instant::now() + WITHDRAWAL_MAX;
-        let memory = client.answer_memory(&answer_share);
         let client = client.clone();
         let op = Op::WithdrawCall(request);
         let withdraw = async move { client.send_to_group(group, op, until).await };
-        let reply = match receive(withdraw, memory).await {
-            Ok(reply) => Ok(reply),
-            Err(RequestError::Failed(problem)) => Err(problem),
-            Err(RequestError::NoMemory(problem)) => return Err(problem),
-        };
+        let reply = receive(withdraw).await;
         let subject = callee.to_string();
         withdrawal_outcome(&subject, reply, unanswered)
     }

@@ -9,7 +9,6 @@ use oprc_types::id::ClassName;
 use oprc_types::wire::FieldPage;
 use tokio::time::Instant;
 
-use super::answer_memory::AnswerShare;
 use super::buckets;
 use super::external_access::ExternalAccess;
 use super::external_effects::ExternalEffects;
@@ -94,7 +93,6 @@ impl ObjectAccess for FunctionAccess {
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
         buckets::read(
             self.external.client.clone(),
-            AnswerShare::of(call),
             call.class.clone(),
             call.class_id,
             read,
@@ -115,7 +113,6 @@ impl ObjectAccess for FunctionAccess {
         self.writes += 1; // before the write leaves: the run may be dropped while it waits
         buckets::write(
             self.external.client.clone(),
-            AnswerShare::of(call),
             call.class.clone(),
             call.class_id,
             write,

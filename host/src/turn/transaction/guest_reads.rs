@@ -13,7 +13,6 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
 use tokio::time::Instant;
 
-use super::answer_memory::AnswerShare;
 use super::remote_objects::ObjectClient;
 use crate::journal::{Answer, Asked, Journal, OptionalBytes};
 use crate::wasm::{CallContext, RemoteObjects};
@@ -24,7 +23,6 @@ pub(super) struct GuestReads {
     class: ClassName,
     class_id: u64,
     access: Arc<ClassAccess>,
-    share: AnswerShare,
     /// Records what the turn was told. `None` if it never runs again.
     journal: Option<Arc<Journal>>,
 }
@@ -41,7 +39,6 @@ impl GuestReads {
             class: call.class.clone(),
             class_id: call.class_id,
             access: call.access.clone(),
-            share: AnswerShare::of(call),
             journal,
         }
     }
@@ -53,10 +50,7 @@ impl GuestReads {
         key: &FieldKey,
         until: Instant,
     ) -> Result<Option<Bytes>, Problem> {
-        let read = || {
-            self.client
-                .read_field(&self.share, class, object, key, until)
-        };
+        let read = || self.client.read_field(class, object, key, until);
         self.read_in(class, read).await
     }
 
@@ -68,10 +62,7 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
-        let read = || {
-            self.client
-                .list_objects(&self.share, class, prefix, after, limit, until)
-        };
+        let read = || self.client.list_objects(class, prefix, after, limit, until);
         self.read_in(class, read).await
     }
 
@@ -82,10 +73,7 @@ impl GuestReads {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
-        let read = || {
-            self.client
-                .find_objects(&self.share, class, query, limit, until)
-        };
+        let read = || self.client.find_objects(class, query, limit, until);
         self.read_in(class, read).await
     }
 

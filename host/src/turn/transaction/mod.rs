@@ -4,7 +4,6 @@
 //! [`function_access`] for functions. Every input that comes from outside the object, and every effect that leaves before
 //! the commit, passes [`external_access`].
 
-pub(crate) mod answer_memory;
 mod atomic_calls;
 mod buckets;
 pub(crate) mod buffered_changes;
@@ -19,6 +18,7 @@ mod guest_reads;
 pub(crate) mod nested_calls;
 mod object_queries;
 pub(crate) mod remote_objects;
+mod request_task;
 pub(crate) mod sent_messages;
 pub(crate) mod turn_transaction;
 pub(crate) mod write_buffer;

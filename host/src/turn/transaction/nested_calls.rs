@@ -18,9 +18,9 @@ use oprc_types::limits::KIB;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
 use tokio::time::{Instant, sleep};
 
-use super::answer_memory::{AnswerShare, RequestError, receive_until};
 use super::callee_requests::send_to_callee;
 use super::remote_objects::ObjectClient;
+use super::request_task::receive_until;
 use crate::turn::idempotency::fingerprint;
 use crate::value::is_json;
 use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
@@ -81,7 +81,6 @@ pub(super) struct OutgoingCall {
     /// The end of the wait that the deadline of the run's caller allows. If it comes before the call's own deadline, a timeout
     /// ends the run. The guest must not see it, because the caller could then choose which call fails.
     pub(super) caller_limit: Instant,
-    pub(super) answer_share: AnswerShare,
 }
 
 impl OutgoingCall {
@@ -216,7 +215,6 @@ impl CallingRun<'_> {
             callee,
             invoke,
             caller_limit: call_deadline(self.call.deadline),
-            answer_share: AnswerShare::of(self.call),
         }
     }
 
@@ -272,9 +270,8 @@ pub(super) async fn send(
     let reads_only = outgoing.reads_only();
     let is_shortened = outgoing.caller_limit < until;
     let until = until.min(outgoing.caller_limit);
-    let memory = client.answer_memory(&outgoing.answer_share);
     let call = async move { send_until_accepted(&client, outgoing, until).await };
-    match receive_until(call, memory, until).await {
+    match receive_until(call, until).await {
         Ok(Answer::Invoked(Invoked { payload, .. })) => {
             Ok(CallOutcome::Returned(payload.unwrap_or_default()))
         }
@@ -283,15 +280,14 @@ pub(super) async fn send(
             "a host answered another operation than the call",
         )),
         // It changes nothing, so this is certain without a withdrawal.
-        Err(RequestError::Failed(problem)) if reads_only && problem.kind() == Code::Deadline => {
+        Err(problem) if reads_only && problem.kind() == Code::Deadline => {
             if is_shortened {
                 let detail = format!("{subject} did not respond within the caller's deadline");
                 return Err(Problem::new(Code::Deadline, detail));
             }
             Ok(CallOutcome::Failed(withdrawn(&subject)))
         }
-        Err(RequestError::Failed(problem)) => failure(&subject, problem),
-        Err(RequestError::NoMemory(problem)) => Err(problem),
+        Err(problem) => failure(&subject, problem),
     }
 }
 
@@ -303,10 +299,7 @@ async fn send_until_accepted(
     until: Instant,
 ) -> Result<Answer, Problem> {
     let OutgoingCall {
-        callee,
-        mut invoke,
-        answer_share,
-        ..
+        callee, mut invoke, ..
     } = outgoing;
     // Each attempt sends and hashes the payload again.
     let pause = OVERLOADED_PAUSE * (1 + invoke.payload.len() / BYTES_PER_PAUSE) as u32;
@@ -314,7 +307,7 @@ async fn send_until_accepted(
     loop {
         let op = Op::Invoke(invoke.clone());
         let object = callee.object.as_ref();
-        match send_to_callee(client, &answer_share, &callee.class, object, op, until).await {
+        match send_to_callee(client, &callee.class, object, op, until).await {
             Err(problem)
                 if problem.kind() == Code::Overloaded && Instant::now() + pause < until =>
             {

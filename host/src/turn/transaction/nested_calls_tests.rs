@@ -84,14 +84,11 @@ fn planned(call: &CallContext, reads_only: bool, callee: Callee) -> Planned {
 }
 
 #[test]
-fn calls_of_a_rerun_count_for_it_and_not_for_the_calling_team() {
-    let mut call = call_with_callers(1);
-    call.chain[0].team = 7;
-    for (is_rerun, holder) in [(false, "w0"), (true, "a")] {
-        call.is_rerun = is_rerun;
+fn callee_knows_whether_its_caller_is_a_replay() {
+    for is_rerun in [false, true] {
+        let call = call_with_callers(1).rerun_if(is_rerun);
         let invoke = planned(&call, false, callee(None, "f")).sent();
-        let found = WaitingCaller::shareholder(&invoke.chain).unwrap();
-        assert_eq!(found.object.as_deref(), Some(holder));
+        assert_eq!(invoke.chain.last().unwrap().is_rerun, is_rerun);
     }
 }
 

@@ -10,7 +10,6 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{Answer, Consistency, Op, QueryObjects, QueryPage};
 use tokio::time::Instant;
 
-use super::answer_memory::AnswerShare;
 use super::remote_objects::{ObjectClient, ReadTarget, deployed, no_partition, unexpected_answer};
 
 impl ObjectClient {
@@ -18,10 +17,9 @@ impl ObjectClient {
     ///
     /// # Errors
     /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
-    /// building the index; `overloaded` if `share` has no room for an answer.
+    /// building the index.
     pub(crate) async fn find_objects(
         self: &Arc<Self>,
-        share: &AnswerShare,
         class: &ClassName,
         query: ObjectQuery,
         limit: usize,
@@ -43,7 +41,7 @@ impl ObjectClient {
         };
         let send = |group, query| async move {
             let target = ReadTarget::Group(group);
-            let read = self.remote_read(share, target, Op::QueryObjects(query), until);
+            let read = self.remote_read(target, Op::QueryObjects(query), until);
             match read.await? {
                 Answer::Matches(page) if page.is_built => Ok(page),
                 Answer::Matches(_) => Err(index_not_ready(class, plan)),

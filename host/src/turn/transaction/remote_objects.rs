@@ -20,13 +20,16 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
-use super::answer_memory::{AnswerShare, RequestError, receive};
-use crate::fairness::{ReadPool, RequestWindows};
+use super::request_task::receive;
+use crate::limits::ClassPool;
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::problems::purged;
 use crate::turn::read_consistency::confirm_object_read;
-use crate::wasm::{BufferMemory, Runtime};
+use crate::wasm::Runtime;
+
+/// Queries without an index that a host runs at the same time. A class gets one of them.
+const SCANS_MAX: usize = 2;
 
 /// A [`Target`] that a task can own.
 pub(super) enum ReadTarget {
@@ -41,8 +44,8 @@ pub(crate) struct ObjectClient {
     cluster: ClusterClient,
     metrics: Arc<Metrics>,
     pub(in crate::turn) runtime: Runtime,
-    pub(crate) reads: Arc<ReadPool>,
-    pub(super) windows: RequestWindows,
+    /// One slot for each query that scans on this host.
+    pub(crate) scans: ClassPool,
 }
 
 impl ObjectClient {
@@ -53,20 +56,13 @@ impl ObjectClient {
         runtime: Runtime,
     ) -> Self {
         Self {
-            reads: Arc::new(ReadPool::new(odgm.catalog().watch())),
-            windows: RequestWindows::new(),
+            scans: ClassPool::new(SCANS_MAX),
             odgm,
             cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
             mesh,
             metrics,
             runtime,
         }
-    }
-
-    /// Returns empty memory for one answer.
-    pub(super) fn answer_memory(&self, share: &AnswerShare) -> BufferMemory {
-        self.runtime
-            .buffer_memory(share.holder.clone(), share.depth)
     }
 
     /// The newest catalog that this host knows.
@@ -194,25 +190,24 @@ impl ObjectClient {
     }
 
     /// A reader of the partition if this host leads it. The reader is taken after leadership was confirmed, so it sees
-    /// everything that was acknowledged before. `object` is the one to be read, after the name and number of its class.
+    /// everything that was acknowledged before. `object` is the one to be read, after the number of its class.
     async fn local_reader(
         &self,
         group: u64,
-        object: Option<(&ClassName, u64, &ObjectId)>,
+        object: Option<(u64, &ObjectId)>,
         until: Instant,
     ) -> Result<Option<Reader>, Problem> {
         let Some(partition) = self.odgm.partition(group) else {
             return Ok(None);
         };
         let confirmed = match object {
-            Some((name, class, object)) => {
+            Some((class, object)) => {
                 let stored = StoredObject {
                     partition: &partition,
                     class,
-                    class_name: name.as_str(),
                     id: object,
                 };
-                confirm_object_read(&self.reads, stored, Consistency::Lease, until)
+                confirm_object_read(stored, Consistency::Lease, until)
                     .await
                     .map(drop)
             }
@@ -223,7 +218,7 @@ impl ObjectClient {
         };
         match confirmed {
             Ok(()) => match object {
-                Some((_, class, object)) => Ok(Some(partition.object_snapshot(class, object)?)),
+                Some((class, object)) => Ok(Some(partition.object_snapshot(class, object)?)),
                 None => Ok(Some(partition.snapshot())),
             },
             Err(problem) if matches!(problem.kind(), Code::NotLeader | Code::NoQuorum) => Ok(None),
@@ -235,11 +230,9 @@ impl ObjectClient {
     /// The committed value of a field. `None` if the object or field does not exist.
     ///
     /// # Errors
-    /// `not-found` for the class; `call-timeout` if the object's partition gives no answer; `overloaded` if `share` has no room
-    /// for the answer.
+    /// `not-found` for the class; `call-timeout` if the object's partition gives no answer.
     pub(crate) async fn read_field(
         self: &Arc<Self>,
-        share: &AnswerShare,
         class: &ClassName,
         object: &ObjectId,
         key: &FieldKey,
@@ -252,7 +245,7 @@ impl ObjectClient {
         let group = catalog.locate(known, class, object).map(|info| info.group);
         let group = group.ok_or_else(|| no_partition(class))?;
         drop(catalog);
-        let local = self.local_reader(group, Some((class, class_id, object)), until);
+        let local = self.local_reader(group, Some((class_id, object)), until);
         if let Some(reader) = local.await?
             && let Some(partition) = self.odgm.partition(group)
         {
@@ -276,7 +269,7 @@ impl ObjectClient {
             class_id,
         });
         let target = ReadTarget::Object(class.clone(), object.clone());
-        match self.remote_read(share, target, read, until).await {
+        match self.remote_read(target, read, until).await {
             Ok(Answer::Field(FieldRead { value, .. })) => Ok(Some(value)),
             Ok(_) => Err(unexpected_answer()),
             Err(problem) if problem.kind() == Code::NotFound => Ok(None),
@@ -290,7 +283,6 @@ impl ObjectClient {
     /// Those of [`Self::read_field`].
     pub(crate) async fn list_objects(
         self: &Arc<Self>,
-        share: &AnswerShare,
         class: &ClassName,
         prefix: &str,
         after: &str,
@@ -316,7 +308,7 @@ impl ObjectClient {
                 revision,
                 class_id,
             };
-            let page = self.list_partition(share, list, until);
+            let page = self.list_partition(list, until);
             let ObjectPage {
                 items,
                 more,
@@ -341,24 +333,16 @@ impl ObjectClient {
 
     async fn list_partition(
         self: &Arc<Self>,
-        share: &AnswerShare,
         list: ListObjects,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
         if let Some(reader) = self.local_reader(list.group, None, until).await? {
-            let page = || {
-                reader.objects(
-                    list.class_id,
-                    &list.prefix,
-                    &list.after,
-                    list.limit as usize,
-                )
-            };
-            let (items, more) = self
-                .reads
-                .read(&list.class, until, page)
-                .await
-                .map_err(read_failure)?;
+            let (items, more) = reader.objects(
+                list.class_id,
+                &list.prefix,
+                &list.after,
+                list.limit as usize,
+            )?;
             return Ok(ObjectPage {
                 items,
                 more,
@@ -367,7 +351,7 @@ impl ObjectClient {
         }
         let target = ReadTarget::Group(list.group);
         match self
-            .remote_read(share, target, Op::ListObjects(list), until)
+            .remote_read(target, Op::ListObjects(list), until)
             .await?
         {
             Answer::Objects(page) => Ok(page),
@@ -375,20 +359,19 @@ impl ObjectClient {
         }
     }
 
-    /// Sends a read to the leader of a partition. An answer that can arrive between two steps of the run counts for `share`.
+    /// Sends a read to the leader of a partition.
     ///
     /// # Errors
-    /// Those of [`read_failure`]; `overloaded` if the share has no room for the answer.
+    /// Those of [`read_failure`].
     pub(super) async fn remote_read(
         self: &Arc<Self>,
-        share: &AnswerShare,
         target: ReadTarget,
         op: Op,
         until: Instant,
     ) -> Result<Answer, Problem> {
         // a scan runs on another thread
         let is_scan = matches!(&op, Op::QueryObjects(query) if query.is_scan);
-        let is_within_step = !is_scan && self.leads(&target);
+        let is_local = !is_scan && self.leads(&target);
         let client = self.clone();
         let read = async move {
             let target = match &target {
@@ -399,16 +382,11 @@ impl ObjectClient {
                 .request(target, op, Idempotency::Natural, until)
                 .await
         };
-        if is_within_step {
+        if is_local {
             // without a task, so that it counts for the processor time of the run
             return read.await.map_err(read_failure);
         }
-        let read = self.windows.send(share.holder.team(), 0, read);
-        let answer = receive(read, self.answer_memory(share)).await;
-        answer.map_err(|error| match error {
-            RequestError::Failed(problem) => read_failure(problem),
-            RequestError::NoMemory(problem) => problem,
-        })
+        receive(read).await.map_err(read_failure)
     }
 
     /// Whether this host leads the partition of `target`.
@@ -462,7 +440,7 @@ fn read_failure(problem: Problem) -> Problem {
     }
 }
 
-/// The class that a read names. A read keeps neither the class nor a copy while it waits, because no share counts them.
+/// The class that a read names.
 ///
 /// # Errors
 /// `not-found`

@@ -17,7 +17,6 @@ use super::external_effects::ExternalEffects;
 use super::field_expirations::FieldExpirations;
 use super::remote_objects::ObjectClient;
 use super::write_buffer::{Lookup, MergedPage};
-use crate::fairness::ReadSlice;
 use crate::journal::Journal;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::hold::lazy_hold::TurnDurability;
@@ -25,8 +24,8 @@ use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::{SnapshotPage, TurnSnapshot};
 use crate::wasm::{
-    BufferMemory, CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
-    InstanceReuse, ObjectAccess, OutgoingContext, RemoteObjects,
+    CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
+    ObjectAccess, OutgoingContext, RemoteObjects,
 };
 
 /// A method's run on its object.
@@ -37,8 +36,6 @@ pub(crate) struct TurnTransaction {
     is_upgrading: bool,
     changes: BufferedChanges,
     external: ExternalAccess,
-    /// Set at the end of the run.
-    memory: Option<BufferMemory>,
     lease: Option<InstanceLease>,
 }
 
@@ -60,8 +57,6 @@ pub(crate) struct EndedTransaction {
     /// The object as the run found it.
     pub(crate) snapshot: TurnSnapshot,
     pub(crate) changes: BufferedChanges,
-    /// The memory for the changes.
-    pub(crate) memory: Option<BufferMemory>,
     /// The lease of the instance, if it may run further turns.
     pub(crate) lease: Option<InstanceLease>,
     pub(crate) effects: ExternalEffects,
@@ -90,7 +85,6 @@ impl TurnTransaction {
             changes: BufferedChanges::default(),
             external,
             is_upgrading: false,
-            memory: None,
             lease: None,
         }
     }
@@ -116,7 +110,6 @@ impl TurnTransaction {
             changes,
             external,
             is_upgrading: false,
-            memory: None,
             lease: None,
         }
     }
@@ -131,7 +124,6 @@ impl TurnTransaction {
             changes,
             external,
             is_upgrading: false,
-            memory: None,
             lease: None,
         }
     }
@@ -152,7 +144,6 @@ impl TurnTransaction {
             mode,
             changes,
             external,
-            memory,
             lease,
             ..
         } = self;
@@ -160,7 +151,6 @@ impl TurnTransaction {
         let ended = EndedTransaction {
             snapshot,
             changes,
-            memory,
             lease,
             effects,
             hold: None,
@@ -226,17 +216,12 @@ impl TurnTransaction {
         let mut found = Vec::new();
         let mut bytes = 0;
         let mut after = after.to_owned();
-        let mut slice = ReadSlice::begin();
         loop {
-            slice.yield_if_large().await;
+            tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
             // one more than requested: only then it is certain that a field follows which this run has not deleted
             let missing = limit + 1 - found.len();
             let page = if self.changes.fields.shows_committed() {
-                let snapshot = &self.snapshot;
-                let read = || snapshot.live_fields(prefix, &after, missing);
-                slice
-                    .read(&self.external.client.reads, &snapshot.class, read)
-                    .await?
+                self.snapshot.live_fields(prefix, &after, missing)?
             } else {
                 SnapshotPage {
                     items: Vec::new(),
@@ -406,10 +391,6 @@ impl ObjectAccess for TurnTransaction {
         self.changes.memory_bytes() + self.durability().map_or(0, TurnDurability::journal_bytes)
     }
 
-    fn keep_buffers(&mut self, memory: BufferMemory) {
-        self.memory = Some(memory);
-    }
-
     fn instance_reuse(&self) -> InstanceReuse {
         match &self.mode {
             RunMode::ReadOnly => InstanceReuse::Always,
@@ -422,7 +403,6 @@ impl ObjectAccess for TurnTransaction {
     fn restart(&mut self) {
         self.changes = BufferedChanges::default();
         self.is_upgrading = false;
-        self.memory = None;
         if let RunMode::Durable(durability) = &mut self.mode {
             durability.restart();
         }

@@ -7,7 +7,6 @@ use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
 use super::{option, point, shape, some};
-use crate::fairness::{FairPool, Shareholder};
 use crate::value::{ArgumentMemory, CallOutput, Signature, WitType};
 
 fn signature(params: &[(&str, WitType)], result: Option<WitType>) -> Signature {
@@ -183,29 +182,6 @@ fn arguments_past_the_memory_limit_are_rejected() {
         )
         .unwrap_err();
     assert_eq!(problem.kind(), Code::PayloadTooLarge);
-}
-
-#[test]
-fn decoder_stops_at_the_share_of_the_class() {
-    let record = WitType::Record(NamedItems::new(vec![(
-        "n".repeat(60_000),
-        option(WitType::U8),
-    )]));
-    let signature = signature(&[("v", WitType::List(Box::new(record)))], None);
-    let pool = FairPool::new(8 * MIB);
-    let decode = |items| {
-        let share = pool.share(Shareholder::class("A"), 0);
-        let mut memory = ArgumentMemory::new(usize::MAX).with_share(share, 1);
-        let body = format!("[[{}]]", vec!["{}"; items].join(","));
-        let decoded = signature.decode_arguments(body.as_bytes(), PayloadForm::Json, &mut memory);
-        assert_eq!(decoded.is_err(), memory.exhausted.is_some());
-        memory
-    };
-    let small = decode(1);
-    assert!(small.exhausted.is_none() && pool.usage().in_use == 0);
-    let large = decode(30_000);
-    assert!(large.exhausted.is_some());
-    assert!((3 * MIB..5 * MIB).contains(&large.reserved()), "{large:?}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::Digest;
+use oprc_types::id::{ClassName, Digest};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,14 +22,13 @@ use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose,
 use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
 use super::process;
-use crate::fairness::{FairPool, Shareholder};
+use crate::limits::ClassPool;
 use crate::wasm::compiled_cache::{CompiledCache, CompiledCode};
 use crate::wasm::component_interface::check_header;
 use crate::wasm::component_store::ComponentStore;
 use crate::wasm::engine_config;
 use crate::wasm::error_mapping::error_chain;
 use crate::wasm::new_code::NewCode;
-use crate::wasm::total_memory::compiler_memory_mib;
 
 /// Components that are being compiled or wait for it; half of them can be of one class. The host rejects further ones with
 /// `overloaded`.
@@ -48,6 +47,8 @@ pub(in crate::wasm) struct CompilerParts {
     pub(in crate::wasm) compiled: Arc<CompiledCache>,
     /// The file with the refused components.
     pub(in crate::wasm) refusals: PathBuf,
+    /// The memory for all compilations together.
+    pub(in crate::wasm) total_mib: u64,
 }
 
 struct Shared {
@@ -57,13 +58,13 @@ struct Shared {
     compiled: Arc<CompiledCache>,
     refusals: Mutex<Refusals>,
     /// One slot for each compiler process. If there are two, a class gets only one, so that its slow components block no other class.
-    slots: FairPool,
+    slots: ClassPool,
     /// The components that have got a slot, until their code is stored.
     running: Mutex<HashSet<Digest>>,
     /// The compilations that run or wait.
     compilations: Mutex<HashMap<Digest, CompileResult>>,
-    /// One place for each of them.
-    places: FairPool,
+    /// One entry for each of them.
+    queue: ClassPool,
     refused: Counter,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -84,7 +85,7 @@ type CompileResult = watch::Receiver<Option<Result<CompiledCode, Problem>>>;
 impl Compiler {
     /// Creates a compiler. Blocks on the file system.
     pub(in crate::wasm) fn new(config: &CompilerConfig, parts: CompilerParts) -> Self {
-        let total_mib = compiler_memory_mib();
+        let total_mib = parts.total_mib;
         let processes = process_count(total_mib);
         let memory_mib = config.memory_mib.min(total_mib / processes);
         let refusals = Refusals::open(parts.refusals, engine_config::code_version(&parts.engine));
@@ -97,10 +98,10 @@ impl Compiler {
             components: parts.components,
             compiled: parts.compiled,
             refusals: Mutex::new(refusals),
-            slots: FairPool::new(processes as usize),
+            slots: ClassPool::new(processes as usize),
             running: Mutex::default(),
             compilations: Mutex::default(),
-            places: FairPool::new(COMPILATIONS_MAX),
+            queue: ClassPool::new(COMPILATIONS_MAX),
             refused: Counter::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -112,15 +113,15 @@ impl Compiler {
     ///
     /// # Errors
     /// `not-found` if the host does not store the component; `invalid-component` if it does not compile within its limits;
-    /// `overloaded` if the class has its share of [`COMPILATIONS_MAX`], or if the machine was too busy; `unavailable` if the host
+    /// `overloaded` if the class has its quota of [`COMPILATIONS_MAX`], or if the machine was too busy; `unavailable` if the host
     /// is stopping, or cannot write the code.
     pub(in crate::wasm) async fn compile(
         &self,
         digest: &Digest,
-        holder: &Shareholder,
+        class: &ClassName,
         purpose: LoadPurpose,
     ) -> Result<CompiledCode, Problem> {
-        let mut result = self.start_or_join(*digest, holder, purpose)?;
+        let mut result = self.start_or_join(*digest, class, purpose)?;
         match result.wait_for(Option::is_some).await {
             Ok(result) => result.clone().unwrap_or_else(|| Err(stopping())),
             Err(_) => Err(stopping()),
@@ -131,7 +132,7 @@ impl Compiler {
     fn start_or_join(
         &self,
         digest: Digest,
-        holder: &Shareholder,
+        class: &ClassName,
         purpose: LoadPurpose,
     ) -> Result<CompileResult, Problem> {
         let mut compilations = self.0.compilations.lock();
@@ -141,8 +142,8 @@ impl Compiler {
         if self.0.stop.is_cancelled() {
             return Err(stopping());
         }
-        let place = self.0.places.take(holder);
-        let place = place.map_err(|reached| {
+        let entry = self.0.queue.take(class);
+        let entry = entry.map_err(|reached| {
             reached
                 .problem("compiling components")
                 .retry_after_ms(RETRY_AFTER_MS)
@@ -151,9 +152,9 @@ impl Compiler {
         compilations.insert(digest, result.clone());
         let shared = self.0.clone();
         let compilation = async move {
-            let code = shared.compile(digest, place.holder(), purpose).await;
+            let code = shared.compile(digest, entry.class(), purpose).await;
             shared.compilations.lock().remove(&digest);
-            drop(place);
+            drop(entry);
             let _ = sender.send(Some(code)); // fails if every caller was dropped
         };
         self.0
@@ -194,10 +195,10 @@ impl Compiler {
 
     /// Stops the start of compilations until the returned slots are dropped.
     #[cfg(test)]
-    pub(in crate::wasm) fn pause(&self) -> Vec<crate::fairness::Share> {
-        let holders = (0..usize::MAX).map(|n| Shareholder::class(&format!("Other{n}")));
-        holders
-            .map_while(|holder| self.0.slots.take(&holder).ok())
+    pub(in crate::wasm) fn pause(&self) -> Vec<crate::limits::Reservation> {
+        let classes = (0..usize::MAX).map(|n| crate::limits::test_class(&format!("Other{n}")));
+        classes
+            .map_while(|class| self.0.slots.take(&class).ok())
             .collect()
     }
 }
@@ -206,7 +207,7 @@ impl Shared {
     async fn compile(
         self: &Arc<Self>,
         digest: Digest,
-        holder: &Shareholder,
+        class: &ClassName,
         purpose: LoadPurpose,
     ) -> Result<CompiledCode, Problem> {
         let component_bytes = self.components.size(&digest)?;
@@ -214,7 +215,7 @@ impl Shared {
         if let Some(problem) = self.refusals.lock().find(&digest, &limits) {
             return Err(problem);
         }
-        let _slot = self.slots.wait(holder).await;
+        let _slot = self.slots.wait(class).await;
         self.running.lock().insert(digest);
         let _running = RunningGuard(self, digest);
         let start = Instant::now();

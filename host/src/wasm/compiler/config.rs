@@ -34,7 +34,7 @@ pub struct CompilerConfig {
     pub program: CompilerProgram,
     /// Processor time for a component of up to 2 MiB. A larger one gets more in proportion to its size.
     pub cpu_time: Duration,
-    /// Memory for one compilation. The host lowers it so that all together fit into a third of its usable memory. Enforced on Linux only.
+    /// Memory for one compilation. The host lowers it so that all together fit into a third of its memory. Enforced on Linux only.
     pub memory_mib: u64,
 }
 

@@ -293,7 +293,7 @@ mod tests {
             };
             refusals.list.refusals.push_back(refusal);
         }
-        // the same component again takes no place
+        // the same component again takes no slot
         refusals.add(&digest(1), GiveUpReason::Crash, LIMITS);
         assert!(is_refused(&refusals, 0));
         refusals.add(&digest(REFUSALS_MAX), GiveUpReason::Crash, LIMITS);

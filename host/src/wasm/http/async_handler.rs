@@ -20,7 +20,6 @@ use wasmtime_wasi_http::{Error, WasiBody, WasiHttpView as _};
 
 use crate::wasm::backtrace::truncated;
 use crate::wasm::event_loop::EventLoop;
-use crate::wasm::result_memory::ResultKind;
 use crate::wasm::store_data::StoreData;
 
 /// The result of the exported function `handle`.
@@ -44,8 +43,8 @@ pub(super) async fn serve<F: Future<Output = Result<(), Problem>>>(
     let (request, _processed) = Request::from_http(http.hooks, request);
     let request = http.table.push(request)?;
 
-    let mut event_loop = EventLoop::new(store, ResultKind::Bytes, 0);
-    let call = event_loop.call(move |accessor| func.call_concurrent(accessor, (request,)).boxed());
+    let mut event_loop = EventLoop::new(store);
+    let call = event_loop.run(move |accessor| func.call_concurrent(accessor, (request,)).boxed());
     let response = call.await?.0.map_err(|code| returned_error(&code))?;
     let response = event_loop.store.data_mut().table.delete(response)?;
 

@@ -25,10 +25,8 @@ use super::outgoing_handler::headers_bytes;
 use super::received_response::ReceivedResponse;
 use super::request_body::{RequestBody, UploadBody};
 use super::spin_headers::add_spin_headers;
-use crate::fairness::Share;
 use crate::value::too_large;
 use crate::wasm::backtrace::truncated;
-use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::component::{LoadedComponent, subject, unbox};
 use crate::wasm::component_interface::HttpHandler;
@@ -106,22 +104,13 @@ impl HttpRequest {
         *self.request.body_mut() = RequestBody::Upload(body);
     }
 
-    /// Counts the body in `share`, which is empty. The gateway stops counting it when the response begins. Returns the limit on the
-    /// response, and the memory to keep until the handler ends.
-    fn admit(
-        &mut self,
-        call: &CallContext,
-        share: Share,
-    ) -> Result<(usize, BufferMemory), Problem> {
-        let mut bytes_max = payload_bytes_max(call);
-        if let RequestBody::Upload(body) = self.request.body_mut() {
-            body.count_in(share.another())?;
-            let mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
-            bytes_max = bytes_max.max(mib.saturating_mul(MIB));
-        }
-        let mut memory = BufferMemory::new(share);
-        memory.reserve(self.body_bytes)?;
-        Ok((bytes_max, memory))
+    /// Returns the limit on the body of the response.
+    fn response_bytes_max(&self, call: &CallContext) -> usize {
+        let upload_mib = match self.request.body() {
+            RequestBody::Upload(_) => usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX),
+            RequestBody::Whole(_) => 0,
+        };
+        payload_bytes_max(call).max(upload_mib.saturating_mul(MIB))
     }
 }
 
@@ -160,26 +149,16 @@ impl LoadedComponent {
         handler: &HttpHandler,
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
-        mut request: HttpRequest,
+        request: HttpRequest,
     ) -> (Result<(), Problem>, Box<dyn ObjectAccess>) {
-        let place = match self.limits.take_places(&call, self.places) {
-            Ok(place) => place,
+        let permit = match self.limits.permit(&call, self.slots) {
+            Ok(permit) => permit,
             Err(problem) => return (Err(problem), access),
         };
-        let (bytes_max, _body_memory) = match request.admit(&call, self.limits.memory_share(&call))
-        {
-            Ok(admitted) => admitted,
-            Err(problem) => return (Err(problem), access),
-        };
-        let mut run = InstanceRun::begin(&self.limits, place, &self.engine, &call, access);
+        let bytes_max = request.response_bytes_max(&call);
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
         let response = {
-            let work = pin!(Some(self.handle(
-                &mut run.store,
-                handler,
-                request,
-                bytes_max
-            )));
-            let work = pin!(self.limits.long_steps.run(work, call.shareholder()));
+            let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
             cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
         };
         run.end(response)
@@ -193,18 +172,17 @@ impl LoadedComponent {
         bytes_max: usize,
     ) -> wasmtime::Result<()> {
         store.data_mut().http_method = Some(request.request.method().clone());
-        let instance = self.instantiate(store).await?;
+        store.data_mut().memory.count_input(request.body_bytes)?;
+        let instance = self.pre.instantiate_async(&mut *store).await?;
         let HttpRequest {
             request,
             scheme,
             response: target,
             ..
         } = request;
-        let mut memory = BufferMemory::new(self.limits.memory_share(&store.data().call));
         if handler.is_async {
-            let read = move |response| async move {
-                copy_response(response, bytes_max, &mut memory, &target).await
-            };
+            let read =
+                move |response| async move { copy_response(response, bytes_max, &target).await };
             let serve = async_handler::serve(store, instance, &handler.index, request, read);
             return Box::pin(serve).await;
         }
@@ -219,7 +197,7 @@ impl LoadedComponent {
             .http()
             .new_response_outparam_from_callback(move |value| send_response(sender, value))?;
         // the handler blocks while it writes its response, so the host reads the response meanwhile
-        let response = Box::pin(read_response(receiver, bytes_max, &mut memory, &target));
+        let response = Box::pin(read_response(receiver, bytes_max, &target));
         let call = Box::pin(func.call_async(&mut *store, (request, outparam)));
         let response = match select(response, call).await {
             Either::Left((response, call)) => {
@@ -238,8 +216,7 @@ impl LoadedComponent {
     }
 }
 
-/// Passes on the value of `response-outparam.set`. An error can have megabytes of text, which no share counts. So it is freed
-/// before the handler goes on.
+/// Passes on the value of `response-outparam.set`. The text of an error is truncated.
 fn send_response(
     sender: oneshot::Sender<HandlerResponse>,
     value: Result<Response<WasiBody>, ErrorCode>,
@@ -257,20 +234,18 @@ fn send_response(
 async fn read_response(
     receiver: oneshot::Receiver<HandlerResponse>,
     bytes_max: usize,
-    memory: &mut BufferMemory,
     target: &ReceivedResponse,
 ) -> Result<(), Problem> {
     let response = receiver
         .await
         .map_err(|_| handler_failed("the HTTP handler returned without a response"))??;
-    copy_response(response, bytes_max, memory, target).await
+    copy_response(response, bytes_max, target).await
 }
 
-/// Reads the whole response of a handler into `target`, and counts it in `memory`. The handler may go on for long after it.
+/// Reads the whole response of a handler into `target`. The handler may go on for long after it.
 async fn copy_response(
     response: Response<WasiBody>,
     bytes_max: usize,
-    memory: &mut BufferMemory,
     target: &ReceivedResponse,
 ) -> Result<(), Problem> {
     let (parts, mut body) = response.into_parts();
@@ -302,7 +277,6 @@ async fn copy_response(
                 ));
             }
             target.has_room().await;
-            memory.reserve(target.unread_bytes() + data.len())?;
             target.append(&data);
         }
     }
@@ -355,27 +329,6 @@ mod fuzz_tests;
 mod tests {
 
     use super::*;
-    use crate::fairness::{FairPool, Shareholder};
-
-    #[tokio::test]
-    async fn response_uses_memory_of_its_class() {
-        let pool = FairPool::new(1024 * 1024);
-        let mut memory = BufferMemory::new(pool.share(Shareholder::class("A"), 0));
-        let respond = |bytes| {
-            let (sender, receiver) = oneshot::channel::<HandlerResponse>();
-            let body = Full::new(Bytes::from(vec![0; bytes])).map_err(|never| match never {});
-            assert!(sender.send(Ok(Response::new(body.boxed_unsync()))).is_ok());
-            receiver
-        };
-        let target = ReceivedResponse::default();
-        read_response(respond(400 * 1024), usize::MAX, &mut memory, &target)
-            .await
-            .unwrap();
-        assert!(target.take().body.len() == 400 * 1024 && pool.usage().in_use > 300 * 1024);
-        let failed = read_response(respond(900 * 1024), usize::MAX, &mut memory, &target).await;
-        let problem = failed.unwrap_err();
-        assert_eq!(problem.kind(), Code::Overloaded);
-    }
 
     #[test]
     fn text_of_an_error_response_is_truncated_before_it_waits() {
@@ -384,22 +337,6 @@ mod tests {
         send_response(sender, Err(error));
         let detail = receiver.try_recv().unwrap().map(drop).unwrap_err().detail;
         assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
-    }
-
-    #[tokio::test]
-    async fn body_of_a_request_counts_for_its_class() {
-        let pool = FairPool::new(64 * MIB);
-        let wire = HandleHttp {
-            method: "POST".into(),
-            authority: "localhost".into(),
-            path: "/".into(),
-            body: vec![0; MIB].into(),
-            ..HandleHttp::default()
-        };
-        let mut request = HttpRequest::from_wire(wire, Arc::default()).unwrap();
-        let call = crate::wasm::bench::call("Bench", "run").unwrap();
-        let _admitted = request.admit(&call, pool.share(call.shareholder(), 0));
-        assert!(pool.usage().in_use > MIB / 2);
     }
 
     #[test]

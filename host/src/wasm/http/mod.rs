@@ -6,30 +6,22 @@
 
 mod async_handler;
 mod async_requests;
-mod bounded_errors;
 mod guest_body;
 mod head_response;
 mod http_state;
 mod incoming_handler;
-mod open_requests;
 mod outgoing_handler;
 mod received_response;
 mod repeatable_request;
 mod request_body;
-mod request_setters;
-mod resource_memory;
 mod response_recording;
 mod response_replay;
 #[cfg(test)]
 mod response_tests;
 mod spin_headers;
 
-pub(super) use bounded_errors::add_to_linker as add_bounded_errors;
 pub(super) use head_response::add_to_linker as add_head_responses;
 pub(super) use http_state::HttpState;
 pub(crate) use incoming_handler::HttpRequest;
 pub(crate) use received_response::ReceivedResponse;
 pub(crate) use request_body::{UploadBody, UploadPiece};
-pub(super) use request_setters::{
-    add_to_async_linker as add_async_request_setters, add_to_linker as add_request_setters,
-};

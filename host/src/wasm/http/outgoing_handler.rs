@@ -25,13 +25,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
-use super::open_requests::OpenRequests;
 use super::repeatable_request;
 use super::response_recording::ResponseRecording;
 use super::response_replay::{BodySink, fail_run, replay};
 use crate::journal::{Journal, NextRequest, PendingEffect};
 use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
-use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::grid_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 use crate::wasm::overload::busy;
@@ -60,9 +58,6 @@ pub(in crate::wasm) struct OutgoingRequests {
     turn_end: Instant,
     /// One permit for each request in flight.
     permits: Arc<Semaphore>,
-    pub(super) open: OpenRequests,
-    /// Empty. Each recorded response gets other memory of the same class.
-    buffers: BufferMemory,
     /// The problem of a forbidden request. It ends the turn.
     misuse: Option<Problem>,
     /// The common part of the turn's idempotency keys. Computed at its first use.
@@ -112,7 +107,6 @@ impl OutgoingRequests {
         call: Arc<CallContext>,
         access: &dyn ObjectAccess,
         turn_end: Instant,
-        buffers: BufferMemory,
     ) -> Self {
         Self {
             client,
@@ -126,8 +120,6 @@ impl OutgoingRequests {
             call,
             turn_end,
             permits: Arc::new(Semaphore::new(HTTP_REQUESTS_PER_TURN_MAX)),
-            open: OpenRequests::default(),
-            buffers,
             misuse: None,
             key_hash: None,
         }
@@ -154,7 +146,7 @@ impl OutgoingRequests {
             let Destination { host, port, .. } = &destination;
             let bytes = host.to_string().len() + invocation.len();
             let log = &self.call.log;
-            if log.admit_to_process_log(class.as_str(), self.call.team, bytes) {
+            if log.admit_to_process_log(class.as_str(), bytes) {
                 tracing::warn!(%class, %host, port, invocation, "rejected a request to an origin that the manifest does not allow");
             }
             return Err(Error::HttpRequestDenied);
@@ -169,7 +161,7 @@ impl OutgoingRequests {
         *request.uri_mut() = origin_form(request.uri())?;
         let timeouts = Timeouts::from_options(options, self.turn_end);
         Ok(PreparedRequest {
-            request: request.map(|body| self.open.count_body(body)),
+            request,
             destination,
             timeouts,
             repeatable_key,
@@ -203,16 +195,15 @@ impl OutgoingRequests {
             timeouts,
             repeatable_key,
         } = prepared;
-        let memory = self.buffers.another();
         let egress = self.call.egress.clone();
-        let holder = self.call.shareholder();
+        let class = self.call.class.clone();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
         let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_rerun;
         let rerun_journal = self.journal.clone().filter(|_| may_be_resent);
         let response = async move {
             let options = SendOptions {
-                holder,
+                class,
                 destination,
                 egress,
                 timeouts,
@@ -224,16 +215,15 @@ impl OutgoingRequests {
             gate.await
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
             let response = match lock {
-                Some(lock) => {
-                    repeatable_request::send(client, request, options, lock, memory).await
-                }
+                Some(lock) => repeatable_request::send(client, request, options, lock).await,
                 None => client.send(request, options).await,
             };
             failpoint("after-request");
-            // Other calls use the places, so a client could choose this failure. A later run gets the server's response.
+            // Other calls use the slots, so a client could choose this failure. A later run gets the server's response.
             if let (Some(journal), Err(Error::ConnectionLimitReached)) = (rerun_journal, &response)
             {
-                let detail = "the class uses its fair share of the HTTP requests or DNS lookups on this host";
+                let detail =
+                    "the class uses its quota of the HTTP requests or DNS lookups on this host";
                 journal.responses().fail_run(busy(detail));
             }
             // Any other status does not tell whether the server has changed something.
@@ -244,13 +234,13 @@ impl OutgoingRequests {
             }
             response
         };
-        self.open.count_connection(response.map_err(move |error| {
+        response.map_err(move |error| {
             if may_be_resent {
                 as_possibly_sent(error)
             } else {
                 error
             }
-        }))
+        })
     }
 
     fn check_method(&mut self, method: &Method) -> Result<(), Error> {
@@ -345,7 +335,7 @@ impl WasiHttpHooks for OutgoingRequests {
                 return Box::new(std::future::ready(Err(error)));
             }
         };
-        let recording = ResponseRecording::new(exchange, self.buffers.another());
+        let recording = ResponseRecording::new(exchange);
         prepared.request = recording.request(prepared.request);
         let response = self.send(prepared, effect);
         Box::new(async move { recording.response(response.await) })

@@ -4,7 +4,6 @@ use http_body_util::{BodyExt as _, Empty};
 use oprc_types::egress::EgressPolicy;
 
 use super::*;
-use crate::fairness::{FairPool, Shareholder};
 use crate::wasm::bench::{MapObject, call};
 
 fn requests(origins: &[&str], readonly: bool) -> OutgoingRequests {
@@ -19,11 +18,10 @@ fn requests(origins: &[&str], readonly: bool) -> OutgoingRequests {
         ..MapObject::default()
     };
     OutgoingRequests::new(
-        HttpClient::for_tests(),
+        HttpClient::new(),
         call,
         &access,
         Instant::now() + std::time::Duration::from_secs(9),
-        BufferMemory::new(FairPool::new(1).share(Shareholder::class("C"), 0)),
     )
 }
 

@@ -54,11 +54,6 @@ impl ReceivedResponse {
         }
     }
 
-    /// Returns the size of the body that was not taken yet.
-    pub(super) fn unread_bytes(&self) -> usize {
-        self.parts.lock().body.len()
-    }
-
     /// Waits until the handler may append to the body.
     pub(super) async fn has_room(&self) {
         if self.has_back_pressure {

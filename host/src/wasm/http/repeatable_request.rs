@@ -8,21 +8,19 @@ use std::sync::{Arc, Weak};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use http_body_util::BodyExt as _;
 use hyper::Request;
 use tokio::runtime::Handle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::open_requests::{CONNECTION_BYTES, with_guard};
 use crate::outgoing_http::{HttpClient, KeyLock, ResponseHead, SendOptions};
-use crate::wasm::buffer_memory::BufferMemory;
 
-/// Like [`HttpClient::send`], but a completely sent request goes on if the future is dropped. `memory` is empty memory of its class.
+/// Like [`HttpClient::send`], but a completely sent request goes on if the future is dropped.
 pub(super) async fn send(
     client: HttpClient,
     request: Request<WasiBody>,
     options: SendOptions,
     lock: KeyLock,
-    memory: BufferMemory,
 ) -> Result<ResponseHead, Error> {
     let guard = Arc::new(());
     let unsent_body = Arc::downgrade(&guard);
@@ -34,11 +32,20 @@ pub(super) async fn send(
     let mut pending = PendingRequest {
         response: None,
         unsent_body,
-        memory,
     };
     let result = pending.response.insert(response.boxed()).await;
     pending.response = None;
     result
+}
+
+/// Returns a body that drops `guard` when it is dropped.
+fn with_guard(body: WasiBody, guard: impl Send + 'static) -> WasiBody {
+    // unlike `map_frame`, this keeps the size of the body known
+    let body = body.map_err(move |error| {
+        let _guard = &guard;
+        error
+    });
+    body.boxed_unsync()
 }
 
 struct PendingRequest {
@@ -46,7 +53,6 @@ struct PendingRequest {
     response: Option<BoxFuture<'static, Result<ResponseHead, Error>>>,
     /// Alive until the connection has taken the whole body.
     unsent_body: Weak<()>,
-    memory: BufferMemory,
 }
 
 impl Drop for PendingRequest {
@@ -56,13 +62,9 @@ impl Drop for PendingRequest {
         let Some(response) = self.response.take().filter(|_| is_sent) else {
             return;
         };
-        let mut memory = self.memory.another();
-        if memory.reserve(CONNECTION_BYTES).is_ok()
-            && let Ok(runtime) = Handle::try_current()
-        {
+        if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move {
                 drop(response.await);
-                drop(memory);
             });
         }
     }

@@ -6,16 +6,8 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Frame, SizeHint};
-use oprc_types::error::Problem;
-use oprc_types::limits::UPLOAD_PIECE_BYTES_MAX;
 use tokio::sync::{mpsc, oneshot};
 use wasmtime_wasi_http::Error;
-
-use crate::fairness::Share;
-use crate::wasm::overload::no_memory;
-
-/// An upload has three pieces in memory: the guest reads one, one is queued, and the gateway waits with the third.
-const UPLOAD_MEMORY_BYTES: usize = 3 * UPLOAD_PIECE_BYTES_MAX;
 
 /// What the guest reads as the body of its request.
 #[derive(Debug)]
@@ -37,7 +29,6 @@ pub(crate) struct UploadBody {
     pieces: mpsc::Receiver<UploadPiece>,
     is_complete: bool,
     first_read: Option<oneshot::Sender<()>>,
-    memory: Option<Share>,
 }
 
 impl UploadBody {
@@ -48,21 +39,8 @@ impl UploadBody {
             pieces,
             is_complete: false,
             first_read: Some(first_read),
-            memory: None,
         };
         (body, sender)
-    }
-
-    /// Counts the pieces in the empty share `memory`, until the body is dropped.
-    ///
-    /// # Errors
-    /// `overloaded` if the class has its fair share of the memory.
-    pub(super) fn count_in(&mut self, mut memory: Share) -> Result<(), Problem> {
-        memory
-            .grow(UPLOAD_MEMORY_BYTES)
-            .map_err(|reached| no_memory(&reached))?;
-        self.memory = Some(memory);
-        Ok(())
     }
 }
 
@@ -122,30 +100,5 @@ impl Body for RequestBody {
             Self::Whole(body) => body.size_hint(),
             Self::Upload(body) => body.size_hint(),
         }
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use oprc_types::error::Code;
-
-    use super::*;
-    use crate::fairness::{FairPool, Shareholder};
-
-    #[test]
-    fn uploads_of_a_class_get_only_its_share_of_the_memory() {
-        let pool = FairPool::new(8 * UPLOAD_MEMORY_BYTES);
-        let upload = |class| {
-            let (mut body, _) = UploadBody::new(oneshot::channel().0);
-            body.count_in(pool.share(Shareholder::class(class), 0))
-                .map(|()| body)
-        };
-        let uploads: Vec<_> = (0..8).map_while(|_| upload("A").ok()).collect();
-        assert_eq!(pool.usage().in_use, uploads.len() * UPLOAD_MEMORY_BYTES);
-        assert_eq!(upload("A").unwrap_err().kind(), Code::Overloaded);
-        upload("B").unwrap();
-        drop(uploads);
-        assert_eq!(pool.usage().in_use, 0);
     }
 }

@@ -1,8 +1,7 @@
 //! Sends the requests of a turn that may run again, and records their responses in the turn's journal.
 //!
 //! The host receives a response while the guest does something else. So it is usually recorded to its end when the turn has
-//! its next effect. If the responses are too large for the journal, the guest reads the rest from the connection itself. It
-//! also does so if its class has no memory for more frames.
+//! its next effect. If the responses are too large for the journal, the guest reads the rest from the connection itself.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,30 +16,22 @@ use tokio::sync::mpsc;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::guest_body::{GuestBody, ReceivedPart};
-use super::open_requests::with_guard;
 use super::response_replay::same_response;
 use crate::journal::{BodyHasher, NewExchange, ResponseRecorder};
 use crate::outgoing_http::ResponseHead;
-use crate::wasm::buffer_memory::BufferMemory;
-
-/// Counted for each frame in addition to its data: its slots in the guest's queue and in the journal, and its allocations.
-const FRAME_OVERHEAD_BYTES: usize = 256;
 
 /// Records one request and its response.
 pub(super) struct ResponseRecording {
     exchange: NewExchange,
     /// The part of the request's body that was sent.
     sent: Arc<Mutex<BodyHasher>>,
-    /// For the frames that the host receives ahead of the guest.
-    memory: BufferMemory,
 }
 
 impl ResponseRecording {
-    pub(super) fn new(exchange: NewExchange, memory: BufferMemory) -> Self {
+    pub(super) fn new(exchange: NewExchange) -> Self {
         Self {
             exchange,
             sent: Arc::default(),
-            memory,
         }
     }
 
@@ -66,7 +57,6 @@ impl ResponseRecording {
         let Self {
             exchange: NewExchange { recorder, earlier },
             sent,
-            memory,
         } = self;
         recorder.set_sent(sent.lock().prefix());
         let result = match earlier {
@@ -74,7 +64,7 @@ impl ResponseRecording {
             Some(earlier) => same_response(result, earlier, recorder.journal()),
         };
         match result {
-            Ok(response) => Ok(record(response, recorder, memory)),
+            Ok(response) => Ok(record(response, recorder)),
             Err(error) => {
                 recorder.fail(&error);
                 Err(error)
@@ -84,11 +74,7 @@ impl ResponseRecording {
 }
 
 /// Records a response while it arrives.
-fn record(
-    (response, connection): ResponseHead,
-    recorder: ResponseRecorder,
-    memory: BufferMemory,
-) -> ResponseHead {
+fn record((response, connection): ResponseHead, recorder: ResponseRecorder) -> ResponseHead {
     let (head, inner) = response.into_parts();
     recorder.begin(&head);
     let body = RecordedBody {
@@ -97,29 +83,20 @@ fn record(
         is_recorded: true,
     };
     let (parts, received) = mpsc::unbounded_channel();
-    // The journal frees the space of a response that is too large, but the guest's queue still has its frames.
-    let memory = Arc::new(Mutex::new(memory));
-    let guest_body = with_guard(GuestBody::new(received).boxed_unsync(), Arc::clone(&memory));
+    let guest_body = GuestBody::new(received).boxed_unsync();
     let driver = async move {
-        receive(body, parts, memory).await;
+        receive(body, parts).await;
         Box::into_pin(connection).await
     };
     (Response::from_parts(head, guest_body), Box::new(driver))
 }
 
-/// Receives a body for the guest, as long as the journal has space and the class has memory for it.
-async fn receive(
-    mut body: RecordedBody,
-    guest: mpsc::UnboundedSender<ReceivedPart>,
-    memory: Arc<Mutex<BufferMemory>>,
-) {
-    let mut bytes = 0;
-    while body.is_recorded && memory.lock().reserve(bytes).is_ok() {
+/// Receives a body for the guest, as long as the journal has space for it.
+async fn receive(mut body: RecordedBody, guest: mpsc::UnboundedSender<ReceivedPart>) {
+    while body.is_recorded {
         let Some(frame) = body.frame().await else {
             return;
         };
-        let data = frame.as_ref().ok().and_then(Frame::data_ref);
-        bytes += data.map_or(0, Bytes::len) + FRAME_OVERHEAD_BYTES;
         let is_last = frame.is_err();
         if guest.send(ReceivedPart::Frame(frame)).is_err() || is_last {
             return;
@@ -195,41 +172,29 @@ impl Body for SentBody {
 mod tests {
     use futures::stream;
     use http_body_util::StreamBody;
-    use oprc_types::limits::MIB;
 
     use super::*;
-    use crate::fairness::{FairPool, Shareholder};
     use crate::journal::{Journal, NextRequest};
 
     /// More frames of one byte than the journal has space for.
     const FRAMES: usize = 17_000;
 
     /// Returns the guest's body of a response, after the host has received as much as it does without the guest.
-    async fn unread_body(pool: &FairPool) -> WasiBody {
+    async fn unread_body() -> WasiBody {
         let Ok(NextRequest::New(exchange)) = Journal::new([0; 32]).request(&[]) else {
             panic!("nothing is recorded")
         };
         let frames = (0..FRAMES).map(|_| Ok::<_, Error>(Frame::data(Bytes::from_static(b"x"))));
         let response = Response::new(StreamBody::new(stream::iter(frames)).boxed_unsync());
         let head: ResponseHead = (response, Box::new(std::future::ready(Ok(()))));
-        let memory = BufferMemory::new(pool.share(Shareholder::class("A"), 0));
-        let (response, driver) = record(head, exchange.recorder, memory);
+        let (response, driver) = record(head, exchange.recorder);
         Box::into_pin(driver).await.unwrap();
         response.into_body()
     }
 
     #[tokio::test]
-    async fn unread_frames_count_although_the_journal_has_dropped_them() {
-        let pool = FairPool::new(64 * MIB);
-        let body = unread_body(&pool).await;
-        assert!(pool.usage().in_use > 16_000 * size_of::<ReceivedPart>());
-        drop(body);
-        assert_eq!(pool.usage().in_use, 0);
-    }
-
-    #[tokio::test]
-    async fn guest_of_a_class_without_memory_gets_the_whole_response() {
-        let body = unread_body(&FairPool::new(1)).await;
+    async fn guest_gets_the_whole_response_if_the_journal_is_full() {
+        let body = unread_body().await;
         assert_eq!(body.collect().await.unwrap().to_bytes().len(), FRAMES);
     }
 }

@@ -27,12 +27,10 @@ use super::outgoing_handler::OutgoingRequests;
 use crate::journal::Journal;
 use crate::outgoing_http::HttpClient;
 use crate::wasm::bench::{MapObject, call};
-use crate::wasm::buffer_memory::BufferMemory;
 use crate::wasm::call_context::CallContext;
 use crate::wasm::grid_access::{
     CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects, TurnError,
 };
-use crate::wasm::total_memory::guest_memory;
 
 const SEED: [u8; 32] = [7; 32];
 
@@ -122,7 +120,7 @@ struct Run {
 
 impl Run {
     fn new(origin: &Origin, journal: Journal) -> Self {
-        Self::with(origin, journal, HttpClient::for_tests(), false)
+        Self::with(origin, journal, HttpClient::new(), false)
     }
 
     fn with(origin: &Origin, journal: Journal, client: HttpClient, may_be_rerun: bool) -> Self {
@@ -138,8 +136,7 @@ impl Run {
             may_be_rerun,
         };
         let turn_end = Instant::now() + Duration::from_mins(1);
-        let buffers = BufferMemory::new(guest_memory().share(call.shareholder(), 0));
-        let requests = OutgoingRequests::new(client, call, &access, turn_end, buffers);
+        let requests = OutgoingRequests::new(client, call, &access, turn_end);
         Self {
             journal,
             requests,
@@ -239,10 +236,10 @@ async fn rerun_that_sends_another_request_has_no_further_effects() {
 }
 
 #[tokio::test]
-async fn rerun_without_a_place_for_its_request_is_overloaded() {
+async fn rerun_without_a_slot_for_its_request_is_overloaded() {
     let origin = Origin::start(|_| Some("paid".into())).await;
-    let client = HttpClient::for_tests();
-    let _places = client.take_places(&call("C", "m").unwrap().shareholder());
+    let client = HttpClient::new();
+    let _slots = client.take_slots(&call("C", "m").unwrap().class.clone());
     let mut first = Run::with(&origin, Journal::new(SEED), client.clone(), false);
     let error = first.post("x").await.unwrap_err();
     assert!(matches!(error, Error::ConnectionLimitReached), "{error:?}");
@@ -266,7 +263,7 @@ async fn rerun_waits_for_the_response_to_an_interrupted_request() {
         while stream.read_u8().await.unwrap() != b'$' {}
         stream
     };
-    let client = HttpClient::for_tests();
+    let client = HttpClient::new();
     let mut first = Run::with(&origin, Journal::new(SEED), client.clone(), false);
     let mut interrupted = tokio::select! {
         result = first.post("$") => panic!("{result:?}"),

@@ -12,15 +12,12 @@ use wasmtime::component::Resource;
 use crate::wasm::bindings::keyvalue::Bucket;
 use crate::wasm::grid_access::{BucketRead, BucketWrite};
 use crate::wasm::object_fields::{
-    add, check_count, check_range, check_values_bytes, field_key, field_keys, fields_bytes,
-    strings_bytes,
+    add, check_count, check_range, check_values_bytes, field_key, field_keys,
 };
 use crate::wasm::store_data::StoreData;
 
 /// The bucket that the empty name stands for.
 const DEFAULT: &str = "default";
-/// Counted for each field of a commit in addition to its key and value. The run keeps a second copy for retries.
-const FIELD_OVERHEAD_BYTES: usize = 192;
 
 /// A bucket, for one call of an import.
 pub(super) struct OpenBucket<'a> {
@@ -88,7 +85,6 @@ impl OpenBucket<'_> {
         let objects = data.access.remote_objects(&data.call);
         let read = objects.read(&data.call.class, object, &key, data.deadline);
         let value = read.await?;
-        data.count_buffers(value.as_ref().map_or(0, Bytes::len))?;
         Ok(value)
     }
 
@@ -98,15 +94,12 @@ impl OpenBucket<'_> {
         names: &[String],
     ) -> Result<Vec<Option<Vec<u8>>>, Problem> {
         field_keys(names, self.operation)?;
-        let names_bytes = strings_bytes(names);
-        self.data.count_buffers(names_bytes)?;
         let mut bytes = 0;
         let mut values = Vec::with_capacity(names.len());
         for name in names {
             let value = self.get(name).await?;
             bytes += value.as_ref().map_or(0, Bytes::len);
             check_values_bytes(bytes, self.operation)?;
-            self.data.count_buffers(names_bytes + bytes)?;
             values.push(value.map(Vec::from));
         }
         Ok(values)
@@ -127,7 +120,7 @@ impl OpenBucket<'_> {
     pub(super) async fn delete(&mut self, names: Vec<String>) -> Result<(), Problem> {
         let Some(object) = self.object.clone() else {
             let mut fields = self.data.object_fields(self.operation)?;
-            return fields.delete_many(&names).await;
+            return fields.delete_many(&names);
         };
         check_count(&names, self.operation)?;
         let items = names.into_iter().map(|key| (key, None));
@@ -164,7 +157,6 @@ impl OpenBucket<'_> {
             let sizes = page.iter().map(|key| size_of::<String>() + key.len());
             bytes += sizes.sum::<usize>();
             check_values_bytes(bytes, self.operation)?;
-            self.data.count_buffers(bytes)?;
             keys.extend(page);
             if !more {
                 return Ok(keys);
@@ -211,7 +203,6 @@ impl OpenBucket<'_> {
             return fields.set(name, value).map(|()| Swap::Done);
         };
         let key = field_key(name, self.operation)?;
-        self.data.count_buffers(value.len())?;
         let value = Bytes::from(value);
         loop {
             let (current, unchanged) = self.read_for_update(&object, &key).await?;
@@ -257,7 +248,6 @@ impl OpenBucket<'_> {
         let data = &mut *self.data;
         let page = data.access.read_bucket(&data.call, read, data.deadline);
         let page = page.await?;
-        data.count_buffers(page.as_ref().map_or(0, |page| fields_bytes(&page.items)))?;
         Ok(page)
     }
 
@@ -272,11 +262,7 @@ impl OpenBucket<'_> {
             .into_iter()
             .map(|(key, value)| FieldWrite { key, value })
             .collect();
-        let sizes = fields
-            .iter()
-            .map(|field| field.key.capacity() + field.value.as_ref().map_or(0, Bytes::len));
         let data = &mut *self.data;
-        data.count_buffers(sizes.sum::<usize>() + fields.len() * FIELD_OVERHEAD_BYTES)?;
         let write = BucketWrite {
             object,
             fields,

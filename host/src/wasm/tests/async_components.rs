@@ -1,17 +1,12 @@
 //! Small components for the async engine. `tests/e2e/async_components.rs` runs one that is built from Rust.
 
-use futures::FutureExt as _;
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::Code;
-use oprc_types::limits::MIB;
-use wasmtime::component::Val;
 
 use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json, run, runtime_in};
-use crate::fairness::Shareholder;
 use crate::wasm::bench::{compiler_in_this_process, upload};
-use crate::wasm::result_memory::COPY_BYTES;
 use crate::wasm::{LoadPurpose, Runtime, RuntimeConfig};
 
 /// Its method `run` has this body and these canonical options. `$return` passes the text at 16 as its result.
@@ -44,7 +39,9 @@ async fn code_on_disk_is_loaded_into_the_async_engine() {
     fixture.load_stored(&digest).await.unwrap();
     let restarted = runtime_in(fixture.dir.path());
     let holder = super::class("Bench");
-    let loaded = restarted.load(&digest, &holder, LoadPurpose::Calls).await;
+    let loaded = restarted
+        .load(&digest, &holder, None, LoadPurpose::Calls)
+        .await;
     assert_eq!(call_json(&loaded.unwrap(), "run", "").await, r#""hi""#);
     assert!(restarted.usage().loads.contains(&("compiled", 0)));
 }
@@ -55,9 +52,10 @@ async fn team_needs_the_flag_for_the_async_engine() {
     let text = async_method("(call $return) (i32.const 0)", CALLBACK);
     let component = wat::parse_str(text).unwrap();
     let digest = upload(&fixture.runtime, &component).await.unwrap();
-    let team = Shareholder::Team(ClassSettings::of_team("Shop*").team().unwrap());
+    let team = ClassSettings::of_team("Shop*").team();
+    let class = super::class("Shop");
     let assert_denied = async |purpose| {
-        let loaded = fixture.runtime.load(&digest, &team, purpose).await;
+        let loaded = fixture.runtime.load(&digest, &class, team, purpose).await;
         let problem = loaded.err().unwrap();
         assert_eq!(problem.kind(), Code::Denied);
         assert!(problem.hint.contains("--allow-team-async"), "{problem}");
@@ -74,39 +72,10 @@ async fn team_needs_the_flag_for_the_async_engine() {
         ..RuntimeConfig::new(fixture.dir.path(), compiler_in_this_process())
     })
     .unwrap();
-    let loaded = allowing.load(&digest, &team, LoadPurpose::Calls).await;
+    let loaded = allowing
+        .load(&digest, &class, team, LoadPurpose::Calls)
+        .await;
     assert_eq!(call_json(&loaded.unwrap(), "run", "").await, r#""hi""#);
-}
-
-#[tokio::test]
-async fn result_is_counted_only_while_the_guest_goes_on_after_it() {
-    let fixture = Fixture::new();
-    for (body, options, has_result) in [
-        ("(i32.const 1)", CALLBACK, false),
-        ("(loop (br 0)) unreachable", CALLBACK, false),
-        ("(call $return) (loop (br 0)) unreachable", CALLBACK, true),
-        (
-            "(i32.const 8)",
-            r#"(post-return (core func $i "spin"))"#,
-            true,
-        ),
-    ] {
-        let component = fixture.load_text(&async_method(body, options)).await;
-        let component = component.unwrap();
-        let mut turn = run(&component, unlimited("")).boxed();
-        let is_counted = || fixture.runtime.usage().memory_bytes > 64 * MIB;
-        // an interrupt can also come before the guest has its result
-        for _ in 0..if has_result { 10_000 } else { 30 } {
-            assert!((&mut turn).now_or_never().is_none(), "{body}");
-            if is_counted() {
-                break;
-            }
-            tokio::task::yield_now().await; // a busy turn gets its permit from another task
-        }
-        assert_eq!(is_counted(), has_result, "{body}");
-        drop(turn);
-        assert_eq!(fixture.runtime.usage().memory_bytes, 0);
-    }
 }
 
 #[tokio::test]
@@ -125,14 +94,11 @@ async fn result_past_the_limit_on_values_is_rejected() {
             (canon lift (core func $i "run") (memory $bytes) async (callback (core func $i "callback")))))"#;
     let fixture = Fixture::new();
     let component = fixture.load_text(text).await.unwrap();
-    let call = |count: usize| {
-        let mut call = unlimited(&format!("[{count}]"));
-        call.limits.payload_kib = 4_096;
-        call
-    };
-    let values_max = COPY_BYTES / size_of::<Val>();
-    run(&component, call(values_max)).await.unwrap();
-    call_error(&component, call(values_max + 1), Code::PayloadTooLarge).await;
+    run(&component, unlimited("[700000]")).await.unwrap();
+    let mut call = unlimited("[1100000]");
+    call.limits.payload_kib = 1;
+    let problem = call_error(&component, call, Code::PayloadTooLarge).await;
+    assert!(problem.detail.contains("too much data"), "{problem}");
 }
 
 #[tokio::test]

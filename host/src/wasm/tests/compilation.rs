@@ -33,7 +33,7 @@ fn runtime_with(dir: &Path, script: &str) -> Runtime {
 
 async fn load_error(runtime: &Runtime, digest: &Digest, purpose: LoadPurpose) -> Problem {
     runtime
-        .load(digest, &class("Bench"), purpose)
+        .load(digest, &class("Bench"), None, purpose)
         .await
         .err()
         .unwrap()

@@ -437,7 +437,7 @@ async fn compilation_past_the_share_of_its_class_is_rejected() {
         let class = class(if n == 0 { "Other" } else { "Bench" });
         loads.spawn(async move {
             runtime
-                .load(&digest, &class, LoadPurpose::Deployment)
+                .load(&digest, &class, None, LoadPurpose::Deployment)
                 .await
                 .map(drop)
         });

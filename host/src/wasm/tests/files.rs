@@ -2,19 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use oprc_types::access::{ClassPatterns, Team};
+use oprc_types::access::ClassPatterns;
 use oprc_types::error::Code;
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
 use oprc_types::wire::PutChunk;
 
 use super::{Fixture, call_json, class, guest, runtime_in, upload};
-use crate::fairness::Shareholder;
 use crate::wasm::LoadPurpose;
 use crate::wasm::component_store::UNUSED_RETENTION;
 
@@ -141,28 +140,6 @@ async fn abandoned_uploads_use_only_the_share_of_their_uploader() {
 }
 
 #[tokio::test]
-async fn chunk_past_the_share_of_threads_waits_and_other_teams_go_on() {
-    let fixture = Fixture::new();
-    let store = fixture.runtime.components();
-    let of_team = |pattern: &str, byte: u8| PutChunk {
-        deployable: Some(ClassPatterns {
-            patterns: vec![pattern.to_owned()],
-        }),
-        ..chunk(&[byte], 0, 1)
-    };
-    let red = of_team("Red*", 1);
-    let holder = Shareholder::Team(Team::of(red.deployable.as_ref().unwrap()));
-    let threads = store.team_threads();
-    let mut taken: Vec<_> = std::iter::from_fn(|| threads.take(&holder).ok()).collect();
-    let red_store = store.clone();
-    let waiting = tokio::spawn(async move { red_store.put(red).await });
-    assert!(store.put(of_team("Blue*", 2)).await.unwrap().complete);
-    assert!(!store.contains(&Digest::of(&[1])));
-    drop(taken.pop());
-    assert!(waiting.await.unwrap().unwrap().complete);
-}
-
-#[tokio::test]
 async fn unfinished_upload_is_deleted_at_start() {
     let fixture = Fixture::new();
     let digest = upload(&fixture.runtime, &[7; 10]).await.unwrap();
@@ -221,7 +198,7 @@ async fn compiled_code_is_private_and_reused() {
     .unwrap();
     let again = runtime_in(fixture.dir.path());
     let component = again
-        .load(&digest, &class("Bench"), LoadPurpose::Calls)
+        .load(&digest, &class("Bench"), None, LoadPurpose::Calls)
         .await
         .unwrap();
     assert_eq!(call_json(&component, "add", "[40,2]").await, "42");
@@ -247,7 +224,7 @@ async fn damaged_code_is_compiled_again() {
         fs::remove_file(&code).unwrap(); // a file that a runtime has mapped must not change
         fs::write(&code, damaged).unwrap();
         let component = runtime_in(fixture.dir.path())
-            .load(&digest, &class("Bench"), LoadPurpose::Calls)
+            .load(&digest, &class("Bench"), None, LoadPurpose::Calls)
             .await
             .unwrap();
         assert_eq!(call_json(&component, "add", "[40,2]").await, "42");

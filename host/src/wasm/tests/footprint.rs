@@ -1,4 +1,4 @@
-//! What a turn takes besides linear memory counts for its class: its stack, tables, handles and slots of the pool.
+//! What a turn takes besides linear memory counts for its class: its tables, handles and slots of the pool.
 
 use std::time::Duration;
 
@@ -8,9 +8,8 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
 
-use super::{CallContext, CallOutput, Fixture, call_error, class, json, run};
+use super::{CallContext, CallOutput, Fixture, call_error, json, run};
 use crate::wasm::LoadedComponent;
-use crate::wasm::engine_config::STACK_BYTES;
 use crate::wasm::memory_footprint::HANDLES_MAX;
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
@@ -92,23 +91,9 @@ async fn tables_use_the_memory_share_of_their_class() {
     let text = component("(table 131072 funcref) (table 131072 funcref)", 1);
     let component = fixture.load_text(&text).await.unwrap();
     let turn = spinning(&fixture, &component, call("spin", "", 64)).await;
-    assert!(fixture.runtime.usage().memory_bytes > STACK_BYTES + 3 * MIB / 2);
+    assert!(fixture.runtime.usage().memory_bytes > 3 * MIB / 2);
     drop(turn);
     assert_eq!(fixture.runtime.usage().memory_bytes, 0);
-}
-
-#[tokio::test]
-async fn turn_needs_memory_of_its_class_for_its_stack() {
-    let fixture = Fixture::new();
-    let component = fixture.load_text(&component("", 1)).await.unwrap();
-    let turn = spinning(&fixture, &component, call("spin", "", 64)).await;
-    assert_eq!(fixture.runtime.usage().memory_bytes, STACK_BYTES);
-    drop(turn);
-    let take = || fixture.runtime.take_mib(class("Bench"));
-    let all: Vec<_> = std::iter::from_fn(take).collect();
-    call_error(&component, call("run", "", 64), Code::Overloaded).await;
-    drop(all);
-    run(&component, call("run", "", 64)).await.unwrap();
 }
 
 /// A component whose method `create` creates handles of its own resource.
@@ -137,13 +122,13 @@ async fn handle_past_the_limit_is_rejected() {
 }
 
 #[tokio::test]
-async fn turn_takes_places_for_its_memories_and_tables() {
+async fn turn_takes_slots_for_its_memories_and_tables() {
     let fixture = Fixture::new();
-    for (memories, tables, places) in [(2, 4, 1), (3, 0, 2), (1, 5, 2), (8, 0, 4), (1, 16, 4)] {
+    for (memories, tables, slots) in [(2, 4, 1), (3, 0, 2), (1, 5, 2), (8, 0, 4), (1, 16, 4)] {
         let items = "(memory 1)".repeat(memories) + &"(table 1 funcref)".repeat(tables);
         let component = fixture.load_text(&component(&items, 1)).await.unwrap();
         let _turn = spinning(&fixture, &component, call("spin", "", 64)).await;
-        assert_eq!(fixture.runtime.usage().instances, places, "{items}");
+        assert_eq!(fixture.runtime.usage().instances, slots, "{items}");
     }
 }
 
@@ -152,7 +137,7 @@ async fn class_with_the_largest_turns_leaves_room_for_others() {
     let fixture = Fixture::new();
     let items = "(memory 1) (table 1 funcref) (table 1 funcref)";
     let component = fixture.load_text(&component(items, 8)).await.unwrap();
-    // eight of 16 places
+    // eight of 16 slots
     let _first = spinning(&fixture, &component, call("spin", "", 64)).await;
     let _second = spinning(&fixture, &component, call("spin", "", 64)).await;
     let problem = call_error(&component, call("run", "", 64), Code::Overloaded).await;
@@ -165,7 +150,7 @@ async fn class_with_the_largest_turns_leaves_room_for_others() {
 }
 
 #[test]
-fn pool_has_the_most_core_instances_for_each_place() {
+fn pool_has_the_most_core_instances_for_each_slot() {
     let engine = crate::wasm::engine_config::new_engine(2).unwrap();
     let component = wat::parse_str(component("", 128)).unwrap();
     let component = wasmtime::component::Component::new(&engine, component).unwrap();

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use oprc_types::error::Code;
 
-use super::{CallContext, Fixture, call_error, json, run};
+use super::{CallContext, Fixture, call_error, json};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -16,46 +15,6 @@ pub(super) fn unlimited(body: &str) -> CallContext {
     call.limits.wall_ms = HOUR_MS;
     call.deadline = tokio::time::Instant::now() + Duration::from_millis(HOUR_MS);
     call
-}
-
-/// Its method recurses 2,000 calls deep. While it returns, it copies 200 GiB to the host without a loop or a function entry.
-fn unwinding_component() -> String {
-    let calls =
-        "(call $set (i32.const 0) (i32.const 1) (i32.const 16) (i32.const 1048576))".repeat(100);
-    format!(
-        r#"(component
-            (import "oprc:odgm/fields@0.1.0" (instance $fields
-                (export "set" (func (param "key" string) (param "value" (list u8))))))
-            (core module $memory (memory (export "memory") 17) (data (i32.const 0) "k"))
-            (core instance $memory (instantiate $memory))
-            (alias core export $memory "memory" (core memory $bytes))
-            (core func $set (canon lower (func $fields "set") (memory $bytes)))
-            (core module $m
-                (import "host" "set" (func $set (param i32 i32 i32 i32)))
-                (func $recurse (param i32)
-                    (if (local.get 0) (then (call $recurse (i32.sub (local.get 0) (i32.const 1)))))
-                    {calls})
-                (func (export "run") (call $recurse (i32.const 2000))))
-            (core instance $i (instantiate $m (with "host" (instance (export "set" (func $set))))))
-            (func (export "run") (canon lift (core func $i "run"))))"#
-    )
-}
-
-#[tokio::test]
-async fn imports_without_a_loop_yield_and_end_at_the_time_limits() {
-    let fixture = Fixture::new();
-    let component = fixture.load_text(&unwinding_component()).await.unwrap();
-    let mut call = unlimited("");
-    call.limits.cpu_ms = 50;
-    call_error(&component, call, Code::CpuLimit).await;
-    let mut call = unlimited("");
-    call.limits.wall_ms = 50;
-    call_error(&component, call, Code::WallLimit).await;
-    // the turn is dropped while it yields in the hook
-    let mut turn = run(&component, unlimited("")).boxed();
-    for _ in 0..10 {
-        assert!((&mut turn).now_or_never().is_none());
-    }
 }
 
 /// A component whose method calls `$f` with this argument.
@@ -136,13 +95,13 @@ const OVERLAPPING_STRINGS: &str = r#"(component
         (canon lift (core func $i "run") (memory $bytes))))"#;
 
 #[tokio::test]
-async fn result_with_overlapping_items_is_limited_by_the_memory_of_the_guest() {
+async fn result_with_overlapping_items_is_limited() {
     let fixture = Fixture::new();
     let component = fixture.load_text(OVERLAPPING_STRINGS).await.unwrap();
-    // 40 MiB and 48 times 17 pages are 91 MiB, and the list needs some of them
+    // 40 MiB and 40 times 2 MiB are 120 MiB, and the list needs some of them
     for (count, detail) in [
-        (90, "the function's result has more than 2097152 bytes"),
-        (91, "the function passed too much data in one call"),
+        (3, "the function's result has more than 2097152 bytes"),
+        (136, "the function passed too much data in one call"),
     ] {
         let mut call = unlimited(&format!("[{count}]"));
         call.limits.payload_kib = 2_048;

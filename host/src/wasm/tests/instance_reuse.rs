@@ -164,11 +164,11 @@ async fn output_and_caller_belong_to_the_current_turn() {
 async fn idle_instances_give_way_and_expire() {
     let (fixture, tally) = tally().await;
     let Fixture { runtime, .. } = &fixture;
-    // twice as many classes as the host has places
+    // twice as many classes as the host has slots
     for number in 0..32 {
         runs(&tally, step_of(&format!("C{number}"), 1, "")).await;
     }
-    assert_eq!(runtime.usage().instances, 16);
+    assert_eq!(runtime.usage().instances, 8);
     let before = Instant::now();
     assert_eq!(runs(&tally, step_of("C31", 1, "")).await, 2);
     drop(runtime.take_expired_instances(before, |class| class.class.as_str() == "C31"));

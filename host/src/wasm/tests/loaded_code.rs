@@ -46,7 +46,10 @@ async fn load(
 ) -> Result<Arc<LoadedComponent>, Problem> {
     let digest = upload(&fixture.runtime, component).await?;
     let purpose = LoadPurpose::Deployment;
-    fixture.runtime.load(&digest, &class(name), purpose).await
+    fixture
+        .runtime
+        .load(&digest, &class(name), None, purpose)
+        .await
 }
 
 fn is_loaded(fixture: &Fixture, component: &[u8]) -> bool {
@@ -205,7 +208,9 @@ async fn name_past_the_limit_is_rejected_only_in_a_deployment() {
         assert!(problem.detail.contains("1024 bytes"), "{problem}");
         let digest = Digest::of(&component);
         let holder = class("Old");
-        let deployed = fixture.runtime.load(&digest, &holder, LoadPurpose::Calls);
+        let deployed = fixture
+            .runtime
+            .load(&digest, &holder, None, LoadPurpose::Calls);
         assert_eq!(call_json(&deployed.await.unwrap(), "get", "").await, "7");
     }
 }
@@ -217,11 +222,14 @@ async fn load_past_the_share_of_threads_waits_and_other_classes_go_on() {
     let digest = upload(&fixture.runtime, &first).await.unwrap();
     let holder = class("Evil");
     fixture.runtime.compile(&digest, &holder).await.unwrap();
-    let places = fixture.runtime.disk_loads();
-    let mut taken: Vec<_> = std::iter::from_fn(|| places.take(&holder).ok()).collect();
+    let slots = fixture.runtime.disk_loads();
+    let mut taken: Vec<_> = std::iter::from_fn(|| slots.take(&holder).ok()).collect();
     let runtime = fixture.runtime.clone();
-    let waiting =
-        tokio::spawn(async move { runtime.load(&digest, &holder, LoadPurpose::Calls).await });
+    let waiting = tokio::spawn(async move {
+        runtime
+            .load(&digest, &holder, None, LoadPurpose::Calls)
+            .await
+    });
     load(&fixture, "Other", &component(0, 2, "")).await.unwrap();
     assert!(!is_loaded(&fixture, &first));
     drop(taken.pop());

@@ -10,14 +10,10 @@ mod files;
 mod footprint;
 mod hostile;
 mod instance_reuse;
-mod large_turns;
 mod limits;
 mod loaded_code;
 mod logs;
-mod many_cases;
-mod queued_writes;
 mod reruns;
-mod resource_memory;
 mod resources;
 mod spin_imports;
 mod types;
@@ -31,14 +27,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::Digest;
+use oprc_types::id::{ClassName, Digest};
 use oprc_types::limits::{CPU_MS, WALL_MS};
 use oprc_types::wire::PayloadForm;
 use parking_lot::Mutex;
 
 use super::bench::{MapObject, call, compiler_in_this_process, upload};
 use super::{CallContext, LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
-use crate::fairness::Shareholder;
+use crate::limits::test_class;
 use crate::value::CallOutput;
 
 /// A runtime in its own directory.
@@ -63,7 +59,7 @@ impl Fixture {
 
     async fn load_stored(&self, digest: &Digest) -> Result<Arc<LoadedComponent>, Problem> {
         self.runtime
-            .load(digest, &class("Bench"), LoadPurpose::Deployment)
+            .load(digest, &class("Bench"), None, LoadPurpose::Deployment)
             .await
     }
 
@@ -73,7 +69,7 @@ impl Fixture {
     }
 }
 
-/// A runtime with 8 places, and with this change of its settings.
+/// A runtime with 8 slots, and with this change of its settings.
 fn fixture(change: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
     let dir = tempfile::tempdir().unwrap();
     let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
@@ -83,8 +79,8 @@ fn fixture(change: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
     Fixture { runtime, dir }
 }
 
-fn class(name: &str) -> Shareholder {
-    Shareholder::class(name)
+fn class(name: &str) -> ClassName {
+    test_class(name)
 }
 
 fn runtime_in(dir: &std::path::Path) -> Runtime {

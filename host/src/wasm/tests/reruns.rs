@@ -1,12 +1,10 @@
 //! The time limit and the slot of a replay.
 
 use std::iter::from_fn;
-use std::pin::pin;
 
-use futures::FutureExt as _;
 use oprc_types::error::Code;
 
-use super::{call_error, class, json, types};
+use super::{call_error, json, types};
 use crate::wasm::CallContext;
 
 fn rerun(method: &str, body: &str) -> CallContext {
@@ -32,14 +30,10 @@ async fn late_replay_that_only_computes_has_no_outcome() {
 }
 
 #[tokio::test]
-async fn rerun_waits_for_a_place() {
+async fn replay_gets_a_slot_in_a_full_class() {
     let (_fixture, component) = types().await;
-    let places = &component.limits.places;
-    let taken: Vec<_> = from_fn(|| places.take(&class("Bench")).ok()).collect();
     let call = json("increment", "[1]");
+    let _taken: Vec<_> = from_fn(|| component.limits.permit(&call, 1).ok()).collect();
     call_error(&component, call.clone(), Code::Overloaded).await;
-    let mut rerun = pin!(super::run(&component, call.rerun_if(true)));
-    assert!(rerun.as_mut().now_or_never().is_none());
-    drop(taken);
-    rerun.await.unwrap();
+    super::run(&component, call.rerun_if(true)).await.unwrap();
 }

@@ -1,22 +1,19 @@
-//! The methods of exported resources: their signatures, and the memory of their calls.
+//! The methods of exported resources: their signatures.
 
 use oprc_types::catalog::Method;
-use oprc_types::limits::{KIB, MIB};
 use oprc_types::wit_types::DEPTH_MAX;
 
-use super::copies::memory_of_spinning;
+use super::Fixture;
 use super::deploy::rejection;
-use super::hostile::unlimited;
-use super::{Fixture, MapObject};
 
 const CONSTRUCTOR: &str =
     r#"(func (export "[constructor]r") (result (own $r)) (canon lift (core func $i "new")))"#;
 
-/// A component with the resource `r` and these `exports`. The core function `text` runs `method`, and returns 64 KiB of zeros.
-fn component(exports: &str, method: &str, destructor: &str) -> String {
+/// A component with the resource `r` and these `exports`. The core function `text` returns 64 KiB of zeros.
+fn component(exports: &str) -> String {
     format!(
         r#"(component
-            (core module $d (func (export "drop") (param i32) {destructor}))
+            (core module $d (func (export "drop") (param i32)))
             (core instance $d (instantiate $d))
             (type $own (resource (rep i32) (dtor (core func $d "drop"))))
             (core func $new (canon resource.new $own))
@@ -26,7 +23,7 @@ fn component(exports: &str, method: &str, destructor: &str) -> String {
                 (memory (export "memory") 2)
                 (data (i32.const 0) "\00\00\01\00\00\00\01\00")
                 (func (export "new") (result i32) (call $new (i32.const 0)))
-                (func (export "text") (param i32) (result i32) {method} (i32.const 0))
+                (func (export "text") (param i32) (result i32) (i32.const 0))
                 (func (export "two") (param i32 i32)))
             (core instance $i (instantiate $m (with "" (instance (export "new" (func $new))))))
             (alias core export $i "memory" (core memory $bytes))
@@ -47,7 +44,7 @@ const FALLIBLE: &str = r#"(func (export "[constructor]r") (param "a" u8) (result
     (canon lift (core func $i "text") (memory $bytes)))"#;
 
 async fn rejection_of(exports: &str) -> String {
-    let bytes = wat::parse_str(component(exports, "", "")).unwrap();
+    let bytes = wat::parse_str(component(exports)).unwrap();
     rejection(&bytes).await.0
 }
 
@@ -91,7 +88,7 @@ async fn error_of_the_constructor_counts_as_a_level_of_the_result() {
         let result = format!("{}u32{}", "(list ".repeat(lists), ")".repeat(lists));
         format!("{FALLIBLE} {}", method(&result))
     };
-    let deepest = component(&exports(DEPTH_MAX - 2), "", "");
+    let deepest = component(&exports(DEPTH_MAX - 2));
     let loaded = Fixture::new().load_text(&deepest).await.unwrap();
     let methods = loaded.methods(&[]).unwrap();
     let signatures: Vec<_> = methods.iter().map(Method::signature).collect();
@@ -103,24 +100,4 @@ async fn error_of_the_constructor_counts_as_a_level_of_the_result() {
         rejection_of(&exports(DEPTH_MAX - 1)).await,
         "the function `r.get` takes or returns a type nested deeper than 32 levels"
     );
-}
-
-#[tokio::test]
-async fn only_the_encoded_result_counts_while_the_guest_goes_on() {
-    const SPIN: &str = "(loop (br 0))";
-    // each zero is `\u0000` in JSON
-    const OUTPUT_BYTES: usize = 6 * 64 * KIB + 2;
-    let fixture = Fixture::new();
-    let exports = format!("{CONSTRUCTOR} {}", method("string"));
-    let mut used = Vec::new();
-    for (method, destructor) in [(SPIN, ""), ("", SPIN)] {
-        let text = component(&exports, method, destructor);
-        let loaded = fixture.load_text(&text).await.unwrap();
-        let mut call = unlimited("");
-        call.method = "r.get".parse().unwrap();
-        let object = MapObject::default();
-        used.push(memory_of_spinning(&fixture, &loaded, call, object).await);
-    }
-    assert!(used[0] < MIB, "{used:?}");
-    assert_eq!(used[1] - used[0], OUTPUT_BYTES);
 }

@@ -1,12 +1,10 @@
 //! A component may import services of Spin, up to a limit.
 
 use oprc_types::error::Code;
-use wasmtime::component::Val;
 
 use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json};
-use crate::wasm::result_memory::UNTYPED_IMPORT_BYTES;
 use crate::wasm::spin_imports::SPIN_ITEMS_MAX;
 
 /// A component that imports this many functions and types of Spin, and calls none of them.
@@ -37,7 +35,7 @@ async fn unused_imports_are_accepted_up_to_their_limit() {
 }
 
 #[tokio::test]
-async fn arguments_of_a_missing_service_are_copied_up_to_a_lower_limit() {
+async fn call_of_a_missing_service_is_a_trap() {
     let text = r#"(component
         (import "spin:mqtt/mqtt@3.0.0" (instance $spin (export "send" (func (param "payload" (list u8))))))
         (core module $memory (memory (export "memory") 4))
@@ -51,8 +49,5 @@ async fn arguments_of_a_missing_service_are_copied_up_to_a_lower_limit() {
         (func (export "run") (param "count" u32) (canon lift (core func $i "run"))))"#;
     let fixture = Fixture::new();
     let component = fixture.load_text(text).await.unwrap();
-    let call = |count: usize| unlimited(&format!("[{count}]"));
-    let values_max = UNTYPED_IMPORT_BYTES / size_of::<Val>();
-    call_error(&component, call(values_max), Code::Trap).await;
-    call_error(&component, call(values_max + 1), Code::PayloadTooLarge).await;
+    call_error(&component, unlimited("[1]"), Code::Trap).await;
 }

@@ -195,29 +195,6 @@ async fn oversized_value_is_rejected() {
 }
 
 #[tokio::test]
-async fn buffered_writes_use_memory_of_their_class_until_they_are_dropped() {
-    let (fixture, component) = types().await;
-    let used = || fixture.runtime.usage().memory_bytes;
-    let call = json("put-big", &format!("[{FIELD_VALUE_BYTES_MAX}]"));
-    let (result, mut fields) = component.call(call, MapObject::default()).await;
-    assert!(
-        result.is_ok() && used() > FIELD_VALUE_BYTES_MAX / 2,
-        "{}",
-        used()
-    );
-    fields.memory = None;
-    assert_eq!(used(), 0);
-    let (result, fields) = component.call(json("who", ""), fields).await;
-    assert!(
-        result.is_ok() && used() > FIELD_VALUE_BYTES_MAX / 2,
-        "a later run counts them too: {}",
-        used()
-    );
-    drop(fields);
-    assert_eq!(used(), 0);
-}
-
-#[tokio::test]
 async fn fields_of_a_function_are_rejected() {
     let (_fixture, component) = types().await;
     let unbound = || MapObject {

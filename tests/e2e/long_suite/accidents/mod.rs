@@ -1,6 +1,7 @@
 //! A class with an ordinary bug gets an error, and other classes go on. `docs/security.md` lists these accidents.
 
 mod retries;
+mod runaway_code;
 mod storage;
 
 use oprc_tests::{Class, Http, Ingress, guests};

@@ -254,6 +254,12 @@ impl Guest for Prober {
         eprintln!("{err}");
     }
 
+    fn say_without_end() {
+        loop {
+            println!("again");
+        }
+    }
+
     fn circumstances_of_call() -> Circumstances {
         Circumstances {
             object: context::self_().map(|object| (object.class, object.id)),

@@ -1,5 +1,4 @@
-//! The number of threads from which a host derives its step permits, its spare threads and the memory for their copies.
-//! Also the processor time of a thread.
+//! The number of threads of a host, and the processor time of one.
 
 use std::num::NonZeroUsize;
 use std::thread::available_parallelism;

@@ -10,7 +10,7 @@ use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use oprc_types::wire::Invoke;
 
 use super::transaction::external_effects::ExternalEffects;
-use crate::wasm::CallOutput;
+use crate::wasm::{CallOutput, is_queue_timeout};
 
 /// Whether a run that failed with `problem` has no outcome.
 pub(super) fn is_undecided(problem: &Problem) -> bool {
@@ -98,6 +98,9 @@ fn check_size(invoke: &Invoke, bytes: usize) -> Result<(), Problem> {
 /// A run that was late may have spent its time waiting for others, and then it has no outcome.
 fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
     match problem.kind() {
+        _ if effects.any() && is_queue_timeout(&problem) => {
+            Problem::new(Code::CallTimeout, problem.detail)
+        }
         Code::WallLimit | Code::Deadline if effects.any() => {
             let detail = format!("{}; it had called others, or sent requests", problem.detail);
             Problem {

@@ -1,8 +1,9 @@
 //! The run of one turn in an instance: its permit, its store, and its result.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use tokio::time::Instant;
 use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
@@ -13,11 +14,20 @@ use super::epoch_ticker::{EpochTicker, TickerGuard};
 use super::error_mapping;
 use super::grid_access::ObjectAccess;
 use super::idle_instances::{IdleInstance, IdleInstances};
+use super::scheduler::queued_time;
 use super::stdio;
 use super::store_data::{StoreData, begin_call, new_store};
 use crate::limits::{CallPermit, CallPermits, PermitRequest};
 use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
+
+/// A late run is not at fault if it was queued for more than this part of its time. The extra time of a replay covers a shorter wait.
+const QUEUED_TIME_DIVISOR: u32 = 10;
+/// The detail of the problem of such a run.
+const QUEUE_TIMEOUT: &str =
+    "the call has waited too long for a processor, behind other calls of its class";
+/// When such a call should be tried again.
+const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Limits and services that the turns of all components share.
 #[derive(Clone)]
@@ -128,6 +138,7 @@ impl<'p> InstanceRun<'p> {
                 self.wall_deadline,
                 data.pending_callee.as_deref(),
                 data.has_waited(),
+                queued_time(),
             )),
         };
         let memory_bytes = data.memory.bytes();
@@ -199,6 +210,7 @@ fn timeout_problem(
     wall_deadline: Instant,
     pending_callee: Option<&str>,
     has_waited: bool,
+    queued: Duration,
 ) -> Problem {
     if let Some(callee) = pending_callee {
         let limit = if wall_deadline <= call.deadline {
@@ -218,6 +230,9 @@ fn timeout_problem(
         return Problem::new(Code::CallTimeout, detail);
     }
     if wall_deadline <= call.deadline {
+        if queued > call.wall_time() / QUEUED_TIME_DIVISOR {
+            return queue_timeout(call);
+        }
         let detail = format!("the function took longer than {} ms", call.limits.wall_ms);
         Problem::new(Code::WallLimit, detail)
             .hint("raise wall_ms in the manifest, or do less in one call")
@@ -226,5 +241,45 @@ fn timeout_problem(
             Code::Deadline,
             "the caller's deadline passed while the function ran",
         )
+    }
+}
+
+fn queue_timeout(call: &CallContext) -> Problem {
+    if call.is_rerun {
+        return Problem::new(Code::CallTimeout, QUEUE_TIMEOUT);
+    }
+    Problem::new(Code::Overloaded, QUEUE_TIMEOUT)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(RETRY_AFTER_MS)
+}
+
+/// Whether a first run was late because it was queued.
+pub(crate) fn is_queue_timeout(problem: &Problem) -> bool {
+    problem.kind() == Code::Overloaded && problem.detail == QUEUE_TIMEOUT
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::wasm::bench::call;
+
+    #[test]
+    fn run_that_was_queued_for_long_does_not_exceed_its_wall_limit() {
+        let late = |is_rerun, queued_ms| {
+            let mut call = call("C", "m").unwrap().rerun_if(is_rerun);
+            call.limits.wall_ms = 5_000;
+            timeout_problem(
+                &call,
+                call.deadline,
+                None,
+                true,
+                Duration::from_millis(queued_ms),
+            )
+        };
+        assert!(is_queue_timeout(&late(false, 1_000)));
+        assert_eq!(late(true, 1_000).kind(), Code::CallTimeout);
+        assert_eq!(late(false, 100).kind(), Code::WallLimit);
+        assert_eq!(late(true, 100).kind(), Code::WallLimit);
     }
 }

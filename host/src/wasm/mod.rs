@@ -75,6 +75,7 @@ pub(crate) use grid_access::{
     InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
 pub(crate) use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
+pub(crate) use instance_run::is_queue_timeout;
 pub(crate) use runtime::Runtime;
 pub(crate) use runtime_config::RuntimeConfig;
 pub(crate) use scheduler::ScheduledCall;

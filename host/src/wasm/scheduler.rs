@@ -16,6 +16,7 @@ use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::future::{MaybeDone, maybe_done};
 use oprc_types::id::ClassName;
@@ -33,6 +34,13 @@ const GUESTS_PER_THREAD: usize = 2;
 thread_local! {
     /// Why the last poll on this thread was pending. The engine returns the same `Pending` for an interrupt as for a wait.
     static IS_PREEMPTED: Cell<bool> = const { Cell::new(false) };
+    /// How long the run that this thread polls has been queued.
+    static QUEUED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Returns how long the guest on this thread has waited for the semaphore of its class, in total.
+pub(super) fn queued_time() -> Duration {
+    QUEUED.get()
 }
 
 /// Notes that the guest on this thread is about to yield, and has used up its first time slice.
@@ -74,7 +82,8 @@ type Run<F> = MaybeDone<Pin<Box<F>>>;
 /// A run that a task of the pool polls.
 struct PooledRun<F: Future> {
     run: Arc<Mutex<Run<F>>>,
-    task: JoinHandle<()>,
+    /// Returns the new [`queued_time`].
+    task: JoinHandle<Duration>,
 }
 
 impl Scheduler {
@@ -103,8 +112,9 @@ impl Scheduler {
     where
         F: Future<Output: Send> + Send + 'static,
     {
+        let mut queued = Duration::ZERO;
         loop {
-            let inline = poll_fn(|cx| match poll_guest(&mut run, cx) {
+            let inline = poll_fn(|cx| match poll_guest(&mut run, queued, cx) {
                 Slice::Ended(output) => Poll::Ready(Some(output)),
                 Slice::Preempted => Poll::Ready(None),
                 Slice::Waiting => Poll::Pending,
@@ -112,9 +122,11 @@ impl Scheduler {
             if let Some(output) = inline.await {
                 return output;
             }
-            let mut pooled = self.move_to_pool(&call, run);
-            if let Err(Ok(panic)) = (&mut pooled.task).await.map_err(JoinError::try_into_panic) {
-                resume_unwind(panic);
+            let mut pooled = self.move_to_pool(&call, queued, run);
+            match (&mut pooled.task).await.map_err(JoinError::try_into_panic) {
+                Ok(total) => queued = total,
+                Err(Ok(panic)) => resume_unwind(panic),
+                Err(Err(_cancelled)) => {}
             }
             match pooled.take() {
                 MaybeDone::Future(waiting) => run = waiting,
@@ -125,7 +137,12 @@ impl Scheduler {
     }
 
     /// Starts a task that polls `run` until it waits or ends.
-    fn move_to_pool<F>(&self, call: &ScheduledCall, run: Pin<Box<F>>) -> PooledRun<F>
+    fn move_to_pool<F>(
+        &self,
+        call: &ScheduledCall,
+        mut queued: Duration,
+        run: Pin<Box<F>>,
+    ) -> PooledRun<F>
     where
         F: Future<Output: Send> + Send + 'static,
     {
@@ -137,22 +154,30 @@ impl Scheduler {
         let run = Arc::new(Mutex::new(maybe_done(run)));
         let shared = Arc::clone(&run);
         let requests = Handle::current();
-        let compute = poll_fn(move |cx| {
+        let compute = move |queued, cx: &mut Context<'_>| {
             // nested calls, timers and sockets of the guest belong to the runtime of its request
             let _context = requests.enter();
             let mut run = shared.lock();
             let is_cancelled = matches!(*run, MaybeDone::Gone);
-            if is_cancelled || !matches!(poll_guest(&mut *run, cx), Slice::Preempted) {
+            if is_cancelled || !matches!(poll_guest(&mut *run, queued, cx), Slice::Preempted) {
                 return Poll::Ready(());
             }
             cx.waker().wake_by_ref();
             Poll::Pending
-        });
+        };
         let deadline = call.deadline;
         let task = self.pool.spawn(async move {
-            // at its deadline the run goes on without a permit, because it must be polled to end with its timeout
-            let _permit = timeout_at(deadline, semaphore.acquire()).await;
-            compute.await;
+            let _permit = if let Ok(permit) = semaphore.try_acquire() {
+                Some(permit)
+            } else {
+                let since = Instant::now();
+                // at its deadline the run goes on without a permit, because it must be polled to end with its timeout
+                let permit = timeout_at(deadline, semaphore.acquire()).await;
+                queued += since.elapsed();
+                permit.ok().and_then(Result::ok)
+            };
+            poll_fn(|cx| compute(queued, cx)).await;
+            queued
         });
         PooledRun { run, task }
     }
@@ -165,9 +190,16 @@ enum Slice<T> {
     Waiting,
 }
 
-fn poll_guest<F: Future + Unpin>(run: &mut F, cx: &mut Context<'_>) -> Slice<F::Output> {
+fn poll_guest<F: Future + Unpin>(
+    run: &mut F,
+    queued: Duration,
+    cx: &mut Context<'_>,
+) -> Slice<F::Output> {
     IS_PREEMPTED.set(false);
-    match Pin::new(run).poll(cx) {
+    let outer = QUEUED.replace(queued);
+    let polled = Pin::new(run).poll(cx);
+    QUEUED.set(outer);
+    match polled {
         Poll::Ready(output) => Slice::Ended(output),
         Poll::Pending if IS_PREEMPTED.get() => Slice::Preempted,
         Poll::Pending => Slice::Waiting,
@@ -209,8 +241,6 @@ impl Drop for Scheduler {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt as _;
     use tokio::task::yield_now;
 
@@ -286,5 +316,24 @@ mod tests {
         receiver.changed().await.unwrap();
         drop(run);
         assert!(receiver.has_changed().is_err());
+    }
+
+    #[tokio::test]
+    async fn guest_knows_its_time_in_the_queue_also_after_a_wait() {
+        let scheduler = Scheduler::start().unwrap();
+        let semaphore = scheduler.calls.of(&test_class("A"));
+        let _all = semaphore.try_acquire_many(semaphore.available_permits() as u32);
+        for (class, is_queued) in [("A", true), ("B", false)] {
+            let guest = Box::pin(async {
+                interrupt().await;
+                yield_now().await;
+                queued_time()
+            });
+            let call = ScheduledCall {
+                deadline: Instant::now() + Duration::from_millis(20),
+                ..call(class)
+            };
+            assert_eq!(scheduler.run(call, guest).await > Duration::ZERO, is_queued);
+        }
     }
 }

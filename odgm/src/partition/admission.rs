@@ -11,6 +11,11 @@
 //!
 //! No limit of a class refuses a commit that makes its object smaller, or the outcome of a call that was accepted before. Nor does
 //! one refuse a turn that holds its object, because that turn may have had effects. The limits apply when its hold begins.
+//!
+//! Messages must be able to drain. So a turn is credited with the message that it consumes. What a held turn will add is not known
+//! at its start: that of a message begins up to twice the quota of bytes, and at a low rate with any backlog.
+
+use std::time::Instant;
 
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Execution, Problem};
@@ -28,6 +33,7 @@ use crate::state_machine::{
 use crate::storage::StateDb;
 use crate::storage::commit_growth::{Growth, growth, omit_details};
 use crate::storage::records::CommitRecord;
+use crate::{ReadyKey, SettleAction};
 
 /// A class may store this many times the space that is still available. So one class can fill 4/5 of the disk, two classes 4/9
 /// each, and some space always remains for smaller ones. (Choudhury and Hahne, "Dynamic queue length thresholds for
@@ -36,6 +42,8 @@ const AVAILABLE_SPACE_FACTOR: u64 = 4;
 /// The turns of messages and nested calls can send until the backlog is this many times its limit. Otherwise clients could fill
 /// the backlog with messages that never run, because each of them sends others.
 const MESSAGE_BACKLOG_FACTOR: u64 = 2;
+/// The turn of a message can begin a hold until its class stores this many times its quota.
+const MESSAGE_BYTES_FACTOR: u64 = 2;
 /// When a refused call or message should be tried again.
 const RETRY_AFTER_MS: u64 = 5_000;
 
@@ -143,8 +151,19 @@ impl Partition {
                 is_under_client_key(planned.retention_ms, planned.is_nested)
             });
             return Ok(match limit {
-                StorageLimit::Bytes => true,
-                StorageLimit::Backlog => is_of_client || !messages_may_send,
+                StorageLimit::Bytes => {
+                    self.freed_bytes(commit.class, begin.message)?
+                        .is_none_or(|freed| {
+                            storage.bytes.used.saturating_sub(freed) / MESSAGE_BYTES_FACTOR
+                                >= storage.bytes.limit
+                        })
+                }
+                StorageLimit::Backlog => {
+                    let throttles = &self.state().db().throttles;
+                    is_of_client
+                        || !(messages_may_send
+                            || throttles.admit_hold(commit.class, Instant::now()))
+                }
                 StorageLimit::Outcomes => is_of_client && has_key,
             });
         }
@@ -160,18 +179,22 @@ impl Partition {
         if after < before {
             return Ok(false);
         }
-        let sends = commit
-            .sends
-            .iter()
-            .filter(|sent| sent.message.is_call())
-            .count();
+        let calls = || commit.sends.iter().filter(|sent| sent.message.is_call());
+        let sends = calls().count();
         let is_nested = commit
             .outcome
             .as_ref()
             .is_some_and(|outcome| outcome.is_nested);
         let outcome = outcome_usage(commit).filter(|_| commit.settle.is_none());
         Ok(match (limit, &commit.settle) {
-            (StorageLimit::Bytes, _) => after > before || sends > 0 || outcome.is_some(),
+            (StorageLimit::Bytes, settle) => {
+                let consumed = settle
+                    .as_ref()
+                    .filter(|settle| settle.action() == SettleAction::Consumed);
+                let freed = self.freed_bytes(commit.class, consumed.map(|settle| settle.key))?;
+                let sent_bytes: usize = calls().map(|sent| sent.message.bytes()).sum();
+                outcome.is_some() || after + sent_bytes as u64 > before + freed.unwrap_or(0)
+            }
             (StorageLimit::Outcomes, _) => outcome.is_some_and(|usage| usage.outcomes > 0),
             (StorageLimit::Backlog, settle)
                 if messages_may_send && (settle.is_some() || is_nested) =>
@@ -181,13 +204,20 @@ impl Partition {
             (StorageLimit::Backlog, None) => sends > 0,
             // A turn can always replace a message of its class by another one, so that chains of messages end.
             (StorageLimit::Backlog, Some(settle)) => {
-                let settled = state.ready_message(settle.key)?;
-                sends
-                    > usize::from(
-                        settled.is_some_and(|ready| ready.message.owner() == commit.class),
-                    )
+                sends > usize::from(self.freed_bytes(commit.class, Some(settle.key))?.is_some())
             }
         })
+    }
+
+    /// The size of the message of a turn. `None` if there is none, or it counts for another class.
+    fn freed_bytes(&self, class: u64, key: Option<ReadyKey>) -> Result<Option<u64>, OdgmError> {
+        let Some(key) = key else {
+            return Ok(None);
+        };
+        let own = self
+            .ready_message(key)?
+            .filter(|ready| ready.message.owner() == class);
+        Ok(own.map(|ready| ready.message.bytes() as u64))
     }
 
     fn refusal(&self, class: u64, limit: StorageLimit, storage: &ClassStorage) -> Problem {

@@ -17,12 +17,16 @@ use super::problems::{no_quorum, stopped_while_pending};
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::state_machine::ObjectWrite;
+use crate::state_machine::holds::HoldChange;
+use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
 
 /// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
 /// entry that followers refuse.
 const COMMIT_BYTES_MAX: usize = 192 * MIB;
+/// When a commit that had no room to wait should be tried again.
+const RETRY_AFTER_MS: u64 = 1_000;
 
 /// A commit that takes effect together with another one; see [`Partition::submit_together`].
 pub struct OtherCommit {
@@ -212,22 +216,21 @@ impl Partition {
         if self.log.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        self.check_part(&mut commits, space)?;
         let mut bytes = total_bytes(&commits);
         let mut work_bytes = self.work().bytes(&commits)? + overhead_bytes(&commits);
-        for other in &mut others {
+        for other in &others {
             // The term fence would compare the terms of two logs.
             if !Arc::ptr_eq(&self.log, &other.partition.log) {
                 let problem = Problem::new(Code::Internal, "the parts of a commit need one log");
                 return Err(problem.with_execution(Execution::NotRun));
             }
-            other.partition.check_part(&mut other.commits, space)?;
             bytes += total_bytes(&other.commits);
             work_bytes +=
                 other.partition.work().bytes(&other.commits)? + overhead_bytes(&other.commits);
         }
         check_bytes(&commits[0], bytes)?;
         let positions = checked_positions(&commits, &others)?;
+        let _waiting = self.begin_wait(&commits[0], bytes, space)?;
         let permit = self
             .wait_for_bytes(commits[0].class, bytes + work_bytes)
             .await?;
@@ -235,6 +238,11 @@ impl Partition {
         let Ok(slot) = self.log.commits.reserve().await else {
             return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
         };
+        // After the waits, so that the commits before this one count.
+        self.check_part(&mut commits, space)?;
+        for other in &mut others {
+            other.partition.check_part(&mut other.commits, space)?;
+        }
         let (reply_sender, reply) = oneshot::channel();
         let (end_sender, end) = oneshot::channel();
         let caller = CommitCaller {
@@ -257,6 +265,32 @@ impl Partition {
             reply,
             end,
             poison: self.log.poison.clone(),
+        })
+    }
+
+    /// Counts the memory of a large commit while it waits.
+    ///
+    /// # Errors
+    /// `overloaded` if too many bytes of its class wait. A held turn is then replayed.
+    fn begin_wait(
+        &self,
+        first: &CommitRecord,
+        bytes: usize,
+        space: Space,
+    ) -> Result<Option<WaitingCommit<'_>>, Problem> {
+        // A replay could not get these inputs again.
+        let has_inputs = matches!(first.hold, Some(HoldChange::AddInputs(_)));
+        if bytes <= SMALL_COMMIT_BYTES_MAX || space == Space::Granted || has_inputs {
+            return Ok(None);
+        }
+        let waiting = self.state().db().throttles.begin_wait(first.class, bytes);
+        waiting.map(Some).ok_or_else(|| {
+            Problem::new(
+                Code::Overloaded,
+                "too many large commits of the class wait for the log",
+            )
+            .with_execution(Execution::NotRun)
+            .retry_after_ms(RETRY_AFTER_MS)
         })
     }
 

@@ -9,6 +9,7 @@ mod cached_records;
 mod cached_state;
 mod call_pages;
 mod class_purge;
+pub(crate) mod class_throttles;
 pub(crate) mod cluster_identity;
 pub(crate) mod commit_growth;
 pub(crate) mod compaction;

@@ -16,6 +16,7 @@ use rocksdb::{
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
+use super::class_throttles::ClassThrottles;
 use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
@@ -55,6 +56,7 @@ pub(crate) struct StateDb {
     pub(crate) disk: DiskSpace,
     /// What each class stores in all partitions on this host.
     pub(crate) usage: Arc<UsageTable>,
+    pub(crate) throttles: ClassThrottles,
 }
 
 impl StateDb {
@@ -89,6 +91,7 @@ impl StateDb {
             objects: Arc::new(ObjectCache::new()),
             disk,
             usage: Arc::default(),
+            throttles: ClassThrottles::default(),
         })
     }
 

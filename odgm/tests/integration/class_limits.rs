@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use oprc_odgm::{
     BeginHold, Change, Commit, CommitOutcome, CommitReply, HoldChange, NewInputs, NewRevision,
-    Odgm, OutgoingMessage, Partition, ReadyEntry, ReadyKey, SettleMessage, StoredResult,
+    Odgm, OutgoingMessage, Partition, ReadyEntry, ReadyKey, SettleAction, SettleMessage,
+    StoredResult,
 };
 use oprc_types::catalog::{Class, ClassLimits, ClassSettings};
 use oprc_types::error::{Code, Problem};
@@ -263,5 +264,55 @@ async fn outcomes_of_a_full_class_expire_without_commits() {
     });
     change(&partition, &red, call).await.unwrap();
     wait_until(|| host.reached_limits().is_empty()).await;
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_fill_the_limits_can_write_and_begin_holds() {
+    let (_dir, host, partition) = start().await;
+    let red = deploy(&host, "Red", |limits| {
+        limits.storage_mib = 1;
+        limits.backlog_max = 1;
+    })
+    .await;
+    let large = outgoing("s", "r", partition.group(), &"x".repeat(400_000));
+    send(&partition, &red, "a", vec![large; 4]).await.unwrap();
+    let next = || partition.ready_entries(ReadyKey::default(), 1).unwrap()[0].key;
+    for (bytes, expected) in [(500_000, Err(Code::DiskFull)), (1_000, Ok(()))] {
+        let writes = vec![write("k", Some(&"1".repeat(bytes)))];
+        let mut turn = commit(&partition, "r", Tag::default(), Change::Merge, writes);
+        turn.messages.settle = Some(SettleMessage {
+            key: next(),
+            action: SettleAction::Consumed as i32,
+            ..SettleMessage::default()
+        });
+        assert_eq!(change(&partition, &red, turn).await, expected);
+    }
+    let begin = HoldChange::Begin(BeginHold {
+        message: Some(next()),
+        ..BeginHold::default()
+    });
+    let begin = holding(&partition, &red, "r", begin, Vec::new());
+    change(&partition, &red, begin).await.unwrap();
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_that_has_waited_for_the_log_cannot_pass_the_quota() {
+    let (_dir, host, partition) = start().await;
+    let red = deploy(&host, "Red", |limits| {
+        limits.storage_mib = 1;
+        limits.in_flight_kib = 1_024;
+    })
+    .await;
+    let large = |object| Commit {
+        class: red.id,
+        revision: red.revision,
+        writes: vec![write("large", Some(&"1".repeat(1 << 20)))],
+        ..with(&partition, object, sending(Vec::new()))
+    };
+    let _first = partition.submit(large("a")).await.unwrap();
+    let refused = partition.commit(large("b")).await.unwrap_err();
+    assert_eq!(refused.kind(), Code::DiskFull);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }

@@ -1,0 +1,89 @@
+//! What the admission of commits remembers about each class, for all partitions of the host. It is not replicated.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use oprc_types::limits::MIB;
+use parking_lot::Mutex;
+
+/// Size of the commits of one class that wait for logs. Their calls have ended, so no other limit counts this memory.
+const WAITING_BYTES_MAX: usize = 128 * MIB;
+/// Holds that a class with a full backlog can begin in each [`HOLD_PERIOD`].
+const HOLDS_PER_PERIOD: u32 = 64;
+/// Refused messages come back together after this time.
+const HOLD_PERIOD: Duration = Duration::from_secs(5);
+
+/// The throttles of all classes, by class number.
+#[derive(Default)]
+pub(crate) struct ClassThrottles {
+    waiting_bytes: Mutex<BTreeMap<u64, usize>>,
+    /// The start of the current period, and the holds that were asked for in it.
+    holds: Mutex<BTreeMap<u64, (Instant, u32)>>,
+}
+
+/// Counts a commit as waiting until it is dropped.
+pub(crate) struct WaitingCommit<'a> {
+    throttles: &'a ClassThrottles,
+    class: u64,
+    bytes: usize,
+}
+
+impl ClassThrottles {
+    /// Counts a commit that is about to wait. Returns `None` if its class has reached the limit.
+    pub(crate) fn begin_wait(&self, class: u64, bytes: usize) -> Option<WaitingCommit<'_>> {
+        let mut classes = self.waiting_bytes.lock();
+        let waiting = classes.entry(class).or_default();
+        if *waiting >= WAITING_BYTES_MAX {
+            return None;
+        }
+        *waiting += bytes;
+        Some(WaitingCommit {
+            throttles: self,
+            class,
+            bytes,
+        })
+    }
+
+    /// Counts a hold of a class with a full backlog, and returns whether it may begin.
+    pub(crate) fn admit_hold(&self, class: u64, now: Instant) -> bool {
+        let mut classes = self.holds.lock();
+        classes.retain(|_, (start, _)| now < *start + HOLD_PERIOD);
+        let (_, holds) = classes.entry(class).or_insert((now, 0));
+        *holds += 1;
+        *holds <= HOLDS_PER_PERIOD
+    }
+}
+
+impl Drop for WaitingCommit<'_> {
+    fn drop(&mut self) {
+        let mut classes = self.throttles.waiting_bytes.lock();
+        classes
+            .entry(self.class)
+            .and_modify(|waiting| *waiting -= self.bytes);
+        classes.retain(|_, waiting| *waiting > 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_bytes_are_limited_for_each_class() {
+        let throttles = ClassThrottles::default();
+        let large = throttles.begin_wait(1, WAITING_BYTES_MAX + 1);
+        assert!(large.is_some() && throttles.begin_wait(1, 1).is_none());
+        assert!(throttles.begin_wait(2, 1).is_some());
+        drop(large);
+        assert!(throttles.waiting_bytes.lock().is_empty());
+    }
+
+    #[test]
+    fn holds_are_limited_for_each_class_and_period() {
+        let throttles = ClassThrottles::default();
+        let now = Instant::now();
+        assert!((0..HOLDS_PER_PERIOD).all(|_| throttles.admit_hold(1, now)));
+        assert!(!throttles.admit_hold(1, now) && throttles.admit_hold(2, now));
+        assert!(throttles.admit_hold(1, now + HOLD_PERIOD));
+    }
+}

@@ -13,6 +13,7 @@ use crate::held_turns::{LONG_MS, act, dead_letter};
 
 both!(effects_of_a_held_turn_are_shown_and_survive_its_release);
 embedded!(
+    call_whose_message_is_refused_leaves_a_dead_letter,
     released_message_is_retried_only_by_its_id,
     message_that_cannot_commit_does_not_repeat_its_call,
     message_of_a_purged_turn_is_hidden_from_the_next_class,
@@ -361,4 +362,17 @@ fn call_of_a_purged_turn_does_not_run_again_in_the_next_class() {
         assert_eq!(called.fields().await, json!({ "n": 1 }));
         reply.problem(Code::Conflict);
     });
+}
+
+async fn call_whose_message_is_refused_leaves_a_dead_letter(server: Server) {
+    let called = called(&server).await;
+    let class = Class::deploy(&server, "Asking", guests::caller(), "").await;
+    add_denied_trigger(&server, &class, guests::caller(), "", "complete").await;
+    let arguments = json!([called.class.name, called.id, "add", ADD_ONE, 0]);
+    class
+        .object("a")
+        .invoke("ask-and-linger", arguments)
+        .await
+        .problem(Code::Denied);
+    assert_eq!(dead_letter(&class).await["problem"]["code"], "denied");
 }

@@ -14,7 +14,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::TurnEffects;
 use parking_lot::Mutex;
-use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ use super::delivery::{
 };
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
-use super::lost_runs::{self, ISOLATED_FROM, LOST_RUNS_MAX};
+use super::lost_runs::{self, ISOLATED_FROM, Isolation, LOST_RUNS_MAX};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::limits::{ClassPool, Reservation};
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     let places = ClassPool::new(HOST_RUNNING_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
-    let isolation = Arc::<AsyncMutex<()>>::default();
+    let isolation = Arc::new(Isolation::new());
     let work = |partition: Arc<Partition>, term| {
         let delivery = DeliveryLoop {
             turns: turns.clone(),
@@ -93,8 +93,7 @@ struct DeliveryLoop {
     views: watch::Receiver<Arc<CatalogView>>,
     /// The partition's time at the start of the term.
     leading_since_ms: u64,
-    /// Lets one message with many [`lost_runs`] run at a time on this host.
-    isolation: Arc<AsyncMutex<()>>,
+    isolation: Arc<Isolation>,
     /// How often each message has stayed ready after its delivery. The delivery window limits their number.
     failures: Mutex<HashMap<ReadyKey, u32>>,
 }
@@ -243,7 +242,7 @@ impl DeliveryLoop {
         let settled = if lost_runs::is_suspect(&ready, self.leading_since_ms)
             && load_receiver(&self.turns, &ready.message).await
         {
-            Box::pin(self.run_suspect(&ready)).await
+            Box::pin(self.run_suspect(&ready, &entry.class)).await
         } else {
             self.run_and_settle(&ready).await
         };
@@ -264,7 +263,7 @@ impl DeliveryLoop {
     }
 
     /// Delivers a message that may have killed an earlier leader: see [`lost_runs`].
-    async fn run_suspect(&self, ready: &ReadyMessage) -> Result<(), Problem> {
+    async fn run_suspect(&self, ready: &ReadyMessage, class: &ClassName) -> Result<(), Problem> {
         if ready.lost_runs >= LOST_RUNS_MAX {
             let outcome = Ok(DeliveryOutcome::Rejected(lost_runs::too_many()));
             // With effects, a retry of all dead letters leaves it out.
@@ -273,7 +272,7 @@ impl DeliveryLoop {
                 .await;
         }
         let _isolation = if ready.lost_runs >= ISOLATED_FROM {
-            Some(self.isolation.lock().await)
+            Some(self.isolation.enter(class).await)
         } else {
             None
         };

@@ -15,13 +15,37 @@
 
 use oprc_odgm::{ReadyKey, ReadyMessage, SettleAction, SettleMessage};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
+use tokio::sync::Mutex;
 
+use crate::limits::ClassSemaphores;
 use crate::turn::retry_policy::settle;
 
 /// A message with this many lost runs does not run beside another such message.
 pub(super) const ISOLATED_FROM: u32 = 2;
 /// A message with this many lost runs does not run again.
 pub(super) const LOST_RUNS_MAX: u32 = 5;
+
+/// Lets one message with many lost runs run at a time on this host. The classes take turns.
+pub(super) struct Isolation {
+    classes: ClassSemaphores,
+    host: Mutex<()>,
+}
+
+impl Isolation {
+    pub(super) fn new() -> Self {
+        Self {
+            classes: ClassSemaphores::new(1),
+            host: Mutex::default(),
+        }
+    }
+
+    /// Waits behind at most one message of each other class, once it is the first of its own. Returns a guard.
+    pub(super) async fn enter(&self, class: &ClassName) -> impl Send {
+        let permit = self.classes.of(class).acquire_owned().await;
+        (self.host.lock().await, permit)
+    }
+}
 
 /// Whether an earlier leader may have died of this message. An expiry runs no guest, so it is never a suspect.
 pub(super) fn is_suspect(ready: &ReadyMessage, leading_since_ms: u64) -> bool {
@@ -45,4 +69,28 @@ pub(super) fn too_many() -> Problem {
     Problem::new(Code::Internal, detail)
         .with_execution(Execution::Unknown)
         .hint("the message may crash its host: check the hosts' logs before you retry it by its id")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::limits::test_class;
+
+    #[tokio::test]
+    async fn suspect_passes_the_waiting_suspects_of_another_class() {
+        let isolation = Isolation::new();
+        let [busy, other] = ["A", "B"].map(test_class);
+        let running = isolation.enter(&busy).await;
+        let mut of_busy = pin!(isolation.enter(&busy));
+        let mut of_other = pin!(isolation.enter(&other));
+        assert!(of_busy.as_mut().now_or_never().is_none());
+        assert!(of_other.as_mut().now_or_never().is_none());
+        drop(running);
+        assert!(of_busy.now_or_never().is_none());
+        assert!(of_other.now_or_never().is_some());
+    }
 }

@@ -25,6 +25,8 @@ const WAIT_MAX: Duration = Duration::from_mins(1);
 const BACKOFF_MS_MIN: u64 = 200;
 /// The longest pause between two attempts.
 const BACKOFF_MS_MAX: u64 = 5 * 60_000;
+/// The longest pause between two replays. The object is locked meanwhile.
+const REPLAY_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// The pause after the host had no disk space.
 const DISK_FULL_PAUSE_MS: u64 = 10_000;
 /// The pause after the message's method was quarantined, or its class had just become read-only.
@@ -80,6 +82,11 @@ pub(super) fn is_past_deadline(since_ms: u64, now_ms: u64) -> bool {
 /// The pause after a failure that followed `earlier` ones.
 pub(crate) fn backoff(earlier: u32) -> Duration {
     Duration::from_millis(backoff_ms(earlier))
+}
+
+/// Like [`backoff`], between the replays of a turn.
+pub(super) fn replay_backoff(earlier: u32) -> Duration {
+    backoff(earlier).min(REPLAY_BACKOFF_MAX)
 }
 
 /// The end of an attempt that begins now.
@@ -336,6 +343,7 @@ mod tests {
     fn pauses_double_up_to_a_limit() {
         assert_eq!([0, 1, 2, 7].map(backoff_ms), [200, 400, 800, 25_600]);
         assert_eq!([11, 63, 64, u32::MAX].map(backoff_ms), [BACKOFF_MS_MAX; 4]);
+        assert_eq!([7, 8].map(replay_backoff), [backoff(7), REPLAY_BACKOFF_MAX]);
     }
 
     #[test]

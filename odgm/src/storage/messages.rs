@@ -25,7 +25,7 @@ pub struct ReadyMessage {
     pub message: Message,
     /// Number of failed attempts.
     pub attempts: u32,
-    /// Since when all its runs have timed out in nested calls, by the partition's clock. Such runs use no attempts.
+    /// When its current attempt first timed out in a nested call, by the partition's clock. Such runs use no attempts.
     pub waiting_since_ms: Option<u64>,
     /// Runs in a row that were counted at their start, and have not ended. Their hosts may have died of them.
     pub lost_runs: u32,

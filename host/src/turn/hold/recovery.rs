@@ -29,7 +29,7 @@ use crate::turn::completed_run::CompletedRun;
 use crate::turn::executor::TurnExecutor;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
-use crate::turn::retry_policy::{RetryPolicy, backoff, is_past_deadline};
+use crate::turn::retry_policy::{RetryPolicy, backoff, is_past_deadline, replay_backoff};
 use crate::turn::transaction::turn_transaction::TurnTransaction;
 
 /// No caller waits for the run, so that its only limit is the class's `wall_ms`.
@@ -156,7 +156,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         }
         // A call that waits for the object shortens the pause, down to the first one.
         tokio::time::sleep(backoff(0)).await;
-        let rest = backoff(failures).saturating_sub(backoff(0));
+        let rest = replay_backoff(failures).saturating_sub(backoff(0));
         let _ = tokio::time::timeout(rest, unfinished.wanted.notified()).await; // either way it runs again
         failures += 1;
     }

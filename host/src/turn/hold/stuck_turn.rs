@@ -35,11 +35,11 @@ impl TurnHold {
         self.id().is_some() && (is_other_turn || self.is_last_run(result))
     }
 
-    /// Whether the host has ended the turn with this result: it is stuck, or its class was purged.
+    /// Whether the host has ended the turn with this result: it is stuck, its class was purged, or one of its messages is refused.
     pub(in crate::turn) fn is_given_up<T>(&self, result: &Result<T, Problem>) -> bool {
         self.is_stuck(result)
             || result
                 .as_ref()
-                .is_err_and(|problem| problem.kind() == Code::Conflict)
+                .is_err_and(|problem| matches!(problem.kind(), Code::Conflict | Code::Denied))
     }
 }

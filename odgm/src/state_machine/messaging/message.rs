@@ -265,7 +265,7 @@ pub struct SettleMessage {
     /// For [`SettleAction::Dead`], if the message's held turn is released.
     #[prost(message, optional, tag = "6")]
     pub effects: Option<TurnEffects>,
-    /// The new [`crate::ReadyMessage::waiting_since_ms`], for a message that runs again.
+    /// The new [`crate::ReadyMessage::waiting_since_ms`]. With `None`, a postponed message keeps its value.
     #[prost(uint64, optional, tag = "7")]
     pub waiting_since_ms: Option<u64>,
     /// The new [`crate::ReadyMessage::lost_runs`], for [`SettleAction::SetLostRuns`].

@@ -42,6 +42,7 @@ pub(crate) fn settle(
             settle,
             &ReadyRecord {
                 attempts: ready.attempts + 1,
+                waiting_since_ms: None,
                 ..ready
             },
         ),
@@ -114,7 +115,7 @@ fn run_again(
     ready: &ReadyRecord,
 ) -> Result<(), OdgmError> {
     let ready = &ReadyRecord {
-        waiting_since_ms: settle.waiting_since_ms,
+        waiting_since_ms: settle.waiting_since_ms.or(ready.waiting_since_ms),
         ..ready.clone()
     };
     let at_ms = settle.retry_at_ms.max(messages.now_ms()?);

@@ -138,7 +138,7 @@ impl TestPartition {
         all.filter(|(key, ..)| key.at_ms <= now_ms).collect()
     }
 
-    fn ready_messages(&self) -> Vec<(ReadyKey, ReadyRecord, Message)> {
+    pub(super) fn ready_messages(&self) -> Vec<(ReadyKey, ReadyRecord, Message)> {
         let prefix = message_keys::ready_messages_prefix();
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
             let key = message_keys::parse_ready_message(&key).unwrap();

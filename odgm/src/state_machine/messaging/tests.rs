@@ -304,3 +304,24 @@ fn purge_empties_queues_in_steps_unless_their_object_is_held() {
     }
     assert_eq!(partition.record_count(), 0);
 }
+
+#[test]
+fn only_a_new_attempt_restarts_the_deadline() {
+    let mut partition = TestPartition::new(1);
+    partition.send(1, &outgoing("s", "r", 1, "1"));
+    for (action, waiting_since_ms, expected) in [
+        (SettleAction::Postpone, Some(1), Some(1)),
+        (SettleAction::Postpone, None, Some(1)),
+        (SettleAction::Retry, None, None),
+    ] {
+        let key = partition.ready_messages()[0].0;
+        partition.settle(
+            1,
+            &SettleMessage {
+                waiting_since_ms,
+                ..settlement(key, action)
+            },
+        );
+        assert_eq!(partition.ready_messages()[0].1.waiting_since_ms, expected);
+    }
+}

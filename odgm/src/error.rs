@@ -89,7 +89,7 @@ pub enum OdgmError {
         /// What is wrong with it.
         detail: String,
     },
-    /// [`crate::read_within`] has stopped a read.
+    /// The limit of the read meter has stopped a read.
     #[error("the read has reached its limit")]
     ReadLimit,
     /// An earlier write has failed, so this node no longer serves requests.

@@ -76,5 +76,5 @@ pub use storage::log_writer::LogStats;
 pub use storage::{
     DataDirReport, EventFilter, EventWaiter, FieldRange, FreeSpace, HeldObject, HostIdentity,
     ListedOutcome, NamedTimer, PageRange, PendingInvocation, QueryReader, Reader, ReadyEntry,
-    ReadyMessage, RecordPage, bytes_read, is_time_record, read_within, time_record,
+    ReadyMessage, RecordPage, bytes_read, is_time_record, time_record,
 };

@@ -1,6 +1,5 @@
 //! Limits the code of a deployed class to what the caller that deploys it may reach.
 
-use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{ClassSettings, MissingScope};
 use oprc_types::error::Execution;
 use oprc_types::id::ClassName;
@@ -24,11 +23,6 @@ impl Caller {
             .map_err(|MissingScope(scope)| self.missing_scope(&scope))?;
         let checked = settings.check_team_limits(class);
         Ok(checked.map_err(|problem| problem.with_execution(Execution::NotRun))?)
-    }
-
-    /// The classes that the caller can deploy; `None` for all.
-    pub(crate) fn deployable_classes(&self) -> Option<ClassPatterns> {
-        self.scopes.deployable_classes()
     }
 
     /// The scopes that a version must not exceed if the caller restores, promotes or configures it; empty

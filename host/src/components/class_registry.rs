@@ -38,7 +38,7 @@ pub(crate) struct LoadedClass {
 }
 
 impl LoadedClass {
-    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again, and a team has little
+    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again, and there is little
     /// room for the definitions of old revisions.
     pub(crate) fn into_component(self) -> Arc<LoadedComponent> {
         self.component

@@ -163,7 +163,6 @@ impl Shared {
                 offset,
                 data,
                 upload: "fetch".to_owned(),
-                deployable: None,
             };
             if self.components.put_fetched(chunk).await?.complete {
                 return Ok(());

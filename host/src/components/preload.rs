@@ -1,7 +1,7 @@
 //! Fetches the components of the classes that a change of the catalog deploys, and loads the newest ones. So the first call after a
 //! deployment does not wait for that.
 //!
-//! A compilation can take minutes. So the catalog is followed meanwhile, and each team has a limit on its running preloads.
+//! A compilation can take minutes. So the catalog is followed meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_odgm::Odgm;
-use oprc_types::access::Team;
 use oprc_types::catalog::{Class, ClassList};
 use oprc_types::id::Digest;
 use tokio::task::yield_now;
@@ -22,9 +21,7 @@ use crate::wasm::Runtime;
 /// Classes of one change or start whose components are compiled, and loaded if there is room. Further ones are only fetched.
 const COMPILED_MAX: usize = 64;
 /// Classes that are preloaded concurrently.
-const RUNNING_MAX: usize = 16;
-/// Classes of one team that are preloaded concurrently. All classes without a team count as one team.
-const TEAM_RUNNING_MAX: usize = 4;
+const RUNNING_MAX: usize = 4;
 /// When a failed preload is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -36,15 +33,13 @@ struct PreloadState {
     uses: BTreeMap<Digest, usize>,
     /// The preloads that wait for their start, newest class first.
     pending: Vec<Preload>,
-    /// The team of each running preload.
-    running: Vec<Option<Team>>,
+    running: usize,
     /// The preloads that wait for [`RETRY_INTERVAL`] or the next change of the catalog.
     failed: Vec<Preload>,
 }
 
 struct Preload {
     class: Arc<Class>,
-    team: Option<Team>,
     compile: bool,
 }
 
@@ -85,7 +80,6 @@ impl PreloadState {
             .enumerate()
             .map(|(index, class)| Preload {
                 class: class.clone(),
-                team: class.settings.team(),
                 compile: index < COMPILED_MAX,
             });
         self.pending.splice(..0, new);
@@ -93,23 +87,16 @@ impl PreloadState {
 
     /// Takes the first pending preload that may start now.
     fn start_next(&mut self) -> Option<Preload> {
-        if self.running.len() >= RUNNING_MAX {
+        if self.running >= RUNNING_MAX || self.pending.is_empty() {
             return None;
         }
-        let index = self.pending.iter().position(|preload| {
-            let of_team = self.running.iter().filter(|team| **team == preload.team);
-            of_team.count() < TEAM_RUNNING_MAX
-        })?;
-        let preload = self.pending.remove(index);
-        self.running.push(preload.team);
-        Some(preload)
+        self.running += 1;
+        Some(self.pending.remove(0))
     }
 
     /// Records the end of a preload from [`Self::start_next`].
     fn finish(&mut self, preload: Preload, is_complete: bool) {
-        if let Some(index) = self.running.iter().position(|team| *team == preload.team) {
-            self.running.swap_remove(index);
-        }
+        self.running -= 1;
         if !is_complete && preload.is_current(&self.known) {
             self.failed.push(preload);
         }
@@ -134,7 +121,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: R
     retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
     views.mark_changed();
     loop {
-        let starts_max = tokio::select! {
+        tokio::select! {
             changed = views.changed() => {
                 if changed.is_err() {
                     return;
@@ -142,18 +129,15 @@ pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: R
                 let view = views.borrow_and_update().clone();
                 state.update(&view.classes);
                 runtime.set_deployed(state.uses.keys().copied().collect());
-                RUNNING_MAX
             }
             Some((preload, is_complete)) = attempts.next() => {
                 state.finish(preload, is_complete);
-                1 // It has freed one place. The search for a second one would pass over all pending preloads.
             }
             _ = retries.tick(), if !state.failed.is_empty() => {
                 state.retry_failed();
-                RUNNING_MAX
             }
-        };
-        for preload in std::iter::from_fn(|| state.start_next()).take(starts_max) {
+        }
+        while let Some(preload) = state.start_next() {
             attempts.push(preload.attempt(&classes));
         }
         yield_now().await; // thousands of preloads can end without a wait
@@ -162,8 +146,6 @@ pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: R
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::catalog::ClassSettings;
-
     use super::*;
 
     fn class(name: &str, revision: u64, component: &[u8]) -> Arc<Class> {
@@ -202,22 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn running_preloads_of_a_team_do_not_delay_other_teams() {
-        let mut classes = ClassList::default();
+    fn running_preloads_are_limited() {
+        let all = (0..=RUNNING_MAX).map(|number| class(&format!("C{number}"), 1, b"one"));
         let mut state = PreloadState::default();
-        let teams = RUNNING_MAX / TEAM_RUNNING_MAX;
-        for team in 0..=teams {
-            for number in 0..=TEAM_RUNNING_MAX {
-                classes.put(Arc::new(Class {
-                    name: format!("T{team}C{number}"),
-                    settings: ClassSettings::of_team(&format!("T{team}*")),
-                    ..Class::default()
-                }));
-            }
-            state.update(&classes);
-            let expected = if team < teams { TEAM_RUNNING_MAX } else { 0 };
-            assert_eq!(start_all(&mut state).len(), expected, "team {team}");
-        }
+        state.update(&all.collect());
+        assert_eq!(start_all(&mut state).len(), RUNNING_MAX);
     }
 
     #[test]
@@ -233,7 +204,7 @@ mod tests {
         for preload in started {
             state.finish(preload, false);
         }
-        assert!(state.running.is_empty());
+        assert_eq!(state.running, 0);
         assert!(state.start_next().is_none());
         state.retry_failed();
         let retried = start_all(&mut state);

@@ -96,7 +96,6 @@ pub(crate) async fn upload(runtime: &Runtime, component: &[u8]) -> Result<Digest
             offset: (number * COMPONENT_CHUNK_BYTES) as u64,
             data: Bytes::copy_from_slice(data),
             upload: "bench".into(),
-            deployable: None,
         };
         runtime.components().put(chunk).await?;
     }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use oprc_types::access::Team;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
@@ -21,8 +20,6 @@ use super::error::RuntimeError;
 
 /// Concurrent uploads of one [`Uploader`]. A further one replaces an idle upload, or is rejected with `overloaded`.
 const UPLOADS_MAX: usize = 16;
-/// Concurrent uploads of all teams. A team gets another one while it has fewer than are free.
-const TEAM_UPLOADS_MAX: usize = 2 * UPLOADS_MAX;
 /// An upload is idle after this time without a chunk.
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
 /// When a rejected uploader may retry.
@@ -61,12 +58,10 @@ struct UploadKey {
     id: String,
 }
 
-/// The party that an upload counts for. A client can abandon its uploads, so teams cannot use the slots of the others.
+/// The party that an upload counts for. A client can abandon its uploads, so the host has slots of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Uploader {
-    Team(Team),
-    /// The clients that can deploy all classes, such as administrators.
-    Unrestricted,
+    Client,
     /// This host, which fetches components from other hosts.
     Fetcher,
 }
@@ -74,14 +69,7 @@ enum Uploader {
 impl Uploader {
     /// Whether it may begin another upload.
     fn has_room(self, uploads: &Uploads) -> bool {
-        let is_team = |uploader| matches!(uploader, Self::Team(_));
-        let uploaders = || uploads.keys().map(|key| key.uploader);
-        let own = uploaders().filter(|other| *other == self).count();
-        if is_team(self) {
-            own + uploaders().filter(|other| is_team(*other)).count() < TEAM_UPLOADS_MAX
-        } else {
-            own < UPLOADS_MAX
-        }
+        uploads.keys().filter(|key| key.uploader == self).count() < UPLOADS_MAX
     }
 }
 
@@ -146,9 +134,7 @@ impl ComponentStore {
     /// `payload-too-large`; `invalid` for a chunk out of order or a wrong digest; `overloaded` for too many uploads; `internal`
     /// if the disk fails.
     pub(crate) async fn put(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
-        let team = chunk.deployable.as_ref().map(Team::of);
-        let uploader = team.map_or(Uploader::Unrestricted, Uploader::Team);
-        self.put_as(uploader, chunk).await
+        self.put_as(Uploader::Client, chunk).await
     }
 
     /// As [`Self::put`], for a chunk that this host has fetched from another one.
@@ -234,7 +220,7 @@ impl ComponentStore {
             .retain(|digest, _| unused.contains(digest));
         let mut removed = Vec::new();
         for digest in unused {
-            // Only for one file: runtime threads wait for this lock, and a team can have tens of thousands.
+            // Only for one file: runtime threads wait for this lock, and there can be tens of thousands.
             let mut unused_since = self.0.unused_since.lock();
             let since = *unused_since.entry(digest).or_insert(now);
             let expired = as_of

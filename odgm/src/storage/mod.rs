@@ -91,7 +91,7 @@ pub use self::object_reader::Reader;
 pub(crate) use self::partition_states::{PartitionStates, put_generation};
 pub use self::query::QueryReader;
 pub(crate) use self::queue_depths::QueueDepths;
-pub use self::read_meter::{bytes_read, read_within};
+pub use self::read_meter::bytes_read;
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;
 pub use self::timers::NamedTimer;

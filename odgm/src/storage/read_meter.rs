@@ -46,7 +46,7 @@ pub fn bytes_read() -> u64 {
 
 /// Runs `read`. Returns `None` if it needs another record after more than `bytes_max`; that access fails. A nested call has its
 /// own limit, and its bytes count for the outer one too.
-pub fn read_within<T>(bytes_max: u64, read: impl FnOnce() -> T) -> Option<T> {
+pub(crate) fn read_within<T>(bytes_max: u64, read: impl FnOnce() -> T) -> Option<T> {
     let _guard = LimitGuard(LIMIT.replace(Limit::At(bytes_read() + bytes_max)));
     let output = read();
     (LIMIT.get() != Limit::Reached).then_some(output)

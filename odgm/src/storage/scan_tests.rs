@@ -8,8 +8,8 @@ use oprc_types::wire::Tag;
 use rocksdb::WriteBatch;
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
-use super::read_meter::{SKIPPED_KEY_BYTES, skipped_keys};
-use super::{FieldRange, GroupState, Reader, bytes_read, read_within};
+use super::read_meter::{SKIPPED_KEY_BYTES, read_within, skipped_keys};
+use super::{FieldRange, GroupState, Reader, bytes_read};
 use crate::commit::Change;
 use crate::state_machine::CommittedState as _;
 use crate::state_machine::messaging::{MessageStore as _, message_keys};

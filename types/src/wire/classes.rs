@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::access::ClassPatterns;
 use crate::catalog::{Class, ClassSettings};
 
 /// Refers to a class.
@@ -32,9 +31,6 @@ pub struct PutChunk {
     /// Distinguishes concurrent uploads of the same component.
     #[prost(string, tag = "5")]
     pub upload: String,
-    /// The classes that the uploader can deploy; absent for all.
-    #[prost(message, optional, tag = "6")]
-    pub deployable: Option<ClassPatterns>,
 }
 
 /// A chunk was stored.

@@ -80,7 +80,6 @@ impl Component {
                 offset: (index * COMPONENT_CHUNK_BYTES) as u64,
                 data: self.content.slice_ref(chunk),
                 upload: upload.clone(),
-                deployable: context.caller.deployable_classes(),
             });
             let answer = context.call(Target::Node(host), Idempotency::None, |_| op.clone());
             match answer.await? {

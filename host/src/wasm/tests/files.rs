@@ -7,7 +7,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use oprc_types::access::ClassPatterns;
 use oprc_types::error::Code;
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
@@ -24,7 +23,6 @@ fn chunk(whole: &[u8], offset: usize, length: usize) -> PutChunk {
         offset: offset as u64,
         data: Bytes::copy_from_slice(&whole[offset..offset + length]),
         upload: "u".into(),
-        deployable: None,
     }
 }
 
@@ -114,27 +112,20 @@ async fn oversized_chunk_or_component_is_rejected() {
 }
 
 #[tokio::test]
-async fn abandoned_uploads_use_only_the_share_of_their_uploader() {
+async fn abandoned_uploads_of_clients_do_not_block_fetches() {
     let fixture = Fixture::new();
     let store = fixture.runtime.components();
-    let mut begun = Vec::new();
-    for team in [Some("A*"), Some("B*"), Some("C*"), None] {
-        let piece = |number| PutChunk {
-            upload: format!("{team:?}{number}"),
-            deployable: team.map(|pattern| ClassPatterns {
-                patterns: vec![pattern.to_owned()],
-            }),
-            ..chunk(&[1, 2, 3], 0, 1)
-        };
-        for number in 0..100 {
-            if let Err(problem) = store.put(piece(number)).await {
-                assert_eq!(problem.kind(), Code::Overloaded);
-                begun.push(number);
-                break;
-            }
-        }
+    let piece = |number: u32| PutChunk {
+        upload: number.to_string(),
+        ..chunk(&[1, 2, 3], 0, 1)
+    };
+    for number in 0..16 {
+        store.put(piece(number)).await.unwrap();
     }
-    assert_eq!(begun, [16, 8, 4, 16]);
+    assert_eq!(
+        store.put(piece(16)).await.unwrap_err().kind(),
+        Code::Overloaded
+    );
     let fetched = store.put_fetched(chunk(&[4, 5], 0, 2)).await;
     assert!(fetched.unwrap().complete);
 }

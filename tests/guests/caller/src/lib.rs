@@ -2,7 +2,6 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use oprc::odgm::messages::{self, Due, Options};
 use oprc::odgm::objects::{self, Error};
 use oprc::odgm::types::ObjectRef;
 use oprc::odgm::{context, fields};
@@ -128,32 +127,6 @@ impl Guest for Caller {
 
     fn who() -> String {
         context::invocation_id()
-    }
-
-    fn add_and_read(class: String, other: String) {
-        call(&class, "called", "add", "[1]");
-        objects::get(
-            &ObjectRef {
-                class: other,
-                id: "o".into(),
-            },
-            "n",
-        );
-        fields::increment("calls", 1);
-    }
-
-    fn add_and_send(class: String, other: String, delay: u64) {
-        call(&class, "called", "add", "[1]");
-        let receiver = ObjectRef {
-            class: other,
-            id: "o".into(),
-        };
-        let options = Options {
-            due: Due::Delay(delay),
-            key: Some("t".into()),
-        };
-        messages::send(&receiver, "bump", b"[]", &options);
-        fields::increment("calls", 1);
     }
 
     fn ask_and_linger(
